@@ -100,8 +100,8 @@ impl Carrying {
         after: Option<HeldPlace>,
     ) -> Result<(Vec<Held>, Option<HeldPlace>), Refused> {
         match self.topics.glance(group, EventsQuery::Held { below, after }).await? {
-            EventsView::Held { held, next } => Ok((held, next)),
-            other => Err(Refused::Unavailable(format!("group {group} answered {other:?}"))),
+            (_, EventsView::Held { held, next }) => Ok((held, next)),
+            (_, other) => Err(Refused::Unavailable(format!("group {group} answered {other:?}"))),
         }
     }
 

@@ -98,6 +98,7 @@ impl Consuming {
             () = gate.is_replaced() => Err(Refused::Replaced),
             ended = delivering => ended,
             ended = self.stay(&membership) => ended,
+            () = self.recount(&partition, &membership, &gate) => Ok(()),
             () = out.closed() => Ok(()),
             why = self.leaving.begins() => Err(Refused::Unavailable(why)),
         };
@@ -183,7 +184,7 @@ impl Consuming {
                     self.settling.leave_out(membership, &delivery).await;
                     continue;
                 }
-                let entry = gate.enter((partition.id, grant.seq), heard, lease).await;
+                let entry = gate.enter((partition.id, grant), heard, lease).await;
                 if entry == Entry::Over && wanted.credits > 0 {
                     wanted.credits = 0;
                     self.set_credits(partition, &wanted).await?;
@@ -274,6 +275,24 @@ impl Consuming {
             }
         }
     }
+
+    /// Makes room on the stream for what was settled by way of other gateways.
+    async fn recount(&self, partition: &Partition, of: &Membership, gate: &Gate) {
+        let mut pause = PAUSE;
+        loop {
+            gate.is_crowded().await;
+            let (topic, group, member) = (partition.topic.name.clone(), of.group.clone(), of.member);
+            let question = EventsQuery::Deliveries { topic, group, member, after: GrantPlace::default() };
+            let seen = self.topics.glance(partition.group, question).await;
+            let makes_room = match &seen {
+                Ok((op, EventsView::Deliveries(still))) => gate.recount(partition.id, *op, still),
+                _ => false,
+            };
+            // Who settles here and is slow has nothing to be found.
+            pause = if makes_room { PAUSE } else { (pause * 2).min(RECOUNT_PAUSE_MAX) };
+            sleep(pause).await;
+        }
+    }
 }
 
 /// Whether a lease is over for sure, if this machine's clock is right.
@@ -293,5 +312,6 @@ pub(super) fn late(accepted: Timestamp, due_ms: i64) -> Duration {
 /// A member whose gateway is gone is one for so long.
 const LEASE: Nanos = Nanos::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(20);
+const RECOUNT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// What clocks may be apart, and more.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(2);

@@ -3,17 +3,20 @@
 //!
 //! A partition takes a delivery back that is not settled in time, and grants another one. So it is here: what is on the stream has its
 //! room for as long as its lease, and whoever waits for room longer than half of one is to go back before it has begun.
+//!
+//! What is settled by way of other gateways is not heard of here: while somebody waits for room, the partitions are asked what is still open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use chronon_core::events::MemberId;
+use chronon_core::events::{Deliveries, GrantPlace, MemberId};
+use chronon_core::types::Op;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout_at;
 
-/// A delivery, by its partition and its place in the ready sequence.
-type Place = (i32, u64);
+/// A delivery, by its partition and its grant.
+type Place = (i32, GrantPlace);
 
 /// The gate of a stream.
 #[derive(Debug)]
@@ -21,9 +24,14 @@ pub(super) struct Gate {
     credits: usize,
     open: Mutex<Open>,
     changed: Notify,
+    /// How many wait for room.
+    waiting: watch::Sender<usize>,
     /// Whether another stream goes on as its member.
     is_replaced: watch::Sender<bool>,
 }
+
+/// Somebody who waits for room.
+struct Waits<'a>(&'a watch::Sender<usize>);
 
 /// What became of a delivery that was to enter.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -55,6 +63,7 @@ impl Gate {
     /// here before has its room.
     pub(super) async fn enter(&self, place: Place, granted: Instant, lease: Duration) -> Entry {
         let patience = granted + lease / 2;
+        let mut waits = None;
         loop {
             let changed = self.changed.notified();
             let now = Instant::now();
@@ -63,6 +72,7 @@ impl Gate {
                 Err(_) if now >= patience => return Entry::Late,
                 Err(end) => end,
             };
+            waits.get_or_insert_with(|| Waits::begin(&self.waiting));
             // Woken or not, it is looked at again.
             let _is_late = timeout_at(end.min(patience).into(), changed).await;
         }
@@ -74,11 +84,49 @@ impl Gate {
         let _ = self.is_replaced.subscribe().wait_for(|is_replaced| *is_replaced).await;
     }
 
+    /// Once somebody waits for room.
+    pub(super) async fn is_crowded(&self) {
+        // The sender is the gate's.
+        let _ = self.waiting.subscribe().wait_for(|waiting| *waiting > 0).await;
+    }
+
+    /// Only these were open in a partition as of this op. Whether that makes room.
+    pub(super) fn recount(&self, partition: i32, op: Op, still: &Deliveries) -> bool {
+        let open: BTreeSet<GrantPlace> = still.deliveries.iter().map(|delivery| delivery.grant).collect();
+        let told_to = open.last().filter(|_| still.more).copied();
+        let is_over = |grant: GrantPlace| {
+            grant.op <= op && told_to.is_none_or(|last| grant <= last) && !open.contains(&grant)
+        };
+        let here = (partition, GrantPlace::default())..(partition + 1, GrantPlace::default());
+        let over: Vec<Place> = lock(&self.open)
+            .leases
+            .range(here)
+            .map(|(place, _)| *place)
+            .filter(|place| is_over(place.1))
+            .collect();
+        let makes_room = !over.is_empty();
+        self.leave(over.into_iter());
+        makes_room
+    }
+
     fn leave(&self, places: impl Iterator<Item = Place>) {
         let mut open = lock(&self.open);
         places.for_each(|place| open.forget(place));
         drop(open);
         self.changed.notify_waiters();
+    }
+}
+
+impl<'a> Waits<'a> {
+    fn begin(waiting: &'a watch::Sender<usize>) -> Self {
+        waiting.send_modify(|waiting| *waiting += 1);
+        Self(waiting)
+    }
+}
+
+impl Drop for Waits<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|waiting| *waiting -= 1);
     }
 }
 
@@ -130,8 +178,9 @@ impl Gates {
     pub(super) fn open(&self, member: MemberId, credits: u32, most: u64) -> Arc<Gate> {
         let credits = usize::try_from(credits).unwrap_or(usize::MAX);
         let open = Open { leases: BTreeMap::new(), ends: BTreeSet::new(), left: most };
-        let (open, changed, is_replaced) = (Mutex::new(open), Notify::new(), watch::Sender::new(false));
-        let gate = Arc::new(Gate { credits, open, changed, is_replaced });
+        let (open, changed) = (Mutex::new(open), Notify::new());
+        let (waiting, is_replaced) = (watch::Sender::new(0), watch::Sender::new(false));
+        let gate = Arc::new(Gate { credits, open, changed, waiting, is_replaced });
         let mut gates = lock(&self.0);
         gates.retain(|_, gate| gate.strong_count() > 0);
         if let Some(earlier) = gates.insert(member, Arc::downgrade(&gate)).and_then(|gate| gate.upgrade()) {
@@ -171,28 +220,65 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use chronon_core::events::MemberId;
+    use chronon_core::events::{Deliveries, Delivery, GrantPlace, MemberId, Stored};
+    use chronon_core::types::{Op, Timestamp};
     use tokio::time::timeout;
 
-    use super::{Entry, Gates};
+    use super::{Entry, Gates, Place};
 
     const LEASE: Duration = Duration::from_secs(60);
     const SOON: Duration = Duration::from_millis(20);
     const MEMBER: MemberId = MemberId(7);
+
+    /// A delivery that was granted by an op of the same number as its event.
+    fn place(partition: i32, seq: u64) -> Place {
+        (partition, GrantPlace { op: Op::new(seq), seq })
+    }
 
     #[tokio::test]
     async fn a_stream_holds_no_more_than_its_credits_until_one_is_settled() {
         let gates = Gates::default();
         let gate = gates.open(MEMBER, 2, u64::MAX);
         let enter = |place| gate.enter(place, Instant::now(), LEASE);
-        for place in [(1, 1), (2, 1), (2, 1)] {
+        for place in [place(1, 1), place(2, 1), place(2, 1)] {
             assert_eq!(enter(place).await, Entry::Open);
         }
-        assert!(timeout(SOON, enter((1, 2))).await.is_err());
-        gates.settled(MemberId(8), [(1, 1)].into_iter());
-        assert!(timeout(SOON, enter((1, 2))).await.is_err());
-        gates.settled(MEMBER, [(1, 1)].into_iter());
-        assert_eq!(enter((1, 2)).await, Entry::Open);
+        assert!(timeout(SOON, enter(place(1, 2))).await.is_err());
+        gates.settled(MemberId(8), [place(1, 1)].into_iter());
+        assert!(timeout(SOON, enter(place(1, 2))).await.is_err());
+        gates.settled(MEMBER, [place(1, 1)].into_iter());
+        assert_eq!(enter(place(1, 2)).await, Entry::Open);
+    }
+
+    #[tokio::test]
+    async fn what_was_settled_by_way_of_others_makes_room_once_the_partition_says_so() {
+        let gates = Gates::default();
+        let gate = gates.open(MEMBER, 3, u64::MAX);
+        let enter = |place| gate.enter(place, Instant::now(), LEASE);
+        for place in [place(1, 1), place(1, 2), place(2, 1)] {
+            assert_eq!(enter(place).await, Entry::Open);
+        }
+        assert!(timeout(SOON, gate.is_crowded()).await.is_err());
+        let still = |seqs: &[u64], more| {
+            let open = |seq| Delivery {
+                grant: place(1, seq).1,
+                attempt: 1,
+                until: Timestamp::default(),
+                offset: 0,
+                due_ms: 0,
+                stored: Stored { op: Op::new(1), index: 0, item: 0 },
+            };
+            Deliveries { deliveries: seqs.iter().copied().map(open).collect(), more }
+        };
+        let recounted = async {
+            gate.is_crowded().await;
+            assert!(!gate.recount(1, Op::new(1), &still(&[1], false)), "the second was not granted by then");
+            assert!(!gate.recount(1, Op::new(2), &still(&[1], true)), "the second may be behind the first");
+            assert!(gate.recount(1, Op::new(2), &still(&[1], false)));
+        };
+        assert_eq!(tokio::join!(enter(place(1, 3)), recounted).0, Entry::Open);
+        assert!(timeout(SOON, gate.is_crowded()).await.is_err(), "nobody waits any more");
+        assert!(timeout(SOON, enter(place(2, 2))).await.is_err(), "what partition 2 has is open");
     }
 
     #[tokio::test]
@@ -200,15 +286,15 @@ mod tests {
         let gates = Gates::default();
         let gate = gates.open(MEMBER, 1, u64::MAX);
         let short = Duration::from_millis(100);
-        assert_eq!(gate.enter((1, 1), Instant::now(), short).await, Entry::Open);
-        gates.prolonged(MEMBER, [(1, 1)].into_iter());
+        assert_eq!(gate.enter(place(1, 1), Instant::now(), short).await, Entry::Open);
+        gates.prolonged(MEMBER, [place(1, 1)].into_iter());
         assert_eq!(
-            gate.enter((1, 2), Instant::now(), short).await,
+            gate.enter(place(1, 2), Instant::now(), short).await,
             Entry::Late,
             "it has half of its lease left"
         );
         assert_eq!(
-            gate.enter((1, 3), Instant::now(), LEASE).await,
+            gate.enter(place(1, 3), Instant::now(), LEASE).await,
             Entry::Open,
             "the first one went on for 100 ms"
         );
@@ -230,8 +316,8 @@ mod tests {
         let gates = Gates::default();
         let gate = gates.open(MEMBER, 10, 2);
         let enter = |place| gate.enter(place, Instant::now(), LEASE);
-        assert_eq!((enter((1, 1)).await, enter((1, 2)).await), (Entry::Open, Entry::Open));
-        gates.settled(MEMBER, [(1, 1)].into_iter());
-        assert_eq!((enter((1, 3)).await, enter((1, 2)).await), (Entry::Over, Entry::Open));
+        assert_eq!((enter(place(1, 1)).await, enter(place(1, 2)).await), (Entry::Open, Entry::Open));
+        gates.settled(MEMBER, [place(1, 1)].into_iter());
+        assert_eq!((enter(place(1, 3)).await, enter(place(1, 2)).await), (Entry::Over, Entry::Open));
     }
 }

@@ -46,7 +46,8 @@ async fn look_at(
     let mut after = String::new();
     loop {
         let question = EventsQuery::PartitionsAfter(after);
-        let EventsView::Partitions { next_alarm, partitions } = topics.glance(group, question).await? else {
+        let (_, EventsView::Partitions { next_alarm, partitions }) = topics.glance(group, question).await?
+        else {
             return Err(Refused::Unavailable(format!("group {group} does not tell its partitions")));
         };
         metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, overdue));

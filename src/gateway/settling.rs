@@ -156,7 +156,9 @@ async fn run(
             Ok((results, floor, in_hand)) => {
                 let goes_on = |settlement: &&Settlement| settlement.disposition == Disposition::InProgress;
                 let (go_on, ended): (Vec<_>, Vec<_>) = settlements.iter().flatten().partition(goes_on);
-                let place = |settlement: &Settlement| (of.partition, settlement.seq);
+                let place = |settlement: &Settlement| {
+                    (of.partition, GrantPlace { op: settlement.granted, seq: settlement.seq })
+                };
                 settling.gates.settled(of.member, ended.into_iter().map(place));
                 settling.gates.prolonged(of.member, go_on.into_iter().map(place));
                 let mut results = results.into_iter();

@@ -357,10 +357,14 @@ impl Topics {
         seen(self.cluster.query(partition.group, asked, Freshness::Linearizable).await)
     }
 
-    /// Asks a group of partitions about its state, as the own replica has it.
-    pub(super) async fn glance(&self, group: GroupId, question: EventsQuery) -> Result<EventsView, Refused> {
+    /// Asks a group of partitions about its state, as the own replica has it, and as of which op that is.
+    pub(super) async fn glance(
+        &self,
+        group: GroupId,
+        question: EventsQuery,
+    ) -> Result<(Op, EventsView), Refused> {
         let asked = encoded(&BuiltinQuery::Events(question));
-        seen(self.cluster.query(group, asked, Freshness::Stale).await).map(|(_, view)| view)
+        seen(self.cluster.query(group, asked, Freshness::Stale).await)
     }
 
     /// The groups that hold partitions.

@@ -6,6 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::events::{Due, Events, EventsError, NewEvent, Subscribe};
+use chronon::gateway::proto::cronos_db::AckRequest;
+use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use tokio_stream::wrappers::ReceiverStream;
 
 use crate::folder::{CHRONON, Folder};
 
@@ -62,6 +65,31 @@ fn a_publisher_and_a_subscription_go_on_at_another_gateway() {
         }
         let expected: Vec<String> = (0..300).map(|number| format!("e{number}")).collect();
         assert!(expected.iter().all(|id| acknowledged.contains_key(id)), "{acknowledged:?}");
+    });
+}
+
+#[test]
+fn what_is_acknowledged_at_another_gateway_makes_room_for_more() {
+    let folder = Folder::new("acks-elsewhere");
+    let cluster = cluster(&folder, 3);
+    on_a_runtime(async {
+        let [here, there] = [0, 1].map(|node| format!("http://{}", cluster.grpc_address(node)));
+        let here = Events::connect([here], Duration::from_secs(30)).await.unwrap();
+        let there = Events::connect([there], Duration::from_secs(30)).await.unwrap();
+        let event = |number| NewEvent::new("t", "x").named(format!("e{number}"));
+        assert!(here.publish_batch((0..40).map(event)).await.unwrap().iter().all(Result::is_ok));
+        let (acks, questions) = tokio::sync::mpsc::channel(1);
+        let mut client = EventServiceClient::new(there.channel().await.unwrap());
+        let mut answers = client.ack(ReceiverStream::new(questions)).await.unwrap().into_inner();
+        let wanted = Subscribe::new("t", "g").credits(6).ack_timeout(Duration::from_secs(60));
+        let mut deliveries = here.subscribe(wanted).unwrap();
+        for number in 0..40 {
+            let next = tokio::time::timeout(Duration::from_secs(20), deliveries.next()).await;
+            let delivered = next.unwrap_or_else(|_| panic!("{number} deliveries came")).unwrap().unwrap();
+            let delivery_id = delivered.message().delivery_id.clone();
+            acks.send(AckRequest { delivery_id, success: true, ..AckRequest::default() }).await.unwrap();
+            assert!(answers.message().await.unwrap().unwrap().success);
+        }
     });
 }
 

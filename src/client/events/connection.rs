@@ -29,6 +29,13 @@ struct Current {
     channel: Option<Channel>,
 }
 
+/// A connection, and to which gateway it is.
+#[derive(Debug)]
+pub(super) struct Connected {
+    pub channel: Channel,
+    place: usize,
+}
+
 impl Gateways {
     pub(super) fn new(
         addresses: impl IntoIterator<Item = impl Into<String>>,
@@ -52,20 +59,21 @@ impl Gateways {
     }
 
     /// A connection to the gateway whose turn it is, or to the next one that takes it.
-    pub(super) async fn channel(&self) -> Result<Channel, EventsError> {
+    pub(super) async fn connect(&self) -> Result<Connected, EventsError> {
         let mut last = String::new();
         for _ in &self.0.gateways {
             let place = {
                 let current = self.current();
-                if let Some(channel) = &current.channel {
-                    return Ok(channel.clone());
+                let place = current.place;
+                if let Some(channel) = current.channel.clone() {
+                    return Ok(Connected { channel, place });
                 }
-                current.place
+                place
             };
             match self.0.gateways[place].connect().await {
                 Ok(channel) => {
-                    self.current().channel = Some(channel.clone());
-                    return Ok(channel);
+                    *self.current() = Current { place, channel: Some(channel.clone()) };
+                    return Ok(Connected { channel, place });
                 }
                 Err(error) => {
                     last = error;
@@ -80,10 +88,10 @@ impl Gateways {
         Err(EventsError::Unreachable { addresses: addresses.join(", "), last })
     }
 
-    /// The next one is to be asked.
-    pub(super) fn turn(&self) {
-        let place = self.current().place;
-        self.turn_from(place);
+    /// This one was of no use: the next one is to be asked, unless somebody who saw the same has turned to it already. What belongs together, such
+    /// as deliveries and their acknowledgements, so stays at one gateway.
+    pub(super) fn turn(&self, from: &Connected) {
+        self.turn_from(from.place);
     }
 
     fn turn_from(&self, place: usize) {
@@ -110,7 +118,12 @@ impl Gateways {
         let mut last = None;
         loop {
             let left = patience.saturating_sub(start.elapsed()).min(turn);
-            let asked = async { Ok::<_, EventsError>(ask(self.channel().await?, question.clone()).await) };
+            let mut place = self.current().place;
+            let asked = async {
+                let connected = self.connect().await?;
+                place = connected.place;
+                Ok::<_, EventsError>(ask(connected.channel, question.clone()).await)
+            };
             let words = match timeout(left, asked).await {
                 Ok(Ok(Ok(answer))) => return Ok(answer.into_inner()),
                 Ok(Ok(Err(status))) if is_passing(&status) => status.message().to_owned(),
@@ -126,7 +139,7 @@ impl Gateways {
                 return Err(EventsError::TimedOut { after: patience, last: words });
             }
             last = Some(words);
-            self.turn();
+            self.turn_from(place);
             sleep(PAUSE).await;
         }
     }

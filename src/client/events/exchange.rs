@@ -92,7 +92,12 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
             }
         }
         unanswered.retain(|_, waiting| !waiting.told.is_closed());
-        let Err(why) = stream(&gateways, &mut queue, &mut last, &mut unanswered).await else { return };
+        let connected = gateways.connect().await;
+        let ended = match &connected {
+            Ok(connected) => stream(connected.channel.clone(), &mut queue, &mut last, &mut unanswered).await,
+            Err(_) => Err(None),
+        };
+        let Err(why) = ended else { return };
         let lasting = match &why {
             Some(status) if !is_passing(status) => Some(EventsError::of(status)),
             _ => gateways.refusal(),
@@ -105,7 +110,7 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
             }
             None => {
                 tracing::debug!(?why, "a stream is made anew");
-                gateways.turn();
+                connected.iter().for_each(|connected| gateways.turn(connected));
                 sleep(PAUSE).await;
             }
         }
@@ -114,12 +119,11 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
 
 /// One stream, until it breaks, or there is nothing to be asked any more.
 async fn stream<E: Exchange>(
-    gateways: &Gateways,
+    channel: Channel,
     queue: &mut mpsc::Receiver<Waiting<E>>,
     last: &mut u64,
     unanswered: &mut BTreeMap<u64, Waiting<E>>,
 ) -> Result<(), Option<Status>> {
-    let channel = gateways.channel().await.map_err(|_| None)?;
     let (sender, questions) = mpsc::channel(IN_FLIGHT_MAX);
     for waiting in unanswered.values() {
         sender.send(waiting.question.clone()).await.map_err(|_| None)?;

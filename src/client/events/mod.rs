@@ -73,7 +73,7 @@ impl Events {
     }
 
     async fn connect_to(gateways: Gateways) -> Result<Self, EventsError> {
-        gateways.channel().await?;
+        gateways.connect().await?;
         Ok(Self(gateways))
     }
 
@@ -165,7 +165,7 @@ impl Events {
     /// # Errors
     /// [`EventsError::Unreachable`].
     pub async fn channel(&self) -> Result<Channel, EventsError> {
-        self.0.channel().await
+        self.0.connect().await.map(|connected| connected.channel)
     }
 
     /// Makes any call of the services in [`crate::gateway::proto`], one that may be made twice: again at the next gateway when it fails.

@@ -239,8 +239,17 @@ async fn run(
     out: mpsc::Sender<Result<Delivered, EventsError>>,
 ) {
     loop {
+        let connected = tokio::select! {
+            connected = gateways.connect() => connected,
+            () = out.closed() => return,
+        };
+        let taking = async {
+            let channel = connected.as_ref().map(|connected| connected.channel.clone());
+            let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+            take(channel, &mut wanted, &acks, &out).await
+        };
         let taken = tokio::select! {
-            taken = take(&gateways, &mut wanted, &acks, &out) => taken,
+            taken = taking => taken,
             () = out.closed() => return,
         };
         match taken {
@@ -257,19 +266,18 @@ async fn run(
                 tracing::debug!(%why, "a subscription is made anew");
             }
         }
-        gateways.turn();
+        connected.iter().for_each(|connected| gateways.turn(connected));
         sleep(PAUSE).await;
     }
 }
 
 /// One stream of deliveries, until it ends.
 async fn take(
-    gateways: &Gateways,
+    channel: Channel,
     wanted: &mut pb::SubscribeRequest,
     acks: &Asking<Acks>,
     out: &mpsc::Sender<Result<Delivered, EventsError>>,
 ) -> Result<(), Status> {
-    let channel = gateways.channel().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let (wishes, requests) = mpsc::channel(1);
     let wished = wishes.send(wanted.clone()).await;
     wished.map_err(|error| Status::unavailable(error.to_string()))?;
