@@ -98,6 +98,6 @@ impl IntervalSet {
 
     /// The first interval that ends with `number` or later: it holds it, or nothing does.
     fn reaching(&self, number: u64) -> Option<(u64, u64)> {
-        self.intervals.range(Bound::Included(&number)).next().map(|(last, first)| (*first, *last))
+        self.intervals.ceiling(&number).map(|(last, first)| (*first, *last))
     }
 }

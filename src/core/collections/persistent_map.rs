@@ -108,6 +108,11 @@ impl<K: Ord, V> PersistentMap<K, V> {
         self.get(key).is_some()
     }
 
+    /// The first entry from `from` on.
+    pub fn ceiling(&self, from: &K) -> Option<(&K, &V)> {
+        ceiling(&self.root, from)
+    }
+
     /// The entries from `from` on, ascending.
     pub fn range(&self, from: Bound<&K>) -> Iter<'_, K, V> {
         let mut iter = Iter { above: Vec::new(), leaf: [].iter().zip(&[]) };
@@ -142,7 +147,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         }
         let removed = remove(&mut self.root, key);
         self.len -= usize::from(removed.is_some());
-        if self.len == 0 {
+        if self.len == 0 && matches!(*self.root, Node::Branch { .. }) {
             *self = Self::default();
         }
         while let Node::Branch { children, .. } = &*self.root
@@ -180,6 +185,18 @@ fn child_of<K: Ord>(keys: &[K], key: &K) -> usize {
     keys.partition_point(|at| at <= key)
 }
 
+fn ceiling<'a, K: Ord, V>(node: &'a Node<K, V>, from: &K) -> Option<(&'a K, &'a V)> {
+    match node {
+        Node::Leaf { keys, values } => {
+            let place = keys.partition_point(|key| key < from);
+            keys.get(place).zip(values.get(place))
+        }
+        Node::Branch { keys, children } => {
+            children[child_of(keys, from)..].iter().find_map(|child| ceiling(child, from))
+        }
+    }
+}
+
 /// `is_last` tells that no keys of the map lie above those of `node`.
 fn insert<K: Ord + Clone, V: Clone>(
     node: &mut Arc<Node<K, V>>,
@@ -187,16 +204,12 @@ fn insert<K: Ord + Clone, V: Clone>(
     value: V,
     is_last: bool,
 ) -> Inserted<K, V> {
+    let is_highest = |keys: &[K]| is_last && keys.last().is_some_and(|last| *last < key);
+    let search = |keys: &[K]| if is_highest(keys) { Err(keys.len()) } else { keys.binary_search(&key) };
     match Arc::make_mut(node) {
-        Node::Leaf { keys, values } => match keys.binary_search(&key) {
+        Node::Leaf { keys, values } => match search(keys) {
             Ok(place) => (Some(core::mem::replace(&mut values[place], value)), None),
             Err(place) if keys.len() < NODE_MAX => {
-                // Where keys only rise, this leaf will be full: it is copied less often if it doubles.
-                if is_last && place == keys.len() && place == keys.capacity() {
-                    let more = place.max(ROOM_STEP).min(NODE_MAX - place);
-                    keys.reserve_exact(more);
-                    values.reserve_exact(more);
-                }
                 put(keys, place, key);
                 put(values, place, value);
                 (None, None)
@@ -207,6 +220,11 @@ fn insert<K: Ord + Clone, V: Clone>(
                 let (mut upper_keys, mut upper_values) = (keys.split_off(half), values.split_off(half));
                 keys.shrink_to_fit();
                 values.shrink_to_fit();
+                if is_last && place == NODE_MAX {
+                    // And so the next one will be full: it is not copied again and again while it grows.
+                    upper_keys.reserve_exact(NODE_MAX);
+                    upper_values.reserve_exact(NODE_MAX);
+                }
                 if place < half {
                     put(keys, place, key);
                     put(values, place, value);
@@ -219,7 +237,7 @@ fn insert<K: Ord + Clone, V: Clone>(
             }
         },
         Node::Branch { keys, children } => {
-            let place = child_of(keys, &key);
+            let place = if is_highest(keys) { keys.len() } else { child_of(keys, &key) };
             let is_last = is_last && place == keys.len();
             let (before, upper) = insert(&mut children[place], key, value, is_last);
             let Some((at, upper)) = upper else { return (before, None) };
@@ -264,8 +282,11 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Arc<Node<K, V>>, key: &K) -> Opti
             let place = keys.binary_search(key).ok()?;
             keys.remove(place);
             let value = values.remove(place);
-            give_room_back(keys);
-            give_room_back(values);
+            // A leaf that is taken from the front, as of a queue, will be gone soon.
+            if place > 0 {
+                give_room_back(keys);
+                give_room_back(values);
+            }
             Some(value)
         }
         Node::Branch { keys, children } => {

@@ -104,6 +104,19 @@ impl Numbered for Spread {
     fn number(&self) -> u128 {
         self.0
     }
+
+    fn fingerprint(&self) -> u8 {
+        self.0.to_le_bytes()[0] % 3
+    }
+}
+
+/// Keys that lie together somewhere, at even distances, and come rising, falling or scattered.
+fn run() -> impl Strategy<Value = Vec<Spread>> {
+    let shift = || prop::sample::select(&[0_u32, 3, 7, 12, 20, 64, 118][..]);
+    let stride = prop::sample::select(&[1_u128, 1023, 389][..]);
+    (0_u128..1024, shift(), shift(), 1_u128..1024, stride).prop_map(|(base, high, low, count, stride)| {
+        (0..count).map(|nth| Spread((base << high) ^ ((nth * stride % 1024) << low))).collect()
+    })
 }
 
 fn last(map: &RadixMap<Spread, u32>) -> Option<(&Spread, &u32)> {
@@ -124,6 +137,29 @@ proptest! {
     }
 
     #[test]
+    fn a_radix_map_of_many_levels_grows_and_shrinks_as_its_model(runs in prop::collection::vec(run(), 1..8)) {
+        let (mut map, mut model) = (RadixMap::default(), BTreeMap::new());
+        for (value, run) in runs.iter().enumerate() {
+            map.foresee(run);
+            for key in run {
+                prop_assert_eq!(map.insert(*key, value), model.insert(*key, value));
+            }
+            let middle = &run[run.len() / 2];
+            prop_assert!(map.behind(Some(middle)).eq(model.range((Bound::Excluded(middle), Bound::Unbounded))));
+            // Little is left of an earlier run: leaves are joined, and later runs come into these.
+            for key in runs[value / 2].chunks(20).flat_map(|keys| &keys[1..]) {
+                prop_assert_eq!(map.remove(key), model.remove(key));
+                prop_assert_eq!(map.first(), model.first_key_value());
+            }
+        }
+        let before = (map.clone(), model.clone());
+        while !map.is_empty() {
+            prop_assert_eq!(map.pop_first(), model.pop_first());
+        }
+        prop_assert!(model.is_empty() && map.first().is_none() && before.0.iter().eq(&before.1));
+    }
+
+    #[test]
     fn a_radix_map_finds_what_lies_between_two_numbers(
         keys in prop::collection::btree_set(0_u16..400, 0..300),
         ends in (0_u16..400, 0_u16..400),
@@ -137,9 +173,10 @@ proptest! {
         prop_assert_eq!(behind(None), keys.iter().copied().collect::<Vec<_>>());
         prop_assert_eq!(behind(Some(&Spread::of(from))), keys.range(from + 1..).copied().collect::<Vec<_>>());
         prop_assert_eq!(behind(Some(&Spread::of(to))), keys.range(to + 1..).copied().collect::<Vec<_>>());
-        let find = |wanted: u16| map.find(Spread::of(from).0, Spread::of(to).0, |_, key| *key == wanted);
+        let find = |wanted: u16| map.find(&Spread::of(from), &Spread::of(to), |_, key| *key == wanted);
         for key in 0..400 {
-            let is_there = keys.contains(&key) && (from..=to).contains(&key);
+            let is_alike = Spread::of(key).fingerprint() == Spread::of(from).fingerprint();
+            let is_there = is_alike && keys.contains(&key) && (from..=to).contains(&key);
             prop_assert_eq!(find(key).map(|(_, key)| *key), is_there.then_some(key));
         }
     }
@@ -220,6 +257,7 @@ proptest! {
         let model = |from: Bound<u16>| keys.range((from, Bound::Unbounded)).copied().collect::<Vec<_>>();
         prop_assert_eq!(range(Bound::Included(&from)), model(Bound::Included(from)));
         prop_assert_eq!(range(Bound::Excluded(&from)), model(Bound::Excluded(from)));
+        prop_assert_eq!(map.ceiling(&from).map(|(key, ())| key), keys.range(from..).next());
         prop_assert_eq!(range(Bound::Unbounded), model(Bound::Unbounded));
     }
 }

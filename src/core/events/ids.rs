@@ -229,8 +229,8 @@ impl Ids {
     }
 
     fn name_of(&self, tag: NameTag, offset: u64) -> Option<NameHash> {
-        let (first, last) = tag.numbers();
-        let found = self.names.find(first, last, |_, named| named.offset == offset);
+        let (first, last) = tag.names();
+        let found = self.names.find(&first, &last, |_, named| named.offset == offset);
         found.map(|(name, _)| *name)
     }
 

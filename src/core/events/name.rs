@@ -55,15 +55,20 @@ impl NameHash {
 }
 
 impl NameTag {
-    /// The lowest and the highest number that a name with this tag may have.
-    pub(in crate::events) fn numbers(self) -> (u128, u128) {
+    /// The lowest and the highest name with this tag.
+    pub(in crate::events) fn names(self) -> (NameHash, NameHash) {
         let first = u128::from(self.0) << 64;
-        (first, first | u128::from(u64::MAX))
+        (NameHash(first), NameHash(first | u128::from(u64::MAX)))
     }
 }
 
 impl Numbered for NameHash {
     fn number(&self) -> u128 {
         self.0
+    }
+
+    /// It is part of the tag, by which names are found as well.
+    fn fingerprint(&self) -> u8 {
+        self.tag().0.to_le_bytes()[0]
     }
 }

@@ -62,6 +62,10 @@ impl Numbered for Slot {
         let due = self.due_ms.cast_unsigned() ^ 1 << 63;
         u128::from(due) << 64 | u128::from(self.offset)
     }
+
+    fn fingerprint(&self) -> u8 {
+        self.offset.to_le_bytes()[0]
+    }
 }
 
 /// A time in milliseconds since the Unix epoch.
