@@ -28,7 +28,7 @@
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use chronon_core::codec::frame::{ProtocolVersion, write_frame};
+use chronon_core::codec::frame::{FRAME_HEADER_BYTES, ProtocolVersion, seal_frame};
 use chronon_core::codec::wire::{DecodeDerive, Encode, EncodeDerive};
 use chronon_core::codec::{self, BODY_BYTES_MAX};
 use chronon_core::engine::Sought;
@@ -162,28 +162,29 @@ pub struct Packer {
     version: ProtocolVersion,
     kind: u16,
     items: u64,
-    body: Vec<u8>,
+    /// Room for header and count, and the items.
+    frame: Vec<u8>,
 }
 
 impl Packer {
     /// Packs frames of this kind, whose items are encoded as this version has them.
     pub fn new(version: ProtocolVersion, kind: u16) -> Self {
-        Self { version, kind, items: 0, body: vec![0; COUNT_BYTES] }
+        Self { version, kind, items: 0, frame: vec![0; ITEMS_AT] }
     }
 
     /// Adds an item; writes the frame out to `out` first when it would grow too large. An item that no frame can hold
     /// is left out, and false comes back: senders bound theirs far below.
     pub fn push<T: Encode>(&mut self, item: &T, out: &mut Vec<u8>) -> bool {
-        let before = self.body.len();
-        codec::encode_to(item, &mut self.body);
-        if COUNT_BYTES + self.body.len() - before > BODY_BYTES_MAX {
-            self.body.truncate(before);
+        let before = self.frame.len();
+        codec::encode_to(item, &mut self.frame);
+        if COUNT_BYTES + self.frame.len() - before > BODY_BYTES_MAX {
+            self.frame.truncate(before);
             return false;
         }
-        if self.items > 0 && (self.body.len() > BODY_BYTES_TARGET || self.items == ITEMS_MAX) {
-            let first_of_the_next = self.body.split_off(before);
+        if self.bytes() > BODY_BYTES_TARGET || self.items == ITEMS_MAX {
+            let first_of_the_next = self.frame.split_off(before);
             self.finish(out);
-            self.body.extend_from_slice(&first_of_the_next);
+            self.frame.extend_from_slice(&first_of_the_next);
         }
         self.items += 1;
         true
@@ -191,29 +192,38 @@ impl Packer {
 
     /// Bytes waiting to be written out.
     pub fn bytes(&self) -> usize {
-        if self.items == 0 { 0 } else { self.body.len() }
+        if self.items == 0 { 0 } else { self.frame.len() - FRAME_HEADER_BYTES }
     }
 
-    /// Writes out what was collected, if anything was.
+    /// Writes out what was collected, if anything was. Where `out` is empty, nothing is copied.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         if self.items == 0 {
             return;
         }
-        self.body[..COUNT_BYTES].copy_from_slice(&self.items.to_le_bytes());
-        write_frame(self.version, self.kind, &self.body, out);
-        self.body.truncate(COUNT_BYTES);
-        self.body.shrink_to(BODY_BYTES_TARGET);
+        self.frame[FRAME_HEADER_BYTES..ITEMS_AT].copy_from_slice(&self.items.to_le_bytes());
+        seal_frame(self.version, self.kind, &mut self.frame);
+        if out.is_empty() {
+            std::mem::swap(out, &mut self.frame);
+        } else {
+            out.append(&mut self.frame);
+        }
+        self.frame.resize(ITEMS_AT, 0);
+        self.frame.shrink_to(BODY_BYTES_TARGET);
         self.items = 0;
     }
 }
 
 /// Appends a frame around the encoding of one value.
 pub fn write_one<T: Encode>(version: ProtocolVersion, kind: u16, value: &T, out: &mut Vec<u8>) {
-    write_frame(version, kind, &codec::encode(value), out);
+    let start = out.len();
+    out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
+    codec::encode_to(value, out);
+    seal_frame(version, kind, &mut out[start..]);
 }
 
 /// The list's length before its items.
 const COUNT_BYTES: usize = 8;
+const ITEMS_AT: usize = FRAME_HEADER_BYTES + COUNT_BYTES;
 /// A body takes no further item beyond this; one item alone may be longer.
 const BODY_BYTES_TARGET: usize = 1 << 20;
 /// Items in a body at most.

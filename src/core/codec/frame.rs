@@ -106,17 +106,27 @@ pub struct Frame {
 /// # Panics
 /// When `body` is longer than [`BODY_BYTES_MAX`]: senders bound their bodies.
 pub fn write_frame(version: ProtocolVersion, kind: u16, body: &[u8], out: &mut Vec<u8>) {
+    let start = out.len();
+    out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
+    out.extend_from_slice(body);
+    seal_frame(version, kind, &mut out[start..]);
+}
+
+/// Makes a frame of a body that lies behind room for its header, without copying it.
+///
+/// # Panics
+/// As [`write_frame`], and when there is no such room.
+pub fn seal_frame(version: ProtocolVersion, kind: u16, frame: &mut [u8]) {
+    let (header, body) = frame.split_at_mut(FRAME_HEADER_BYTES);
     assert!(body.len() <= BODY_BYTES_MAX, "a sender bounds its bodies");
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
-    let start = out.len();
-    out.extend_from_slice(&MAGIC);
-    out.extend_from_slice(&version.number().to_le_bytes());
-    out.extend_from_slice(&kind.to_le_bytes());
-    out.extend_from_slice(&length.to_le_bytes());
-    out.extend_from_slice(&crc32c::crc32c(body).to_le_bytes());
-    let checksum = crc32c::crc32c(&out[start..]);
-    out.extend_from_slice(&checksum.to_le_bytes());
-    out.extend_from_slice(body);
+    header[..4].copy_from_slice(&MAGIC);
+    header[4..6].copy_from_slice(&version.number().to_le_bytes());
+    header[6..8].copy_from_slice(&kind.to_le_bytes());
+    header[8..12].copy_from_slice(&length.to_le_bytes());
+    header[12..16].copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
+    let checksum = crc32c::crc32c(&header[..16]);
+    header[16..].copy_from_slice(&checksum.to_le_bytes());
 }
 
 /// Cuts the next frame from the front of `stream`; `None` until all of it has arrived.

@@ -80,13 +80,12 @@ notation_enum!(Outcome {
 #[derive(Debug, Default)]
 pub struct Batch {
     writer: ByteWriter,
-    commands: u32,
 }
 
 impl Batch {
     /// An empty one with room for so many bytes; it takes more.
     pub fn with_room(bytes: usize) -> Self {
-        Self { writer: ByteWriter::with_capacity(bytes), commands: 0 }
+        Self { writer: ByteWriter::with_capacity(bytes) }
     }
 
     /// Adds a command.
@@ -99,17 +98,6 @@ impl Batch {
         };
         self.writer.u128(command.client.get()).u64(command.session.get()).u64(command.number.get());
         self.writer.u32(length).put(command.body.as_slice());
-        self.commands += 1;
-    }
-
-    /// Commands so far.
-    pub fn commands(&self) -> u32 {
-        self.commands
-    }
-
-    /// Bytes so far.
-    pub fn bytes(&self) -> usize {
-        self.writer.as_slice().len()
     }
 
     /// The payload.

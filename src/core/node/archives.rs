@@ -211,9 +211,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let sought = Sought { room: sought.room.min(LOOK_UP_ROOM_MAX), ..sought };
         let at = sought.at;
         let is_archived = self.engine.archive_reaches(id, at);
+        let is_in_memory = |Group { replica, .. }: &Group<A>| matches!(at, At::Op(op) if op <= replica.applied() && replica.committed_entry(op).is_some());
         let found = match self.group(id) {
             None => Found::Refused,
-            Some(_) if is_archived && at != At::Op(Op::GENESIS) => {
+            Some(group) if is_archived && at != At::Op(Op::GENESIS) && !is_in_memory(group) => {
                 let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
                 let is_begun = self.engine.look_up(route.0, id, sought, out);
                 self.emit_disk_ops(effects);

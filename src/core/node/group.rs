@@ -351,29 +351,28 @@ impl<A: ChrApplication> Group<A> {
             self.replica.propose(turn, time, EntryKind::SideEffects, payload);
             return;
         }
-        let mut batch = Batch::with_room(self.batch_bytes(turn.limits));
-        while let Some(command) = self.queue.front() {
-            let bytes = batch.bytes() + COMMAND_OVERHEAD_BYTES + command.body.as_slice().len();
-            let full = batch.commands() >= turn.limits.batch_commands_max
-                || bytes > usize_of(u64::from(turn.limits.batch_bytes_max));
-            if full && batch.commands() > 0 {
-                turn.marks.hit(Mark::BatchFull);
-                break;
-            }
-            batch.push(command);
-            self.queue.pop_front();
+        let (commands, bytes) = self.next_batch(turn.limits);
+        if commands < self.queue.len() {
+            turn.marks.hit(Mark::BatchFull);
         }
-        if batch.commands() > 0 {
+        if commands > 0 {
+            let mut batch = Batch::with_room(bytes);
+            self.queue.drain(..commands).for_each(|command| batch.push(&command));
             self.replica.propose(turn, time, EntryKind::Commands, batch.finish());
         }
     }
 
-    /// How long the next batch will be, if all commands are as long as the first.
-    fn batch_bytes(&self, limits: &Limits) -> usize {
-        let first =
-            self.queue.front().map_or(0, |first| COMMAND_OVERHEAD_BYTES + first.body.as_slice().len());
-        let commands = self.queue.len().min(usize_of(u64::from(limits.batch_commands_max)));
-        (commands * first).min(usize_of(u64::from(limits.batch_bytes_max)))
+    /// How many commands the next batch takes, and its bytes: the log keeps whatever room it was made with.
+    fn next_batch(&self, limits: &Limits) -> (usize, usize) {
+        let (mut commands, mut bytes) = (0, 0);
+        for command in self.queue.iter().take(usize_of(u64::from(limits.batch_commands_max))) {
+            let with_it = bytes + COMMAND_OVERHEAD_BYTES + command.body.as_slice().len();
+            if commands > 0 && u64_of(with_it) > u64::from(limits.batch_bytes_max) {
+                break;
+            }
+            (commands, bytes) = (commands + 1, with_it);
+        }
+        (commands, bytes)
     }
 
     /// Applies what is committed and answers the clients that wait for it; turns them away when the group is led

@@ -26,6 +26,15 @@ impl Hash {
 
     /// The hash of several pieces, one after the other.
     pub fn of_pieces(pieces: &[&[u8]]) -> Self {
+        // To set a hasher up takes about as long as to hash a block.
+        if pieces.iter().map(|piece| piece.len()).sum::<usize>() <= JOINED_BYTES_MAX {
+            let (mut joined, mut end) = ([0; JOINED_BYTES_MAX], 0);
+            for piece in pieces {
+                joined[end..end + piece.len()].copy_from_slice(piece);
+                end += piece.len();
+            }
+            return Self::of(&joined[..end]);
+        }
         let mut hasher = blake3::Hasher::new();
         for piece in pieces {
             hasher.update(piece);
@@ -77,3 +86,6 @@ impl Notation for Hash {
 }
 
 notation_text!(Hash);
+
+/// Pieces that are no longer in all are put together before they are hashed.
+const JOINED_BYTES_MAX: usize = 2 * blake3::BLOCK_LEN;
