@@ -26,6 +26,11 @@ impl<T> Batches<T> {
         self.held.is_some()
     }
 
+    /// Nothing more is taken in; what waits is still to be had.
+    pub(super) fn close(&mut self) {
+        self.queue.close();
+    }
+
     /// Takes what waits, as much as one command holds.
     pub(super) fn take(&mut self) -> Vec<T> {
         let mut batch = Vec::new();

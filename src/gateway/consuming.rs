@@ -40,7 +40,7 @@ pub(super) struct Subscription {
 #[derive(Debug)]
 pub(super) struct Delivered {
     pub partition: Partition,
-    pub membership: Membership,
+    pub membership: Arc<Membership>,
     pub delivery: Delivery,
     /// How long it may be open.
     pub ack_timeout: Nanos,
@@ -88,8 +88,11 @@ impl Consuming {
         gate: Arc<Gate>,
         out: mpsc::Sender<Result<Delivered, Refused>>,
     ) {
-        let membership =
-            Membership { partition: partition.id, group: wanted.group.clone(), member: wanted.member };
+        let membership = Arc::new(Membership {
+            partition: partition.id,
+            group: wanted.group.clone(),
+            member: wanted.member,
+        });
         let _guest = self.leaving.enter();
         self.metrics.members.inc();
         let begun = Mutex::default();
@@ -158,7 +161,7 @@ impl Consuming {
         &self,
         partition: &Partition,
         mut wanted: Subscription,
-        membership: &Membership,
+        membership: &Arc<Membership>,
         gate: &Gate,
         (out, begun): (&mpsc::Sender<Result<Delivered, Refused>>, &Mutex<GrantPlace>),
     ) -> Result<(), Refused> {
@@ -197,7 +200,7 @@ impl Consuming {
                 if let Some(traced) = Traced::of(&event) {
                     traced.delivered(partition, &wanted.group, &delivery);
                 }
-                let (partition, membership) = (partition.clone(), membership.clone());
+                let (partition, membership) = (partition.clone(), Arc::clone(membership));
                 let ack_timeout = options.ack_timeout;
                 let delivered =
                     Delivered { partition, membership, delivery, ack_timeout, accepted, event, heard };
@@ -268,7 +271,7 @@ impl Consuming {
     async fn stay(&self, membership: &Membership) -> Result<(), Refused> {
         loop {
             sleep(Duration::from_nanos(LEASE.as_nanos() / 3)).await;
-            match self.settling.settle(membership, None).await {
+            match self.settling.settle(membership, Vec::new()).await {
                 // Whoever delivers attaches again.
                 Ok(_) | Err(Refused::NotAMember) => {}
                 Err(error) => tracing::debug!(%error, "a member's lease is not renewed"),

@@ -48,8 +48,8 @@ pub(super) enum Entry {
 struct Open {
     /// Until when each has its room, and how long that is after its consumer's last word.
     leases: BTreeMap<Place, (Instant, Duration)>,
-    /// The same by time.
-    ends: BTreeSet<(Instant, Place)>,
+    /// None of them ends earlier. Nearly all are settled long before, so they are not kept in the order of their ends.
+    soonest: Option<Instant>,
     /// So many more may enter.
     left: u64,
 }
@@ -111,7 +111,9 @@ impl Gate {
 
     fn leave(&self, places: impl Iterator<Item = Place>) {
         let mut open = lock(&self.open);
-        places.for_each(|place| open.forget(place));
+        for place in places {
+            open.leases.remove(&place);
+        }
         drop(open);
         self.changed.notify_waiters();
     }
@@ -134,7 +136,7 @@ impl Open {
     /// Lets a delivery in if there is room.
     ///
     /// # Errors
-    /// When the first of those that are here has to go.
+    /// When the first of those that are here may have to go.
     fn admit(
         &mut self,
         place: Place,
@@ -142,42 +144,25 @@ impl Open {
         credits: usize,
         now: Instant,
     ) -> Result<Entry, Instant> {
-        while let Some((end, ended)) = self.ends.first().copied().filter(|(end, _)| *end <= now) {
-            self.ends.remove(&(end, ended));
-            self.leases.remove(&ended);
+        if self.soonest.is_some_and(|end| end <= now) {
+            self.leases.retain(|_, (end, _)| *end > now);
+            self.soonest = self.leases.values().map(|(end, _)| *end).min();
         }
-        let is_news = !self.leases.contains_key(&place);
-        if is_news && self.left == 0 {
-            return Ok(Entry::Over);
+        let is_full = self.leases.len() >= credits;
+        if (is_full || self.left == 0) && !self.leases.contains_key(&place) {
+            return self.soonest.filter(|_| self.left > 0).map_or(Ok(Entry::Over), Err);
         }
-        match self.ends.first() {
-            Some((end, _)) if is_news && self.leases.len() >= credits => Err(*end),
-            _ => {
-                self.left -= u64::from(is_news);
-                self.set(place, lease);
-                Ok(Entry::Open)
-            }
-        }
-    }
-
-    fn set(&mut self, place: Place, lease: (Instant, Duration)) {
-        self.forget(place);
-        self.leases.insert(place, lease);
-        self.ends.insert((lease.0, place));
-    }
-
-    fn forget(&mut self, place: Place) {
-        if let Some((end, _)) = self.leases.remove(&place) {
-            self.ends.remove(&(end, place));
-        }
+        self.left -= u64::from(self.leases.insert(place, lease).is_none());
+        self.soonest = Some(self.soonest.map_or(lease.0, |end| end.min(lease.0)));
+        Ok(Entry::Open)
     }
 }
 
 impl Gates {
     /// The gate of a stream that begins, and is for so many deliveries in all. An earlier stream of the member hears that it is replaced.
     pub(super) fn open(&self, member: MemberId, credits: u32, most: u64) -> Arc<Gate> {
-        let credits = usize::try_from(credits).unwrap_or(usize::MAX);
-        let open = Open { leases: BTreeMap::new(), ends: BTreeSet::new(), left: most };
+        let credits = usize::try_from(credits.max(1)).unwrap_or(usize::MAX);
+        let open = Open { leases: BTreeMap::new(), soonest: None, left: most };
         let (open, changed) = (Mutex::new(open), Notify::new());
         let (waiting, is_replaced) = (watch::Sender::new(0), watch::Sender::new(false));
         let gate = Arc::new(Gate { credits, open, changed, waiting, is_replaced });
@@ -201,8 +186,8 @@ impl Gates {
         let Some(gate) = self.gate(member) else { return };
         let mut open = lock(&gate.open);
         for place in places {
-            if let Some((_, lease)) = open.leases.get(&place).copied() {
-                open.set(place, (Instant::now() + lease, lease));
+            if let Some((end, lease)) = open.leases.get_mut(&place) {
+                *end = Instant::now() + *lease;
             }
         }
     }

@@ -192,6 +192,7 @@ pub fn start(
             .add_service(health);
         let server = Server::builder()
             .max_concurrent_streams(CALLS_MAX)
+            .max_frame_size(FRAME_BYTES_MAX)
             .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
             .add_routes(routes);
@@ -292,6 +293,8 @@ impl Gateway {
 
 /// Calls of one connection at once, streams among them: who makes more waits.
 const CALLS_MAX: u32 = 4096;
+/// Of HTTP/2, where 16 KiB is usual: each frame is a system call of the client, and a batch is to be one.
+const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// Whoever is behind a connection that says nothing is asked whether it is there,
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(20);
 /// and taken to be gone without an answer.

@@ -1,10 +1,10 @@
 //! What was published, read back from the log: states hold only where it is.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use chronon_core::codec;
-use chronon_core::events::{EventsCommand, NewEvent, Stored, published_in};
+use chronon_core::events::{EventsCommand, NewEvent, PublishedEvents, Stored};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
@@ -17,9 +17,21 @@ pub(super) struct Payloads {
     cache: Mutex<Cache>,
 }
 
-/// An entry of the log: by command, its events and when they were accepted.
+/// An entry of the log.
 #[derive(Debug)]
-struct Accepted(Vec<Vec<(Timestamp, NewEvent)>>);
+struct Accepted {
+    at: Timestamp,
+    /// Each is looked into when one of its events is wanted: many are for consumers at other nodes.
+    commands: Vec<(Blob, OnceLock<Events>)>,
+}
+
+/// The events of a command.
+#[derive(Debug)]
+enum Events {
+    Published(PublishedEvents),
+    /// With when each was accepted.
+    Others(Vec<(Timestamp, NewEvent)>),
+}
 
 #[derive(Debug, Default)]
 struct Cache {
@@ -57,10 +69,8 @@ impl Payloads {
             Some(entry) => entry,
             None => self.look_up(group, stored.op, room).await?,
         };
-        let events = entry.0.get(stored.index as usize);
-        let event = events.and_then(|events| events.get(stored.item as usize));
-        event
-            .cloned()
+        entry
+            .event(stored)
             .ok_or_else(|| Refused::Unavailable(format!("group {group} has no event at {stored:?}")))
     }
 
@@ -91,9 +101,23 @@ impl Payloads {
 impl Accepted {
     /// None of an entry that holds no commands.
     fn of(entry: &Entry) -> Option<Self> {
-        let at = entry.header().timestamp();
+        let commands = commands(entry.payload()).map(|command| Some((command.ok()?.body, OnceLock::new())));
+        Some(Self { at: entry.header().timestamp(), commands: commands.collect::<Option<_>>()? })
+    }
+
+    fn event(&self, Stored { index, item, .. }: Stored) -> Option<(Timestamp, NewEvent)> {
+        let (body, events) = self.commands.get(index as usize)?;
+        match events.get_or_init(|| Events::of(body, self.at)) {
+            Events::Published(events) => events.get(item as usize).map(|event| (self.at, event)),
+            Events::Others(events) => events.get(item as usize).cloned(),
+        }
+    }
+}
+
+impl Events {
+    fn of(Blob(body): &Blob, at: Timestamp) -> Self {
         let now = |events: Vec<NewEvent>| events.into_iter().map(|event| (at, event)).collect();
-        let others = |body: &[u8]| match codec::decode(body) {
+        let others = || match codec::decode(body) {
             Ok(EventsCommand::Occur { events, .. }) => now(events),
             Ok(EventsCommand::Recur { event, .. }) => now(vec![event]),
             Ok(EventsCommand::Forward { events, .. }) => {
@@ -107,9 +131,7 @@ impl Accepted {
             }
             _ => Vec::new(),
         };
-        let events = |Blob(body): &Blob| published_in(body).map_or_else(|| others(body), now);
-        let events = commands(entry.payload()).map(|command| Some(events(&command.ok()?.body)));
-        events.collect::<Option<_>>().map(Self)
+        PublishedEvents::of(body).map_or_else(|| Self::Others(others()), Self::Published)
     }
 }
 

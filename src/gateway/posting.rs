@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use super::consuming::{Consuming, Delivered, Subscription};
 use super::forwarding::Forwarding;
 use super::publishing::Publishing;
-use super::settling::End;
+use super::settling::Ends;
 use super::signature;
 use super::taps::Tap;
 use super::topics::{Partition, Refused};
@@ -194,7 +194,7 @@ impl Posting {
         forwarding: Option<Arc<Forwarding>>,
         delivered: Delivered,
     ) {
-        let membership = delivered.membership.clone();
+        let membership = Arc::clone(&delivered.membership);
         let (grant, attempt) = (delivered.delivery.grant, delivered.delivery.attempt);
         let settlement = |disposition| Settlement { seq: grant.seq, attempt, granted: grant.op, disposition };
         let goes_on = Duration::from_nanos(delivered.ack_timeout.as_nanos() / 3);
@@ -213,10 +213,10 @@ impl Posting {
                 () = sleep(goes_on) => {}
             }
             // It is not its receiver's fault that it waits here: no attempt is spent by that.
-            match self.consuming.settling.settle(&membership, Some(settlement(Disposition::InProgress))).await
+            match self.consuming.settling.settle(&membership, vec![settlement(Disposition::InProgress)]).await
             {
-                Ok(End { settled: Settled::Done, .. }) => {}
-                Ok(End { settled: Settled::Stale { .. }, .. }) | Err(Refused::NotAMember) => return,
+                Ok(Ends { settled, .. }) if settled == [Settled::Done] => {}
+                Ok(_) | Err(Refused::NotAMember) => return,
                 Err(error) => tracing::debug!(%error, "a post that waits is not prolonged"),
             }
         };
@@ -232,8 +232,8 @@ impl Posting {
         drop(room);
         tap.leave(leave, has_answered);
         self.metrics.posted(result);
-        match self.consuming.settling.settle(&membership, Some(settlement(disposition))).await {
-            Ok(End { in_hand, .. }) => forwarding.iter().for_each(|forwarding| forwarding.hear(in_hand)),
+        match self.consuming.settling.settle(&membership, vec![settlement(disposition)]).await {
+            Ok(Ends { in_hand, .. }) => forwarding.iter().for_each(|forwarding| forwarding.hear(in_hand)),
             Err(error) => {
                 tracing::debug!(%error, group = membership.group, "a post is not settled, and will be made again");
             }

@@ -159,7 +159,7 @@ impl Pulling {
         claimed: &mut Vec<Delivered>,
     ) {
         let (group, member) = (wanted.group.clone(), wanted.member);
-        let membership = Membership { partition: partition.id, group, member };
+        let membership = Arc::new(Membership { partition: partition.id, group, member });
         let heard = Instant::now();
         for delivery in granted.deliveries {
             match self.payloads.next(partition.group, delivery.stored).await {
@@ -168,7 +168,7 @@ impl Pulling {
                 }
                 Ok((accepted, event)) => {
                     self.metrics.delivered(delivery.attempt, late(accepted, delivery.due_ms));
-                    let (partition, membership) = (partition.clone(), membership.clone());
+                    let (partition, membership) = (partition.clone(), Arc::clone(&membership));
                     let ack_timeout = options.ack_timeout;
                     claimed.push(Delivered {
                         partition,

@@ -10,6 +10,7 @@ use chronon_core::events::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use super::batches::Batches;
 use super::gate::Gates;
 use super::topics::{Partition, Refused, Topics};
 
@@ -31,19 +32,20 @@ pub(super) struct Settling {
 
 #[derive(Debug)]
 struct Waiting {
-    /// None says only that the member is there.
-    settlement: Option<Settlement>,
-    told: oneshot::Sender<Result<End, Refused>>,
+    /// None at all say only that the member is there.
+    settlements: Vec<Settlement>,
+    told: oneshot::Sender<Result<Ends, Refused>>,
 }
 
-/// A settlement on its way.
+/// Settlements on their way.
 #[derive(Debug)]
-pub(super) struct Begun(oneshot::Receiver<Result<End, Refused>>);
+pub(super) struct Begun(oneshot::Receiver<Result<Ends, Refused>>);
 
-/// What became of a settlement, and how far its consumer group is.
+/// What became of settlements, and how far their consumer group is.
 #[derive(Debug)]
-pub(super) struct End {
-    pub settled: Settled,
+pub(super) struct Ends {
+    /// In their order.
+    pub settled: Vec<Settled>,
     /// Everything below this place of the ready sequence is settled or dead.
     pub floor: u64,
     /// Nothing below this place is in hand, as of its op.
@@ -55,23 +57,23 @@ impl Settling {
         Arc::new(Self { topics, ways: Mutex::default(), gates: Gates::default() })
     }
 
-    /// Settles a delivery.
+    /// Settles deliveries.
     pub(super) async fn settle(
         self: &Arc<Self>,
         of: &Membership,
-        settlement: Option<Settlement>,
-    ) -> Result<End, Refused> {
-        self.begin(of, settlement).await?.end().await
+        settlements: Vec<Settlement>,
+    ) -> Result<Ends, Refused> {
+        self.begin(of, settlements).await?.end().await
     }
 
-    /// Puts a settlement on its way, which it goes whether anybody waits for its end or not.
+    /// Puts settlements on their way, which they go whether anybody waits for their ends or not.
     pub(super) async fn begin(
         self: &Arc<Self>,
         of: &Membership,
-        settlement: Option<Settlement>,
+        settlements: Vec<Settlement>,
     ) -> Result<Begun, Refused> {
         let (told, answer) = oneshot::channel();
-        let mut waiting = Waiting { settlement, told };
+        let mut waiting = Waiting { settlements, told };
         // A way that was closed for want of use is made again.
         loop {
             let way = self.way(of).await?;
@@ -95,7 +97,7 @@ impl Settling {
     async fn answer(self: &Arc<Self>, of: &Membership, delivery: &Delivery, disposition: Disposition) {
         let Delivery { grant: GrantPlace { op, seq }, attempt, .. } = *delivery;
         let settlement = Settlement { seq, attempt, granted: op, disposition };
-        if let Err(error) = self.begin(of, Some(settlement)).await {
+        if let Err(error) = self.begin(of, vec![settlement]).await {
             tracing::debug!(%error, partition = of.partition, seq, "a delivery that nobody is to see is still open");
         }
     }
@@ -111,7 +113,7 @@ impl Settling {
                 "{WAYS_MAX} members of consumer groups settle deliveries here already; try again later"
             )));
         }
-        let (sender, queue) = mpsc::channel(QUEUE_MAX);
+        let (sender, queue) = Batches::new(|waiting: &Waiting| waiting.settlements.len() * SETTLEMENT_BYTES);
         tokio::spawn(run(Arc::clone(self), partition, of.clone(), queue));
         ways.insert(of.clone(), sender.clone());
         Ok(sender)
@@ -123,70 +125,64 @@ impl Settling {
 }
 
 impl Begun {
-    /// Waits for what becomes of it.
-    pub(super) async fn end(self) -> Result<End, Refused> {
+    /// Waits for what becomes of them.
+    pub(super) async fn end(self) -> Result<Ends, Refused> {
         self.0.await.map_err(|_| Refused::Unavailable("the gateway stops".to_owned()))?
     }
 }
 
-async fn run(
-    settling: Arc<Settling>,
-    partition: Partition,
-    of: Membership,
-    mut queue: mpsc::Receiver<Waiting>,
-) {
-    let mut waiting = Vec::new();
-    while let Ok(count @ 1..) = timeout(IDLE, queue.recv_many(&mut waiting, SETTLEMENTS_MAX)).await {
-        tracing::trace!(count, "settlements");
-        let (settlements, told): (Vec<_>, Vec<_>) =
-            waiting.drain(..).map(|waiting| (waiting.settlement, waiting.told)).unzip();
-        let command = EventsCommand::Settle {
-            topic: partition.topic.name.clone(),
-            group: of.group.clone(),
-            member: of.member,
-            settlements: settlements.iter().flatten().cloned().collect(),
-            after: None,
-        };
-        let answer = match settling.topics.command(&partition, &command).await {
-            Ok((_, EventsAnswer::Settled { results, floor, in_hand, .. })) => Ok((results, floor, in_hand)),
-            Ok((_, other)) => Err(Refused::Unavailable(format!("settlements were answered with {other:?}"))),
-            Err(refused) => Err(refused),
-        };
-        match answer {
-            Ok((results, floor, in_hand)) => {
-                let goes_on = |settlement: &&Settlement| settlement.disposition == Disposition::InProgress;
-                let (go_on, ended): (Vec<_>, Vec<_>) = settlements.iter().flatten().partition(goes_on);
-                let place = |settlement: &Settlement| {
-                    (of.partition, GrantPlace { op: settlement.granted, seq: settlement.seq })
-                };
-                settling.gates.settled(of.member, ended.into_iter().map(place));
-                settling.gates.prolonged(of.member, go_on.into_iter().map(place));
-                let mut results = results.into_iter();
-                for (settlement, told) in settlements.iter().zip(told) {
-                    let settled = settlement.as_ref().and_then(|_| results.next()).unwrap_or(Settled::Done);
-                    let _nobody_waits = told.send(Ok(End { settled, floor, in_hand }));
-                }
-            }
-            Err(refused) => {
-                for told in told {
-                    let _nobody_waits = told.send(Err(refused.clone()));
-                }
-            }
-        }
+async fn run(settling: Arc<Settling>, partition: Partition, of: Membership, mut batches: Batches<Waiting>) {
+    while timeout(IDLE, batches.wait()).await == Ok(true) {
+        send(&settling, &partition, &of, batches.take()).await;
     }
     // Closed before it is forgotten: what comes now is given back to its sender, who makes another way.
-    queue.close();
+    batches.close();
     settling.ways().remove(&of);
-    while let Some(late) = queue.recv().await {
-        let _nobody_waits = late.told.send(Err(Refused::Unavailable("try again".to_owned())));
+    while batches.wait().await {
+        send(&settling, &partition, &of, batches.take()).await;
+    }
+}
+
+/// Makes one command of all that waits, and tells each what became of its part.
+async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiting: Vec<Waiting>) {
+    let settlements = || waiting.iter().flat_map(|waiting| &waiting.settlements);
+    let command = EventsCommand::Settle {
+        topic: partition.topic.name.clone(),
+        group: of.group.clone(),
+        member: of.member,
+        settlements: settlements().cloned().collect(),
+        after: None,
+    };
+    let mut answer = match settling.topics.command(partition, &command).await {
+        Ok((_, EventsAnswer::Settled { results, floor, in_hand, .. })) => {
+            Ok((results.into_iter(), floor, in_hand))
+        }
+        Ok((_, other)) => Err(Refused::Unavailable(format!("settlements were answered with {other:?}"))),
+        Err(refused) => Err(refused),
+    };
+    if answer.is_ok() {
+        let goes_on = |settlement: &&Settlement| settlement.disposition == Disposition::InProgress;
+        let place = |settlement: &Settlement| {
+            (of.partition, GrantPlace { op: settlement.granted, seq: settlement.seq })
+        };
+        settling.gates.settled(of.member, settlements().filter(|settlement| !goes_on(settlement)).map(place));
+        settling.gates.prolonged(of.member, settlements().filter(goes_on).map(place));
+    }
+    for Waiting { settlements, told } in waiting {
+        let _nobody_waits = told.send(match &mut answer {
+            Ok((results, floor, in_hand)) => Ok(Ends {
+                settled: results.take(settlements.len()).collect(),
+                floor: *floor,
+                in_hand: *in_hand,
+            }),
+            Err(refused) => Err(refused.clone()),
+        });
     }
 }
 
 /// Members that have said something lately, at most: an acknowledgement may name any member.
 const WAYS_MAX: usize = 20_000;
-/// Settlements that wait, at most: who settles more waits.
-const QUEUE_MAX: usize = 4096;
-/// Of one command.
-const SETTLEMENTS_MAX: usize = 1024;
+/// What a settlement counts for in a command, with some words on why: so one has 1,024 at most.
+const SETTLEMENT_BYTES: usize = 256;
 /// A way that nobody takes for so long is closed.
 const IDLE: Duration = Duration::from_secs(60);

@@ -79,6 +79,7 @@ pub fn encode_to<T: wire::Encode>(value: &T, out: &mut Vec<u8>) {
 struct Appender<'a>(&'a mut Vec<u8>);
 
 impl wire::Writer for Appender<'_> {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), wire::error::EncodeError> {
         self.0.extend_from_slice(bytes);
         Ok(())
@@ -99,6 +100,17 @@ pub fn decode<T: wire::Decode<()>>(bytes: &[u8]) -> Result<T, CodecError> {
 /// As [`decode`].
 pub fn decode_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, CodecError> {
     whole(bytes, |bytes| bincode::borrow_decode_from_slice(bytes, CONFIG))
+}
+
+/// The same of a value at the front of `bytes`, which are what follows it from then on.
+///
+/// # Errors
+/// [`CodecError::Malformed`].
+pub fn take_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &mut &'a [u8]) -> Result<T, CodecError> {
+    let read = bincode::borrow_decode_from_slice(bytes, CONFIG);
+    let (value, used) = read.map_err(|error| CodecError::Malformed(error.to_string()))?;
+    *bytes = &bytes[used..];
+    Ok(value)
 }
 
 fn whole<'a, T>(

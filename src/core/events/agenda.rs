@@ -32,34 +32,74 @@ pub(in crate::events) enum Alarm {
     Close { topic: u32 },
 }
 
+impl Alarm {
+    /// The first alarm of the run that it belongs to, and its bit there.
+    fn in_run(mut self) -> (Self, u64) {
+        let place =
+            self.seq().map_or(0, |seq| core::mem::replace(seq, *seq - *seq % RUN_ALARMS) % RUN_ALARMS);
+        (self, 1 << place)
+    }
+
+    fn seq(&mut self) -> Option<&mut u64> {
+        match self {
+            Self::Rested { seq, .. } | Self::Unsettled { seq, .. } | Self::Expires { seq, .. } => Some(seq),
+            Self::Due { .. }
+            | Self::Silent { .. }
+            | Self::Grant { .. }
+            | Self::Retain { .. }
+            | Self::Plan { .. }
+            | Self::Close { .. } => None,
+        }
+    }
+}
+
 /// All alarms, the next one first; and what waits for somebody outside.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Agenda {
-    alarms: PersistentMap<(Timestamp, Alarm), ()>,
+    /// Alarms of neighbours in the ready sequence that are alike otherwise are a run, with a bit for each: what is granted together
+    /// times out together.
+    alarms: PersistentMap<(Timestamp, Alarm), u64>,
     /// By topic and number: recurring schedules that want a plan.
     unplanned: BTreeSet<(u32, u32)>,
 }
 
 impl Agenda {
     pub(in crate::events) fn set(&mut self, at: Timestamp, alarm: Alarm) {
-        self.alarms.insert((at, alarm), ());
+        let (run, bit) = alarm.in_run();
+        match self.alarms.get_mut(&(at, run)) {
+            Some(bits) => *bits |= bit,
+            None => {
+                self.alarms.insert((at, run), bit);
+            }
+        }
     }
 
     /// # Panics
     /// When it was not set: then the agenda does not follow from the state any more.
     pub(in crate::events) fn clear(&mut self, at: Timestamp, alarm: Alarm) {
-        assert!(self.alarms.remove(&(at, alarm)).is_some(), "{alarm:?} at {at} is on the agenda");
+        let (run, bit) = alarm.in_run();
+        let Some(bits) = self.alarms.get_mut(&(at, run)).filter(|bits| **bits & bit != 0) else {
+            panic!("{alarm:?} at {at} is on the agenda");
+        };
+        *bits ^= bit;
+        if *bits == 0 {
+            self.alarms.remove(&(at, run));
+        }
     }
 
     /// Takes the next alarm that is due, and when it was.
     pub(in crate::events) fn take_due(&mut self, now: Timestamp) -> Option<(Timestamp, Alarm)> {
-        self.alarms.first().filter(|((at, _), ())| *at <= now)?;
-        self.alarms.pop_first().map(|(entry, ())| entry)
+        let (&(at, mut alarm), bits) = self.alarms.first().filter(|((at, _), _)| *at <= now)?;
+        if let Some(seq) = alarm.seq() {
+            *seq += u64::from(bits.trailing_zeros());
+        }
+        self.clear(at, alarm);
+        Some((at, alarm))
     }
 
     /// When the next one is due.
     pub(in crate::events) fn next(&self) -> Option<Timestamp> {
-        self.alarms.first().map(|((at, _), ())| *at)
+        self.alarms.first().map(|((at, _), _)| *at)
     }
 
     pub(in crate::events) fn want_plan(&mut self, topic: u32, schedule: u32) {
@@ -74,3 +114,6 @@ impl Agenda {
         self.unplanned.iter().copied()
     }
 }
+
+/// As many as a word has bits.
+const RUN_ALARMS: u64 = 64;

@@ -59,22 +59,42 @@ impl EventInPlace<'_> {
     }
 }
 
-/// The events of a command that publishes some, with `body` in the log; `None` of any other. Their payloads stay where they are.
-pub fn published_in(body: &Bytes) -> Option<Vec<NewEvent>> {
-    let PublishInPlace { events, .. } = PublishInPlace::read(body)?.ok()?;
-    let of = |event: EventInPlace<'_>| NewEvent {
-        name: EventName {
-            partition_key: event.partition_key.to_string(),
-            message_id: event.message_id.to_string(),
-        },
-        ordering_key: event.ordering_key.to_string(),
-        due: event.due,
-        expires: event.expires,
-        payload: Blob(body.slice_ref(event.payload)),
-        meta: event.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
-        allow_duplicate: event.allow_duplicate,
-    };
-    Some(events.into_iter().map(of).collect())
+/// The events of a command in the log that publishes some. Of each nothing is kept but where it begins.
+#[derive(Debug)]
+pub struct PublishedEvents {
+    body: Bytes,
+    starts: Vec<usize>,
+}
+
+impl PublishedEvents {
+    /// Those of the command with this body; `None` of any other command.
+    pub fn of(body: &Bytes) -> Option<Self> {
+        let mut rest = body.strip_prefix(&PUBLISH.to_le_bytes())?;
+        let (_topic, count): (&str, u64) = codec::take_in_place(&mut rest).ok()?;
+        let start = |_| {
+            let start = body.len() - rest.len();
+            codec::take_in_place::<EventInPlace<'_>>(&mut rest).ok().map(|_| start)
+        };
+        Some(Self { starts: (0..count).map(start).collect::<Option<_>>()?, body: body.clone() })
+    }
+
+    /// The event at this place of the command. Its payload stays where it is.
+    pub fn get(&self, item: usize) -> Option<NewEvent> {
+        let event: EventInPlace<'_> =
+            codec::take_in_place(&mut &self.body[*self.starts.get(item)?..]).ok()?;
+        Some(NewEvent {
+            name: EventName {
+                partition_key: event.partition_key.to_string(),
+                message_id: event.message_id.to_string(),
+            },
+            ordering_key: event.ordering_key.to_string(),
+            due: event.due,
+            expires: event.expires,
+            payload: Blob(self.body.slice_ref(event.payload)),
+            meta: event.meta.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+            allow_duplicate: event.allow_duplicate,
+        })
+    }
 }
 
 impl<'a> From<&'a NewEvent> for EventInPlace<'a> {
@@ -103,7 +123,7 @@ mod tests {
     use alloc::vec;
     use alloc::vec::Vec;
 
-    use super::{PublishInPlace, published_in};
+    use super::{PublishInPlace, PublishedEvents};
     use crate::codec;
     use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
     use crate::types::Blob;
@@ -127,7 +147,8 @@ mod tests {
         let read = PublishInPlace::read(&body).expect("it publishes").expect("it is well-formed");
         assert_eq!(read.topic, "t");
         assert!(read.events.into_iter().eq(events.iter().map(Into::into)));
-        assert_eq!(published_in(&body.into()), Some(events));
+        let published = PublishedEvents::of(&body.into()).expect("it publishes");
+        assert!((0..).map_while(|item| published.get(item)).eq(events));
     }
 
     #[test]

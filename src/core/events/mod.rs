@@ -81,14 +81,16 @@ pub use command::{
 pub use error::{EventsError, Refusal, check_name};
 use group::Moment;
 pub use ids::EventState;
-pub use in_place::published_in;
+pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
 pub use name::{EventName, NameHash};
 use partition::Partition;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
 pub use timers::Timers;
-pub use topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig};
+pub use topic::{
+    KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig, WHY_BYTES_MAX,
+};
 pub use view::{
     DeadView, DeliveryState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace, KeptFrom,
     KeptView, PartitionView, RecurringView, ScheduledView,

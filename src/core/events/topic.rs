@@ -60,3 +60,5 @@ pub const MESSAGE_ID_BYTES_MAX: u32 = 128;
 pub const KEY_BYTES_MAX: u32 = 255;
 /// Bytes of an event's meta, keys and values together.
 pub const META_BYTES_MAX: u32 = 64 << 10;
+/// Bytes that are kept of what a consumer says about a failure.
+pub const WHY_BYTES_MAX: usize = 512;

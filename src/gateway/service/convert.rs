@@ -1,6 +1,7 @@
 //! Between what clients say and what the core knows.
 
 use std::collections::HashMap;
+use std::fmt::Write as _;
 
 use bytes::Bytes;
 use chronon_core::events::{
@@ -140,7 +141,10 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
 /// Names a delivery: partition, place in the ready sequence, op of its grant, attempt, member, consumer group.
 fn delivery_id(of: &Membership, grant: GrantPlace, attempt: u32) -> String {
     let Membership { partition, group, member } = of;
-    format!("{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op, member.0)
+    let mut id = String::with_capacity(DELIVERY_ID_BYTES + group.len());
+    let written = write!(id, "{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op.get(), member.0);
+    written.expect("a string takes all");
+    id
 }
 
 /// What a delivery's name says: whose it is, its grant, and the attempt.
@@ -260,6 +264,8 @@ pub(super) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
+/// Of most, without the name of the group.
+const DELIVERY_ID_BYTES: usize = 64;
 const NANOS_PER_MS: u64 = 1_000_000;
 const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 const ACK_TIMEOUT_MS: u64 = 30_000;

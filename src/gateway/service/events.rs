@@ -5,8 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use chronon_core::events::{CREDITS_MAX, Disposition, NewEvent, Settled, Settlement};
-use chronon_core::types::Nanos;
+use chronon_core::events::{CREDITS_MAX, NewEvent};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -18,18 +17,8 @@ use crate::gateway::consuming::Subscription;
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::event_service_server::EventService;
 use crate::gateway::publishing::{WhenFull, routing_key};
-use crate::gateway::settling::{Begun, End};
 use crate::gateway::topics::{Partition, Refused};
 use crate::gateway::trace_context::Traced;
-
-/// A delivery that is being settled.
-struct Settling {
-    delivery_id: String,
-    /// What the consumer says, for metrics.
-    how: &'static str,
-    /// Or why it is not.
-    begun: Result<Begun, String>,
-}
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -58,10 +47,7 @@ impl Api {
         when_full: WhenFull,
     ) -> Result<pb::PublishResponse, Refused> {
         let event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
-        let topic = event.topic.clone();
-        let event = convert::new_event(event, allow_duplicate)?;
-        let topic = self.0.topics.get(&topic).await?;
-        let partition = self.0.topics.partition_of(&topic, routing_key(&event));
+        let (partition, event) = self.placed(event, allow_duplicate).await?;
         let traced = Traced::of(&event);
         let published = self.0.publishing.publish(&partition, event, when_full).await?;
         if let Some(traced) = traced {
@@ -124,60 +110,13 @@ impl Api {
     /// The event as its partition takes it, and which that is.
     async fn placed(
         &self,
-        event: pb::Event,
+        mut event: pb::Event,
         allow_duplicate: bool,
     ) -> Result<(Partition, NewEvent), Refused> {
-        let topic = event.topic.clone();
+        let topic = std::mem::take(&mut event.topic);
         let event = convert::new_event(event, allow_duplicate)?;
         let topic = self.0.topics.get(&topic).await?;
         Ok((self.0.topics.partition_of(&topic, routing_key(&event)), event))
-    }
-
-    pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> pb::AckResponse {
-        let settling = self.begin_to_settle(ack).await;
-        self.settled(settling).await
-    }
-
-    async fn begin_to_settle(&self, ack: pb::AckRequest) -> Settling {
-        let begun = |how, begun| Settling { delivery_id: ack.delivery_id.clone(), how, begun };
-        let Some((of, grant, attempt)) = convert::read_delivery_id(&ack.delivery_id) else {
-            let why = format!("delivery_id {:?} names no delivery", ack.delivery_id);
-            return begun("", Err(why));
-        };
-        let disposition = disposition(&ack);
-        let how = match &disposition {
-            Disposition::Ack => "ack",
-            Disposition::Nack { .. } => "nack",
-            Disposition::Term { .. } => "term",
-            Disposition::InProgress => "in_progress",
-            Disposition::Release => "release",
-        };
-        let settlement = Settlement { seq: grant.seq, attempt, granted: grant.op, disposition };
-        let on_its_way = self.0.settling.begin(&of, Some(settlement)).await;
-        begun(how, on_its_way.map_err(|error| error.to_string()))
-    }
-
-    async fn settled(&self, Settling { delivery_id, how, begun }: Settling) -> pb::AckResponse {
-        let refused = |error| pb::AckResponse { error, delivery_id, ..pb::AckResponse::default() };
-        let begun = match begun {
-            Ok(begun) => begun,
-            Err(why) => return refused(why),
-        };
-        match begun.end().await {
-            Ok(End { settled: Settled::Done, floor, .. }) => {
-                self.0.metrics.settled(how);
-                pb::AckResponse {
-                    success: true,
-                    committed_offset: convert::signed(floor),
-                    ..refused(String::new())
-                }
-            }
-            Ok(End { settled: Settled::Stale { why }, floor, .. }) => {
-                self.0.metrics.settled("stale");
-                pb::AckResponse { committed_offset: convert::signed(floor), ..refused(why) }
-            }
-            Err(error) => refused(error.to_string()),
-        }
     }
 }
 
@@ -290,37 +229,7 @@ impl EventService for Api {
         &self,
         request: Request<Streaming<pb::AckRequest>>,
     ) -> Result<Response<Self::AckStream>, Status> {
-        let mut requests = request.into_inner();
-        let (sender, receiver) = mpsc::channel(STREAM_QUEUE);
-        let api = self.clone();
-        tokio::spawn(async move {
-            loop {
-                let ack = match requests.message().await {
-                    Ok(Some(ack)) => ack,
-                    Ok(None) => return,
-                    Err(error) => {
-                        tracing::debug!(%error, "a stream of acknowledgements has ended");
-                        return;
-                    }
-                };
-                if sender.send(api.begin_to_settle(ack).await).await.is_err() {
-                    return;
-                }
-            }
-        });
-        // Earlier clients tell answers by their order: it is that of what they answer.
-        let api = self.clone();
-        let answers = ReceiverStream::new(receiver).then(move |settling| {
-            let api = api.clone();
-            async move {
-                tokio::select! {
-                    biased;
-                    settled = api.settled(settling) => Ok(settled),
-                    why = api.0.leaving.is_cut_off() => Err(Status::unavailable(why)),
-                }
-            }
-        });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(self.settle_stream(request.into_inner()))))
     }
 
     async fn replay(
@@ -342,24 +251,9 @@ fn status_word(status: pb::PublishStatus) -> &'static str {
     }
 }
 
-fn disposition(ack: &pb::AckRequest) -> Disposition {
-    let rest = u64::try_from(ack.retry_delay_ms).ok().filter(|ms| *ms > 0).map(Nanos::from_millis);
-    let why = ack.error.clone();
-    match ack.disposition() {
-        pb::Disposition::Ack => Disposition::Ack,
-        pb::Disposition::Unspecified if ack.success => Disposition::Ack,
-        pb::Disposition::Unspecified | pb::Disposition::Nack | pb::Disposition::Delay => {
-            Disposition::Nack { rest, why }
-        }
-        pb::Disposition::InProgress => Disposition::InProgress,
-        pb::Disposition::Term => Disposition::Term { why },
-        pb::Disposition::Release => Disposition::Release,
-    }
-}
-
 /// Of a subscriber that names none.
 const CREDITS: u32 = 100;
 /// Events of a replay that wait to be sent: each may have 4 MiB.
 const REPLAY_QUEUE: usize = 16;
-/// Messages that wait to be sent on a stream.
-const STREAM_QUEUE: usize = 1024;
+/// Deliveries that wait to be sent on a stream: few enough to be in the processor's caches still when they are.
+const STREAM_QUEUE: usize = 256;

@@ -1,5 +1,6 @@
 //! The services, one a file.
 
+mod acks;
 mod backup;
 mod cluster;
 mod consensus;

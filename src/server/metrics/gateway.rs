@@ -249,9 +249,9 @@ impl GatewayMetrics {
         }
     }
 
-    /// A consumer has settled a delivery.
-    pub fn settled(&self, how: &str) {
-        self.settled.get_or_create(&vec![("result", how.to_owned())]).inc();
+    /// A consumer has settled so many deliveries.
+    pub fn settled(&self, how: &str, count: u64) {
+        self.settled.get_or_create(&vec![("result", how.to_owned())]).inc_by(count);
     }
 }
 

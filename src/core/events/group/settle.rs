@@ -6,6 +6,7 @@ use alloc::string::{String, ToString};
 use super::{DeadLetter, Group, Moment, Open, Place, Rests, Unsettled};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::command::{Disposition, MemberId, Mode, Settlement};
+use crate::events::topic::WHY_BYTES_MAX;
 use crate::types::{Nanos, u64_of};
 
 /// What is settled for this group, for good: nothing but this room makes one.
@@ -280,7 +281,5 @@ fn cut(why: &str) -> String {
     why.get(..end.unwrap_or_default()).unwrap_or_default().to_string()
 }
 
-/// Bytes that are kept of what a consumer says about a failure.
-const WHY_BYTES_MAX: usize = 512;
 /// A rest doubles so often at most.
 const DOUBLINGS_MAX: u32 = 32;
