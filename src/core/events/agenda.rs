@@ -117,3 +117,37 @@ impl Agenda {
 
 /// As many as a word has bits.
 const RUN_ALARMS: u64 = 64;
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::{Agenda, Alarm, Timestamp};
+
+    proptest! {
+        #[test]
+        fn alarms_go_off_in_their_order_whatever_runs_they_share(
+            toggles in prop::collection::vec((0_u64..2, 0_u32..4, 0_u64..200), 0..600),
+        ) {
+            let (mut agenda, mut model) = (Agenda::default(), BTreeSet::new());
+            for (at, group, seq) in toggles {
+                let at = Timestamp::from_nanos(at);
+                let alarm = match group {
+                    0 => Alarm::Due { topic: 1 },
+                    1 => Alarm::Expires { topic: 1, seq },
+                    _ => Alarm::Unsettled { topic: 1, group, seq },
+                };
+                if model.remove(&(at, alarm)) {
+                    agenda.clear(at, alarm);
+                } else {
+                    model.insert((at, alarm));
+                    agenda.set(at, alarm);
+                }
+            }
+            prop_assert!(core::iter::from_fn(|| agenda.take_due(Timestamp::from_nanos(1))).eq(model));
+            prop_assert_eq!(agenda, Agenda::default());
+        }
+    }
+}

@@ -4,6 +4,7 @@
 //! A name is remembered while its event is open, and for a window of time after it was accepted. What is kept of it is 128 bits of
 //! a hash over partition key and message id.
 
+use alloc::vec::Vec;
 use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -104,9 +105,17 @@ impl Ids {
         self.names.get(&name)
     }
 
-    /// These names are to be looked up, one after the other.
-    pub(in crate::events) fn foresee(&self, names: &[NameHash]) {
+    /// These names are to be added, one after the other; each may push an old one out.
+    pub(in crate::events) fn foresee(&self, names: &[NameHash], now: Timestamp, config: &TopicConfig) {
         self.names.foresee(names);
+        if self.len() >= config.dedup_ids_max || self.is_oldest_over(now, config.dedup_window) {
+            self.names.foresee(&self.ended.values().take(names.len()).copied().collect::<Vec<_>>());
+        }
+    }
+
+    /// The events whose names have these tags are to have other fates, one after the other.
+    pub(in crate::events) fn foresee_fates(&self, tags: impl Iterator<Item = NameTag>) {
+        self.names.foresee(&tags.map(|tag| tag.names().0).collect::<Vec<_>>());
     }
 
     /// Adds a name that is not known.
@@ -198,8 +207,7 @@ impl Ids {
     /// Forgets names whose window is over, `most` at a time.
     pub(in crate::events) fn forget_old(&mut self, now: Timestamp, window: Nanos, most: usize) {
         for _ in 0..most {
-            let Some((_, name)) = self.ended.first() else { return };
-            if !self.names.get(name).is_some_and(|named| named.is_over(now, window)) {
+            if !self.is_oldest_over(now, window) {
                 return;
             }
             self.forget_oldest();
@@ -228,6 +236,11 @@ impl Ids {
         self.names.behind(after.as_ref()).map(|(name, named)| (*name, *named))
     }
 
+    fn is_oldest_over(&self, now: Timestamp, window: Nanos) -> bool {
+        let oldest = self.ended.first().and_then(|(_, name)| self.names.get(name));
+        oldest.is_some_and(|named| named.is_over(now, window))
+    }
+
     fn name_of(&self, tag: NameTag, offset: u64) -> Option<NameHash> {
         let (first, last) = tag.names();
         let found = self.names.find(&first, &last, |_, named| named.offset == offset);
@@ -246,5 +259,7 @@ impl Ids {
     }
 }
 
+/// Names that are foreseen together: the first is in the caches still when the last has come.
+pub(in crate::events) const FORESEEN_MAX: usize = 64;
 /// The place in the ready sequence of what was ready in another cluster alone: no event has it.
 const NOWHERE: u64 = u64::MAX;

@@ -414,7 +414,7 @@ impl EventsState {
         check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
         let names: Vec<NameHash> = events.iter().map(EventInPlace::name).collect();
-        partition.ids.foresee(&names);
+        partition.ids.foresee(&names, moment.now, &partition.config);
         let mut results = Vec::with_capacity(events.len());
         for ((item, event), name) in (0..).zip(events).zip(names) {
             let stored = Stored { op: moment.op, index, item };

@@ -15,7 +15,7 @@ use crate::events::command::{
 };
 use crate::events::error::{EventsError, Refusal, check_name};
 use crate::events::group::{Candidate, Group, Moment, Place};
-use crate::events::ids::{Fate, Ids, Named};
+use crate::events::ids::{FORESEEN_MAX, Fate, Ids, Named};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventName, NameHash};
 use crate::events::recurring::Recurring;
@@ -84,8 +84,7 @@ impl Partition {
             return Published::Refused(refusal);
         }
         self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE);
-        self.free_if_over(name, moment.now);
-        let known = self.ids.get(name).map(|named| named.offset);
+        let known = self.holder_of(name, moment.now).map(|named| named.offset);
         if let Some(offset) = known.filter(|_| !event.allow_duplicate) {
             return Published::Duplicate { offset };
         }
@@ -114,17 +113,18 @@ impl Partition {
         Published::Accepted { offset: record.offset, due_ms }
     }
 
-    /// An event that is over is kept for consumer groups that come later: its name is not, once its window is over.
-    fn free_if_over(&mut self, name: NameHash, now: Timestamp) {
-        let Some(named) = self.ids.get(name).filter(|named| named.is_over(now, self.config.dedup_window))
-        else {
-            return;
-        };
+    /// The event that has this name. One that is over is kept for consumer groups that come later: its name is not, once its window is
+    /// over.
+    fn holder_of(&mut self, name: NameHash, now: Timestamp) -> Option<Named> {
+        let named = *self.ids.get(name)?;
         if let Fate::Ready { seq } = named.fate
+            && named.is_over(now, self.config.dedup_window)
             && self.backlog.get(seq).is_some_and(|ready| ready.ended)
         {
             self.ids.free(name);
+            return None;
         }
+        Some(named)
     }
 
     /// Accepts an event of a backup. Consumer groups that were done with it never get it.
@@ -171,15 +171,13 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> u32 {
-        let mut fired = 0;
-        while fired < most
-            && let Some(due) = self.schedule.take_due(at)
-        {
-            self.open(&due, moment, agenda);
-            fired += 1;
+        let fired: Vec<_> = (0..most).map_while(|_| self.schedule.take_due(at)).collect();
+        for some in fired.chunks(FORESEEN_MAX) {
+            self.ids.foresee_fates(some.iter().map(|due| due.record().name));
+            some.iter().for_each(|due| self.open(due, moment, agenda));
         }
         self.follow(None, agenda);
-        fired
+        u32::try_from(fired.len()).unwrap_or(most)
     }
 
     /// Takes an event back that is not due yet; its offset.

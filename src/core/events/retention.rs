@@ -4,14 +4,16 @@
 //! consumer group is there for is held up by none.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::backlog::Ready;
 use crate::events::bounds::Bounds;
 use crate::events::group::{Ended, Group, Moment};
+use crate::events::ids::FORESEEN_MAX;
 use crate::events::partition::Partition;
-use crate::types::Timestamp;
+use crate::types::{Timestamp, u64_of};
 
 impl Partition {
     /// Keeps to what the topic says, as far as one entry may: the rest follows.
@@ -28,12 +30,10 @@ impl Partition {
         most: u64,
         agenda: &mut Agenda,
     ) -> (u64, u64) {
-        let (mut events, mut bytes) = (0, 0);
-        while events < most {
-            if let Some((seq, ready)) = self.take_oldest(bounds) {
-                events += 1;
-                bytes += u64::from(ready.record.bytes);
-                self.forget(seq, &ready, agenda);
+        let mut gone = Vec::new();
+        while u64_of(gone.len()) < most {
+            if let Some(oldest) = self.take_oldest(bounds) {
+                gone.push(oldest);
                 continue;
             }
             let Some((seq, ready)) = self.backlog.first() else { break };
@@ -43,7 +43,11 @@ impl Partition {
             }
             self.expire_for_all(seq, true, agenda);
         }
-        (events, bytes)
+        for some in gone.chunks(FORESEEN_MAX) {
+            self.ids.foresee_fates(some.iter().map(|(_, ready)| ready.record.name));
+            some.iter().for_each(|(seq, ready)| self.forget(*seq, ready, agenda));
+        }
+        (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
     }
 
     /// The alarm was taken.

@@ -159,3 +159,12 @@ fn counts_that_no_running_system_reaches_are_refused() {
     let bytes = crate::codec::encode(&NodeId::new(u64::MAX));
     assert_eq!(crate::codec::decode(&bytes), Ok(NodeId::new(u64::MAX)), "ids are any number");
 }
+
+#[test]
+fn pieces_of_any_length_hash_as_what_they_are_together() {
+    let bytes: Vec<u8> = (0..=u8::MAX).collect();
+    for length in 0..bytes.len() {
+        let (front, back) = bytes[..length].split_at(length / 3);
+        assert_eq!(Hash::of_pieces(&[front, &[], back]), Hash::of(&bytes[..length]));
+    }
+}

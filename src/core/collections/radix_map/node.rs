@@ -50,6 +50,7 @@ impl<K: Numbered, V: Copy> Node<K, V> {
     pub(super) fn leaves(&self, keys: &[K]) -> Vec<&Leaf<K, V>> {
         let mut nodes = vec![self; keys.len()];
         let is_branch = |node: &&&Self| matches!(node, Self::Branch(_));
+        // All are looked at, and not the first alone: that fetches them.
         while nodes.iter().filter(is_branch).count() > 0 {
             for (node, key) in nodes.iter_mut().zip(keys) {
                 if let Self::Branch(branch) = node {
