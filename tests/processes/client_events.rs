@@ -94,6 +94,36 @@ fn what_is_acknowledged_at_another_gateway_makes_room_for_more() {
 }
 
 #[test]
+fn acknowledgements_that_come_together_are_answered_in_order_and_each_for_itself() {
+    let folder = Folder::new("acks-together");
+    let cluster = cluster(&folder, 1);
+    on_a_runtime(async {
+        let address = format!("http://{}", cluster.grpc_address(0));
+        let events = Events::connect([address], Duration::from_secs(30)).await.unwrap();
+        let event = |number| NewEvent::new("t", "x").named(format!("e{number}"));
+        assert!(events.publish_batch((0..300).map(event)).await.unwrap().iter().all(Result::is_ok));
+        let mut deliveries = events.subscribe(Subscribe::new("t", "g").credits(1000)).unwrap();
+        let mut expected = Vec::new();
+        for number in 0..300 {
+            let id = deliveries.next().await.unwrap().unwrap().message().delivery_id.clone();
+            let in_vain = [id.clone(), "nonsense".to_owned(), "999999.1.1.1.a.g".to_owned()];
+            expected.push((id, true));
+            expected.extend(in_vain.into_iter().nth(number % 7).map(|id| (id, false)));
+        }
+        let ack = |(delivery_id, _)| AckRequest { delivery_id, success: true, ..AckRequest::default() };
+        let mut client = EventServiceClient::new(events.channel().await.unwrap());
+        let acks: Vec<_> = expected.iter().cloned().map(ack).collect();
+        let mut answers = client.ack(tokio_stream::iter(acks)).await.unwrap().into_inner();
+        let mut answered = Vec::new();
+        while let Some(answer) = answers.message().await.unwrap() {
+            assert_eq!(answer.error.is_empty(), answer.success, "{answer:?}");
+            answered.push((answer.delivery_id, answer.success));
+        }
+        assert_eq!(answered, expected);
+    });
+}
+
+#[test]
 fn what_is_asked_of_the_library_is_answered_in_its_words() {
     let folder = Folder::new("client-words");
     let cluster = cluster(&folder, 1);

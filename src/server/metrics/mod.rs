@@ -97,7 +97,7 @@ mod tests {
         metrics.gateway.published("accepted", 3, Duration::from_millis(2));
         metrics.gateway.delivered(1, Duration::from_millis(7));
         metrics.gateway.delivered(2, Duration::ZERO);
-        metrics.gateway.settled("ack");
+        metrics.gateway.settled("ack", 1);
         let mut marks = metrics.driver.marks.clone();
         marks.hit(Mark::RottenWrittenAgain);
         marks.hit(Mark::EnteredByWishes);
