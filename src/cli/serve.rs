@@ -170,7 +170,6 @@ pub(super) fn run<A: ChrApplication>(
         node = %config.node,
         cluster = format!("{:032x}", config.cluster.get()),
         data_dir = %config.data_dir.display(),
-        disk = %config.disk,
         %requests,
         http = %http_address,
         grpc = grpc_address.map(tracing::field::display),

@@ -40,11 +40,16 @@ impl Backend {
         directory.remove_unfinished().map_err(cannot("remove unfinished files"))?;
         if self == Self::IoUring {
             match IoUringDisk::start(Arc::clone(&directory), wake.clone()) {
-                Ok(disk) => return Ok(Box::new(disk)),
+                Ok(disk) => return Ok(self.started(disk)),
                 Err(error) => tracing::warn!(%error, "the kernel refuses io_uring: SyncDisk is used"),
             }
         }
-        Ok(Box::new(SyncDisk::start(directory, wake)?))
+        Ok(Self::Sync.started(SyncDisk::start(directory, wake)?))
+    }
+
+    fn started(self, disk: impl VirtualDisk + 'static) -> Box<dyn VirtualDisk> {
+        tracing::info!(disk = %self, "the data directory is open");
+        Box::new(disk)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -231,6 +231,36 @@ impl Exchange for Acks {
     }
 }
 
+/// Whether a gateway delivers. Who waits for events cannot tell an outage from a quiet topic, so the log tells it, once.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Outage {
+    None,
+    Since(Instant),
+    Told,
+}
+
+impl Outage {
+    fn goes_on(&mut self, why: &Status) {
+        match self {
+            Self::None => *self = Self::Since(Instant::now()),
+            Self::Since(since) if since.elapsed() >= OUTAGE_TOLD_AFTER => {
+                tracing::warn!(
+                    why = why.message(),
+                    "nothing is delivered; the subscription is tried again and again"
+                );
+                *self = Self::Told;
+            }
+            Self::Since(_) | Self::Told => {}
+        }
+    }
+
+    fn ends(&mut self) {
+        if std::mem::replace(self, Self::None) == Self::Told {
+            tracing::warn!("the subscription goes on");
+        }
+    }
+}
+
 /// Takes deliveries until nobody wants them any more, or the cluster refuses.
 async fn run(
     gateways: Gateways,
@@ -238,6 +268,7 @@ async fn run(
     acks: Asking<Acks>,
     out: mpsc::Sender<Result<Delivered, EventsError>>,
 ) {
+    let mut outage = Outage::None;
     loop {
         let connected = tokio::select! {
             connected = gateways.connect() => connected,
@@ -246,7 +277,7 @@ async fn run(
         let taking = async {
             let channel = connected.as_ref().map(|connected| connected.channel.clone());
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-            take(channel, &mut wanted, &acks, &out).await
+            take(channel, &mut wanted, &mut outage, &acks, &out).await
         };
         let taken = tokio::select! {
             taken = taking => taken,
@@ -264,6 +295,7 @@ async fn run(
                     return;
                 }
                 tracing::debug!(%why, "a subscription is made anew");
+                outage.goes_on(&why);
             }
         }
         connected.iter().for_each(|connected| gateways.turn(connected));
@@ -275,6 +307,7 @@ async fn run(
 async fn take(
     channel: Channel,
     wanted: &mut pb::SubscribeRequest,
+    outage: &mut Outage,
     acks: &Asking<Acks>,
     out: &mpsc::Sender<Result<Delivered, EventsError>>,
 ) -> Result<(), Status> {
@@ -283,6 +316,7 @@ async fn take(
     wished.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut client = EventServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
     let mut deliveries = client.subscribe(ReceiverStream::new(requests)).await?.into_inner();
+    outage.ends();
     while let Some(delivery) = deliveries.message().await? {
         let delivered = Delivered { delivery, acks: acks.clone() };
         if out.send(Ok(delivered)).await.is_err() {
@@ -302,3 +336,5 @@ async fn take(
 /// An event of the longest payload, with room for its overhead.
 const DELIVERY_BYTES_MAX: usize = 12 << 20;
 const DELIVERIES_AHEAD: usize = 64;
+/// Longer than it takes to go on at another gateway.
+const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(1);
