@@ -13,10 +13,10 @@ use chronon_core::types::{Nanos, Op, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::gate::{Entry, Gate};
+use super::gate::{Entry, Gate, Membership};
 use super::leaving::Leaving;
 use super::payloads::Payloads;
-use super::settling::{Membership, Settling};
+use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
 use super::trace_context::Traced;
 use crate::server::metrics::GatewayMetrics;
@@ -97,20 +97,26 @@ impl Consuming {
         self.metrics.members.inc();
         let begun = Mutex::default();
         let delivering = self.deliver(&partition, wanted.clone(), &membership, &gate, (&out, &begun));
+        let mut stays = wanted.stays;
         let ended = tokio::select! {
             () = gate.is_replaced() => Err(Refused::Replaced),
             ended = delivering => ended,
             ended = self.stay(&membership) => ended,
             () = self.recount(&partition, &membership, &gate) => Ok(()),
             () = out.closed() => Ok(()),
-            why = self.leaving.begins() => Err(Refused::Unavailable(why)),
+            why = self.leaving.goes() => Err(Refused::Unavailable(why)),
+            // An endpoint has nowhere else to go while its partition is led here.
+            why = self.leaving.is_cut_off(), if !wanted.stays => {
+                // A goodbye might arrive when the member has long gone on at another gateway.
+                stays = true;
+                Err(Refused::Unavailable(why))
+            }
         };
         self.metrics.members.dec();
-        let goes = !wanted.stays && !matches!(ended, Err(Refused::Replaced));
         if let Err(error) = ended {
             let _nobody_listens = out.send(Err(error)).await;
         }
-        if goes {
+        if !stays && self.settling.gates.is_of(&membership, &gate) {
             let begun = *begun.lock().unwrap_or_else(PoisonError::into_inner);
             self.detach(&partition, wanted.group, wanted.member, begun).await;
         }

@@ -18,6 +18,14 @@ use tokio::time::timeout_at;
 /// A delivery, by its partition and its grant.
 type Place = (i32, GrantPlace);
 
+/// A member of a consumer group in one partition.
+#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
+pub(super) struct Membership {
+    pub partition: i32,
+    pub group: String,
+    pub member: MemberId,
+}
+
 /// The gate of a stream.
 #[derive(Debug)]
 pub(super) struct Gate {
@@ -54,9 +62,9 @@ struct Open {
     left: u64,
 }
 
-/// The gates of all streams, by the members that they are.
+/// The gates of all streams, by the members that they are in their partitions.
 #[derive(Debug, Default)]
-pub(super) struct Gates(Mutex<BTreeMap<MemberId, Weak<Gate>>>);
+pub(super) struct Gates(Mutex<BTreeMap<Membership, Weak<Gate>>>);
 
 impl Gate {
     /// Waits for room for a delivery of which was heard at `granted`, and which is to be settled within `lease` from then on. One that was
@@ -159,8 +167,14 @@ impl Open {
 }
 
 impl Gates {
-    /// The gate of a stream that begins, and is for so many deliveries in all. An earlier stream of the member hears that it is replaced.
-    pub(super) fn open(&self, member: MemberId, credits: u32, most: u64) -> Arc<Gate> {
+    /// The gate of a stream that begins, and is for so many deliveries in all. An earlier stream that is one of these members hears
+    /// that it is replaced.
+    pub(super) fn open(
+        &self,
+        members: impl IntoIterator<Item = Membership>,
+        credits: u32,
+        most: u64,
+    ) -> Arc<Gate> {
         let credits = usize::try_from(credits.max(1)).unwrap_or(usize::MAX);
         let open = Open { leases: BTreeMap::new(), soonest: None, left: most };
         let (open, changed) = (Mutex::new(open), Notify::new());
@@ -168,21 +182,29 @@ impl Gates {
         let gate = Arc::new(Gate { credits, open, changed, waiting, is_replaced });
         let mut gates = lock(&self.0);
         gates.retain(|_, gate| gate.strong_count() > 0);
-        if let Some(earlier) = gates.insert(member, Arc::downgrade(&gate)).and_then(|gate| gate.upgrade()) {
-            earlier.is_replaced.send_replace(true);
+        for member in members {
+            if let Some(earlier) = gates.insert(member, Arc::downgrade(&gate)).and_then(|gate| gate.upgrade())
+            {
+                earlier.is_replaced.send_replace(true);
+            }
         }
         gate
     }
 
+    /// Whether this is the gate of the member still.
+    pub(super) fn is_of(&self, member: &Membership, gate: &Arc<Gate>) -> bool {
+        self.gate(member).is_some_and(|present| Arc::ptr_eq(&present, gate))
+    }
+
     /// Deliveries of a member were settled.
-    pub(super) fn settled(&self, member: MemberId, places: impl Iterator<Item = Place>) {
+    pub(super) fn settled(&self, member: &Membership, places: impl Iterator<Item = Place>) {
         if let Some(gate) = self.gate(member) {
             gate.leave(places);
         }
     }
 
     /// Deliveries of a member go on.
-    pub(super) fn prolonged(&self, member: MemberId, places: impl Iterator<Item = Place>) {
+    pub(super) fn prolonged(&self, member: &Membership, places: impl Iterator<Item = Place>) {
         let Some(gate) = self.gate(member) else { return };
         let mut open = lock(&gate.open);
         for place in places {
@@ -192,8 +214,8 @@ impl Gates {
         }
     }
 
-    fn gate(&self, member: MemberId) -> Option<Arc<Gate>> {
-        lock(&self.0).get(&member).and_then(Weak::upgrade)
+    fn gate(&self, member: &Membership) -> Option<Arc<Gate>> {
+        lock(&self.0).get(member).and_then(Weak::upgrade)
     }
 }
 
@@ -209,11 +231,14 @@ mod tests {
     use chronon_core::types::{Op, Timestamp};
     use tokio::time::timeout;
 
-    use super::{Entry, Gates, Place};
+    use super::{Entry, Gates, Membership, Place};
 
     const LEASE: Duration = Duration::from_secs(60);
     const SOON: Duration = Duration::from_millis(20);
-    const MEMBER: MemberId = MemberId(7);
+
+    fn member(partition: i32, member: u128) -> Membership {
+        Membership { partition, group: "g".to_owned(), member: MemberId(member) }
+    }
 
     /// A delivery that was granted by an op of the same number as its event.
     fn place(partition: i32, seq: u64) -> Place {
@@ -221,24 +246,35 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_name_is_taken_over_in_those_partitions_alone_that_the_next_stream_is_for() {
+        let gates = Gates::default();
+        let first = gates.open([member(1, 7), member(2, 7)], 1, u64::MAX);
+        let _beside = gates.open([member(3, 7)], 1, u64::MAX);
+        assert!(timeout(SOON, first.is_replaced()).await.is_err());
+        let _instead = gates.open([member(2, 7)], 1, u64::MAX);
+        assert!(timeout(SOON, first.is_replaced()).await.is_ok());
+        assert_eq!([1, 2].map(|partition| gates.is_of(&member(partition, 7), &first)), [true, false]);
+    }
+
+    #[tokio::test]
     async fn a_stream_holds_no_more_than_its_credits_until_one_is_settled() {
         let gates = Gates::default();
-        let gate = gates.open(MEMBER, 2, u64::MAX);
+        let gate = gates.open([member(1, 7)], 2, u64::MAX);
         let enter = |place| gate.enter(place, Instant::now(), LEASE);
         for place in [place(1, 1), place(2, 1), place(2, 1)] {
             assert_eq!(enter(place).await, Entry::Open);
         }
         assert!(timeout(SOON, enter(place(1, 2))).await.is_err());
-        gates.settled(MemberId(8), [place(1, 1)].into_iter());
+        gates.settled(&member(1, 8), [place(1, 1)].into_iter());
         assert!(timeout(SOON, enter(place(1, 2))).await.is_err());
-        gates.settled(MEMBER, [place(1, 1)].into_iter());
+        gates.settled(&member(1, 7), [place(1, 1)].into_iter());
         assert_eq!(enter(place(1, 2)).await, Entry::Open);
     }
 
     #[tokio::test]
     async fn what_was_settled_by_way_of_others_makes_room_once_the_partition_says_so() {
         let gates = Gates::default();
-        let gate = gates.open(MEMBER, 3, u64::MAX);
+        let gate = gates.open([member(1, 7)], 3, u64::MAX);
         let enter = |place| gate.enter(place, Instant::now(), LEASE);
         for place in [place(1, 1), place(1, 2), place(2, 1)] {
             assert_eq!(enter(place).await, Entry::Open);
@@ -269,10 +305,10 @@ mod tests {
     #[tokio::test]
     async fn what_is_not_settled_in_time_makes_room_and_what_waits_longer_goes_back() {
         let gates = Gates::default();
-        let gate = gates.open(MEMBER, 1, u64::MAX);
+        let gate = gates.open([member(1, 7)], 1, u64::MAX);
         let short = Duration::from_millis(100);
         assert_eq!(gate.enter(place(1, 1), Instant::now(), short).await, Entry::Open);
-        gates.prolonged(MEMBER, [place(1, 1)].into_iter());
+        gates.prolonged(&member(1, 7), [place(1, 1)].into_iter());
         assert_eq!(
             gate.enter(place(1, 2), Instant::now(), short).await,
             Entry::Late,
@@ -288,9 +324,9 @@ mod tests {
     #[tokio::test]
     async fn a_stream_hears_that_another_one_goes_on_as_its_member() {
         let gates = Gates::default();
-        let [gate, other] = [MEMBER, MemberId(8)].map(|member| gates.open(member, 1, 1));
+        let [gate, other] = [7, 8].map(|id| gates.open([member(1, id)], 1, 1));
         assert!(timeout(SOON, gate.is_replaced()).await.is_err());
-        let next = gates.open(MEMBER, 1, 1);
+        let next = gates.open([member(1, 7)], 1, 1);
         gate.is_replaced().await;
         assert!(timeout(SOON, other.is_replaced()).await.is_err());
         assert!(timeout(SOON, next.is_replaced()).await.is_err());
@@ -299,10 +335,10 @@ mod tests {
     #[tokio::test]
     async fn a_stream_that_has_had_what_it_is_for_takes_no_more() {
         let gates = Gates::default();
-        let gate = gates.open(MEMBER, 10, 2);
+        let gate = gates.open([member(1, 7)], 10, 2);
         let enter = |place| gate.enter(place, Instant::now(), LEASE);
         assert_eq!((enter(place(1, 1)).await, enter(place(1, 2)).await), (Entry::Open, Entry::Open));
-        gates.settled(MEMBER, [place(1, 1)].into_iter());
+        gates.settled(&member(1, 7), [place(1, 1)].into_iter());
         assert_eq!((enter(place(1, 3)).await, enter(place(1, 2)).await), (Entry::Over, Entry::Open));
     }
 }

@@ -83,6 +83,12 @@ impl Leaving {
         self.why().unwrap_or_default()
     }
 
+    /// Once the node goes, or is no member; why.
+    pub(super) async fn goes(&self) -> String {
+        self.until(|door| matches!(door, Door::Outside | Door::Ending)).await;
+        self.why().unwrap_or_default()
+    }
+
     /// Once the gateway is about to end.
     pub(super) async fn ends(&self) {
         self.until(|door| *door == Door::Ending).await;
@@ -108,8 +114,8 @@ impl Leaving {
         let may_try = match &*self.door.borrow() {
             // It can still say how it is.
             Door::CutOff(CutOff::FromMajority(_)) => path.contains(CLUSTER_SERVICE),
-            // Of most groups it does reach who leads them.
-            Door::CutOff(CutOff::FromLeader(_)) => true,
+            // Of most groups it does reach who leads them. Streams would end at once, with something half done.
+            Door::CutOff(CutOff::FromLeader(_)) => !STREAMS.iter().any(|stream| path.ends_with(stream)),
             Door::Open | Door::Outside | Door::Ending => false,
         };
         self.why().filter(|_| !may_try)
@@ -127,9 +133,13 @@ pub(super) async fn let_in(State(leaving): State<Leaving>, request: Request, nex
 const GUESTS_MAX: usize = 1 << 20;
 /// What operators ask.
 const CLUSTER_SERVICE: &str = ".ClusterService/";
+/// Calls that go on for as long as their clients stay.
+const STREAMS: [&str; 3] = ["/Subscribe", "/Ack", "/PublishStream"];
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::{CutOff, Door, channel};
 
     #[tokio::test]
@@ -142,6 +152,8 @@ mod tests {
         keeper.set(Door::CutOff(CutOff::FromLeader("no leader".to_owned())));
         assert_eq!(leaving.begins().await, "this node is cut off: no leader; go on at another one");
         assert_eq!([publish, status].map(refuses), [false, false]);
+        assert!(refuses("/cronos_db.EventService/Ack"));
+        assert_eq!(leaving.goes().now_or_never(), None, "endpoints are posted to as before");
         keeper.set(Door::CutOff(CutOff::FromMajority("nobody".to_owned())));
         assert_eq!([publish, status].map(refuses), [true, false]);
         keeper.set(Door::Ending);

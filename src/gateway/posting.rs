@@ -21,6 +21,7 @@ use tokio::time::sleep;
 
 use super::consuming::{Consuming, Delivered, Subscription};
 use super::forwarding::Forwarding;
+use super::gate::Membership;
 use super::publishing::Publishing;
 use super::settling::Ends;
 use super::signature;
@@ -156,7 +157,8 @@ impl Posting {
         let member = member_of(&partition, endpoint);
         let (group, options, credits) = (endpoint.group(), endpoint.group_options(), tap.credits());
         let mut wanted = Subscription { group, options, insists: false, member, credits, stays: true };
-        let gate = self.consuming.settling.gates.open(member, endpoint.concurrency, u64::MAX);
+        let membership = Membership { partition: partition.id, group: endpoint.group(), member };
+        let gate = self.consuming.settling.gates.open([membership], endpoint.concurrency, u64::MAX);
         let (sender, mut delivered) = mpsc::channel(1);
         tracing::debug!(partition = partition.id, endpoint = endpoint.name, "posting");
         let consume = Arc::clone(&self.consuming).consume(partition.clone(), wanted.clone(), gate, sender);

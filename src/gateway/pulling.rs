@@ -13,9 +13,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::consuming::{Delivered, late};
+use super::gate::Membership;
 use super::heralds::Heralds;
 use super::payloads::Payloads;
-use super::settling::{Membership, Settling};
+use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
 use crate::server::metrics::GatewayMetrics;
 

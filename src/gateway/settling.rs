@@ -5,33 +5,33 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronon_core::events::{
-    Delivery, Disposition, EventsAnswer, EventsCommand, GrantPlace, MemberId, Settled, Settlement,
+    Delivery, Disposition, EventsAnswer, EventsCommand, GrantPlace, Settled, Settlement,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::batches::Batches;
-use super::gate::Gates;
+use super::gate::{Gates, Membership};
 use super::topics::{Partition, Refused, Topics};
-
-/// A member of a consumer group in one partition.
-#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
-pub(super) struct Membership {
-    pub partition: i32,
-    pub group: String,
-    pub member: MemberId,
-}
 
 /// The ways of all members that have said something lately.
 #[derive(Debug)]
 pub(super) struct Settling {
     topics: Arc<Topics>,
-    ways: Mutex<BTreeMap<Membership, mpsc::Sender<Waiting>>>,
+    ways: Mutex<BTreeMap<Membership, Way>>,
     pub gates: Gates,
+}
+
+#[derive(Clone, Debug)]
+struct Way {
+    queue: mpsc::Sender<Waiting>,
+    /// For settlements that have no answer yet.
+    room: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct Waiting {
+    room: Option<OwnedSemaphorePermit>,
     /// None at all say only that the member is there.
     settlements: Vec<Settlement>,
     told: oneshot::Sender<Result<Ends, Refused>>,
@@ -73,11 +73,14 @@ impl Settling {
         settlements: Vec<Settlement>,
     ) -> Result<Begun, Refused> {
         let (told, answer) = oneshot::channel();
-        let mut waiting = Waiting { settlements, told };
+        let count = u32::try_from(settlements.len().min(WAITING_MAX)).unwrap_or(u32::MAX);
+        let mut waiting = Waiting { room: None, settlements, told };
         // A way that was closed for want of use is made again.
         loop {
             let way = self.way(of).await?;
-            match way.send(waiting).await {
+            // Nobody closes it.
+            waiting.room = way.room.acquire_many_owned(count).await.ok();
+            match way.queue.send(waiting).await {
                 Ok(()) => return Ok(Begun(answer)),
                 Err(mpsc::error::SendError(back)) => waiting = back,
             }
@@ -102,8 +105,8 @@ impl Settling {
         }
     }
 
-    async fn way(self: &Arc<Self>, of: &Membership) -> Result<mpsc::Sender<Waiting>, Refused> {
-        if let Some(way) = self.ways().get(of).filter(|way| !way.is_closed()) {
+    async fn way(self: &Arc<Self>, of: &Membership) -> Result<Way, Refused> {
+        if let Some(way) = self.ways().get(of).filter(|way| !way.queue.is_closed()) {
             return Ok(way.clone());
         }
         let partition = self.topics.partition(of.partition).await?;
@@ -113,13 +116,14 @@ impl Settling {
                 "{WAYS_MAX} members of consumer groups settle deliveries here already; try again later"
             )));
         }
-        let (sender, queue) = Batches::new(|waiting: &Waiting| waiting.settlements.len() * SETTLEMENT_BYTES);
-        tokio::spawn(run(Arc::clone(self), partition, of.clone(), queue));
-        ways.insert(of.clone(), sender.clone());
-        Ok(sender)
+        let (queue, batches) = Batches::new(|waiting: &Waiting| waiting.settlements.len() * SETTLEMENT_BYTES);
+        tokio::spawn(run(Arc::clone(self), partition, of.clone(), batches));
+        let way = Way { queue, room: Arc::new(Semaphore::new(WAITING_MAX)) };
+        ways.insert(of.clone(), way.clone());
+        Ok(way)
     }
 
-    fn ways(&self) -> std::sync::MutexGuard<'_, BTreeMap<Membership, mpsc::Sender<Waiting>>> {
+    fn ways(&self) -> std::sync::MutexGuard<'_, BTreeMap<Membership, Way>> {
         self.ways.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -165,10 +169,10 @@ async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiti
         let place = |settlement: &Settlement| {
             (of.partition, GrantPlace { op: settlement.granted, seq: settlement.seq })
         };
-        settling.gates.settled(of.member, settlements().filter(|settlement| !goes_on(settlement)).map(place));
-        settling.gates.prolonged(of.member, settlements().filter(goes_on).map(place));
+        settling.gates.settled(of, settlements().filter(|settlement| !goes_on(settlement)).map(place));
+        settling.gates.prolonged(of, settlements().filter(goes_on).map(place));
     }
-    for Waiting { settlements, told } in waiting {
+    for Waiting { settlements, told, .. } in waiting {
         let _nobody_waits = told.send(match &mut answer {
             Ok((results, floor, in_hand)) => Ok(Ends {
                 settled: results.take(settlements.len()).collect(),
@@ -182,6 +186,8 @@ async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiti
 
 /// Members that have said something lately, at most: an acknowledgement may name any member.
 const WAYS_MAX: usize = 20_000;
+/// Settlements of a member that wait, at most: who settles more waits.
+const WAITING_MAX: usize = 4096;
 /// What a settlement counts for in a command, with some words on why: so one has 1,024 at most.
 const SETTLEMENT_BYTES: usize = 256;
 /// A way that nobody takes for so long is closed.

@@ -48,7 +48,6 @@ impl Connection {
         registry: &Registry,
     ) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        end_when_cut(&stream)?;
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(Self::new(stream, address, token, true))
     }
@@ -163,7 +162,8 @@ const READ_BYTES_MAX: usize = 1 << 20;
 const OUTGOING_BYTES_KEPT: usize = 1 << 20;
 
 /// Has a connection end when what was sent has not arrived for a while. The system alone would go on for a quarter of an hour, and ask ever
-/// more seldom: a network that is whole again would be of no use for as long as it was not.
+/// more seldom: a network that is whole again would be of no use for as long as it was not. It also ends when the other side
+/// reads nothing for so long, so it is not for connections to clients.
 pub(crate) fn end_when_cut(stream: &impl AsFd) -> io::Result<()> {
     let patience = u32::try_from(ARRIVES_WITHIN.as_millis()).unwrap_or(u32::MAX);
     Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, patience)?)

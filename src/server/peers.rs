@@ -20,7 +20,7 @@ use mio::net::TcpStream;
 use mio::{Registry, Token};
 
 use super::address_book::AddressBook;
-use super::connection::{Connection, ConnectionError};
+use super::connection::{Connection, ConnectionError, end_when_cut};
 use super::protocol::{HELLO, Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use super::status::PeerReport;
 use super::whereabouts::{Place, Whereabouts};
@@ -134,7 +134,7 @@ impl Peers {
             tracing::warn!(%address, "peer connection refused: {STRANGERS_MAX} others have not said hello yet");
             return;
         }
-        match Connection::accepted(stream, address, token, registry) {
+        match end_when_cut(&stream).and_then(|()| Connection::accepted(stream, address, token, registry)) {
             Ok(connection) => self.strangers.push(Stranger { connection, give_up: now + HELLO_WAIT }),
             Err(error) => tracing::warn!(%address, %error, "peer connection lost as it was accepted"),
         }

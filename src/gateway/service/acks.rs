@@ -10,8 +10,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{Api, convert};
+use crate::gateway::gate::Membership;
 use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::settling::{Begun, Ends, Membership};
+use crate::gateway::settling::{Begun, Ends};
 
 /// Acknowledgements on their way.
 struct Burst {
@@ -41,7 +42,9 @@ impl Api {
         let (api, mut bursts) = (self.clone(), acks.ready_chunks(BURST_ACKS_MAX));
         tokio::spawn(async move {
             while let Some(acks) = bursts.next().await {
-                if sender.send(api.begin_to_settle(acks).await).await.is_err() {
+                // What a node began while it is cut off might be done, and nobody told.
+                let burst = api.unless_cut_off(api.begin_to_settle(acks)).await;
+                if sender.send(burst).await.is_err() {
                     return;
                 }
             }
@@ -49,20 +52,22 @@ impl Api {
         let api = self.clone();
         let answers = ReceiverStream::new(receiver).then(move |burst| {
             let api = api.clone();
-            async move {
-                tokio::select! {
-                    biased;
-                    answers = api.settled(burst) => Ok(stream::iter(answers).map(Ok)),
-                    why = api.0.leaving.is_cut_off() => Err(Status::unavailable(why)),
-                }
-            }
+            async move { api.unless_cut_off(api.settled(burst?)).await }
         });
-        answers.try_flatten()
+        answers.map_ok(|answers| stream::iter(answers).map(Ok)).try_flatten()
     }
 
     pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> pb::AckResponse {
         let burst = self.begin_to_settle(vec![ack]).await;
         self.settled(burst).await.remove(0)
+    }
+
+    async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
+        tokio::select! {
+            biased;
+            why = self.0.leaving.is_cut_off() => Err(Status::unavailable(why)),
+            done = work => Ok(done),
+        }
     }
 
     async fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {

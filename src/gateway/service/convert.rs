@@ -11,9 +11,9 @@ use chronon_core::events::{
 use chronon_core::types::{Blob, Hash, Nanos, Op, Timestamp};
 
 use crate::gateway::consuming::Delivered;
+use crate::gateway::gate::Membership;
 use crate::gateway::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use crate::gateway::proto::ext::{BackedUpEnd, BackedUpName};
-use crate::gateway::settling::Membership;
 use crate::gateway::topics::{Partition, Refused};
 
 /// An event as it is to be published; in the words that earlier clients know when it cannot be.
@@ -213,16 +213,14 @@ pub(super) fn options(wanted: Wanted, already: Option<GroupOptions>) -> GroupOpt
     }
 }
 
-/// The member of a topic's consumer group that a subscription is, or a worker: the same one again when it has a name.
-pub(super) fn member(topic: &str, group: &str, name: &str) -> Result<MemberId, Refused> {
+/// The member that a subscription is: the same one again when it has a name.
+pub(super) fn member(subscription_id: &str) -> Result<MemberId, Refused> {
     let mut bytes = [0; 16];
-    if name.is_empty() {
+    if subscription_id.is_empty() {
         getrandom::fill(&mut bytes)
             .map_err(|error| Refused::Unavailable(format!("no random bytes: {error}")))?;
     } else {
-        // Lengths tell where each name ends.
-        let whose = format!("{}:{topic}{}:{group}{name}", topic.len(), group.len());
-        bytes.copy_from_slice(&Hash::of(whose.as_bytes()).as_bytes()[..16]);
+        bytes.copy_from_slice(&Hash::of(subscription_id.as_bytes()).as_bytes()[..16]);
     }
     Ok(MemberId(u128::from_le_bytes(bytes)))
 }

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::convert::{self, Wanted};
 use super::{Api, status};
 use crate::gateway::consuming::Subscription;
+use crate::gateway::gate::Membership;
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::event_service_server::EventService;
 use crate::gateway::publishing::{WhenFull, routing_key};
@@ -204,10 +205,12 @@ impl EventService for Api {
         let share = credits.div_ceil(u32::try_from(partitions.len()).unwrap_or(1)).max(1);
         let slot = Arc::new(self.0.members.slots(partitions.len()).map_err(refused)?);
         let group = wanted.consumer_group;
-        let member = convert::member(&wanted.topic, &group, &wanted.subscription_id).map_err(refused)?;
+        let member = convert::member(&wanted.subscription_id).map_err(refused)?;
         let (sender, receiver) = mpsc::channel(STREAM_QUEUE);
         let most = if wanted.max_events == 0 { u64::MAX } else { wanted.max_events };
-        let gate = self.0.settling.gates.open(member, credits, most);
+        let membership =
+            |partition: &Partition| Membership { partition: partition.id, group: group.clone(), member };
+        let gate = self.0.settling.gates.open(partitions.iter().map(membership), credits, most);
         for partition in partitions {
             let (group, options) = (group.clone(), options.clone());
             let wanted = Subscription { group, options, insists, member, credits: share, stays: false };

@@ -43,12 +43,11 @@ impl Api {
         let topic = self.0.topics.get(&claim.topic).await?;
         let insists = options.insists();
         let options = self.options(&topic, &claim.consumer_group, options).await?;
-        let member = convert::member(&claim.topic, &claim.consumer_group, &claim.worker)?;
         let wanted = Pull {
             group: claim.consumer_group,
             options,
             insists,
-            member,
+            member: convert::member(&claim.worker)?,
             count: claim.count.max(1),
             wait: Duration::from_millis(u64::from(claim.wait_ms)),
         };
