@@ -92,7 +92,8 @@ pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
         let what = format!("appends of 1 MiB, {} in flight; raw: as many, each durable", args.flushes);
         rows.push(row(what, Unit::BytesPerSecond, large));
         let recovery = recovery(*backend, &directory)?;
-        rows.push(row("recovery of the journal that this left".to_owned(), Unit::BytesPerSecond, recovery));
+        let what = "recovery of the journal that this left, into memory that was used before".to_owned();
+        rows.push(row(what, Unit::BytesPerSecond, recovery));
         std::fs::remove_dir_all(&directory)?;
         let long = EngineConfig {
             segment_bytes: LONG_SEGMENT_BYTES,
@@ -246,7 +247,8 @@ fn wait_until(
 }
 
 /// Bytes of the journal that a start goes through a second, and what reading them alone gives. Each start goes on behind the
-/// end that the one before has found.
+/// end that the one before has found. The allocator has the memory of earlier starts; a new process gets it from the system, which may take
+/// longer than all the rest.
 fn recovery(backend: Backend, directory: &Path) -> anyhow::Result<Paired> {
     let places = || {
         let place = |segment: InspectedSegment| {

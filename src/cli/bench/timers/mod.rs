@@ -47,12 +47,13 @@ pub(in crate::cli) fn run(args: &TimersArgs) -> anyhow::Result<Answer> {
     let folder = Folder::create(&args.dir)?;
     eprintln!("{} timers in a schedule alone ...", args.timers);
     let (alone, kept) = alone::measure(args.timers)?;
-    eprintln!("{} timers in one replica's state ...", args.timers);
-    let applied = applied::measure(args.timers)?;
-    drop(kept);
+    // Before gigabytes are freed: while the host of a virtual machine takes them back, its disk may stand still for 200 ms.
     let watch = Watch::begin(&folder.0)?;
     let fired = nodes::measure(args, &folder.0)?;
     let machine = watch.end(&folder.0)?;
+    eprintln!("{} timers in one replica's state ...", args.timers);
+    let applied = applied::measure(args.timers)?;
+    drop(kept);
     let text = format!("{}\n\n{}\n{machine}", in_replica(args, &alone, &applied), in_nodes(args, &fired));
     let json = json!({ "alone": alone.json(), "applied": applied.json(), "nodes": fired,
                        "message_id_bytes": id_bytes(&alone, &applied),
