@@ -9,7 +9,6 @@ use core::cmp::Reverse;
 use core::hint::black_box;
 
 use super::Numbered;
-use crate::types::usize_of;
 
 #[derive(Clone)]
 pub(super) struct Leaf<K, V> {
@@ -92,7 +91,8 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
             }
             let mut matches = bytes_like(*word, fingerprint);
             while matches != 0 {
-                let place = index * WORD_BYTES + usize_of(u64::from(matches.trailing_zeros() / u8::BITS));
+                let place = index * WORD_BYTES
+                    + usize::try_from(matches.trailing_zeros() / u8::BITS).unwrap_or_default();
                 let entry = (place < self.len()).then(|| self.entry(place));
                 if entry.is_some_and(|(key, value)| wanted(key, value)) {
                     return Some(place);

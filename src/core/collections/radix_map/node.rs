@@ -7,7 +7,6 @@ use core::cmp::Ordering;
 
 use super::Numbered;
 use super::leaf::{ENTRIES_MAX, Leaf};
-use crate::types::usize_of;
 
 /// No leaf is empty but the root of an empty map.
 #[derive(Clone)]
@@ -194,7 +193,7 @@ impl<K: Numbered, V: Copy> Branch<K, V> {
     /// The place of the child that a key of this number would be in.
     fn place(&self, number: u128) -> usize {
         let cuts_up_to = self.cuts << (DIGIT_MAX - digit(number, self.shift));
-        usize_of(u64::from(cuts_up_to.count_ones()))
+        usize::try_from(cuts_up_to.count_ones()).unwrap_or_default()
     }
 
     /// Whether a number lies before all that belong below, among them, or behind them.
