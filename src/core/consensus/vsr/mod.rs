@@ -42,6 +42,8 @@ mod tests;
 #[cfg(test)]
 mod tests_members;
 #[cfg(test)]
+mod tests_reads;
+#[cfg(test)]
 mod tests_repair;
 mod usefulness;
 mod view_change;

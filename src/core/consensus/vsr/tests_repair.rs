@@ -132,3 +132,17 @@ fn what_a_snapshot_covers_is_held_whatever_of_it_rotted() {
     let message = replica.view_change_message(Op::new(2), &replica.suffix_headers());
     assert!(message.suffix.iter().all(|slot| slot.present), "{message:?}");
 }
+
+#[test]
+fn a_log_that_a_snapshot_has_replaced_is_not_told_again_in_its_view() {
+    let mut backup = Stage::begun(3);
+    backup.wait();
+    backup.hear(2, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
+    assert_eq!(kinds(&backup.sync()), [(2, "do-view-change")]);
+    let last = *first_entries(3)[2].header();
+    let (is_of_use, mut said) = backup.turn(|replica, turn| replica.install(turn, last, &founding()));
+    assert!(is_of_use);
+    assert!(said.contains(&(2, VsrMessage::StartViewChange { view: View::new(3) })), "{said:?}");
+    said.extend(backup.wait());
+    assert!(!kinds(&said).contains(&(2, "do-view-change")), "{said:?}");
+}
