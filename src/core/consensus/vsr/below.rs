@@ -8,17 +8,15 @@ use alloc::vec::Vec;
 
 use super::VsrNode;
 use crate::consensus::{Discard, Turn, VsrMessage};
-use crate::types::{CommitIndex, Entry, Mark, Op};
+use crate::types::{CommitIndex, Entry, Mark, NodeId, Op};
 
 impl VsrNode {
     /// Asks a peer for what the archive, which reaches `archived`, wants and the log has not, when there is any.
     pub fn ask_below(&mut self, turn: &mut Turn<'_>, archived: Op) {
         self.wants_below = Some(archived);
-        let Some((from, to)) = self.lacks_below(archived) else { return };
-        turn.marks.hit(Mark::AskedBelow);
-        let most = u64::from(turn.limits.repair_entries_max).max(1) - 1;
-        let (peer, to) = (self.next_peer(), to.min(from.plus(most)));
-        turn.out.push((peer, VsrMessage::RequestEntries { from, to }));
+        if let Some(lacking) = self.lacks_below(archived) {
+            ask(turn, self.next_peer(), lacking);
+        }
     }
 
     fn lacks_below(&mut self, archived: Op) -> Option<(Op, Op)> {
@@ -32,10 +30,12 @@ impl VsrNode {
         Some((faulty, self.applied))
     }
 
-    /// Takes those of `entries` that the archive wants, and gives back the others.
+    /// Takes those of `entries` that the archive wants, and gives back the others. Who has helped is asked for the rest at once: it
+    /// may be the only one that has it.
     pub(super) fn take_below(
         &mut self,
         turn: &mut Turn<'_>,
+        peer: NodeId,
         commit: CommitIndex,
         entries: Vec<Entry>,
     ) -> Result<Vec<Entry>, Discard> {
@@ -44,6 +44,10 @@ impl VsrNode {
         let is_wanted =
             |entry: &Entry| entry.op() > archived && entry.op() <= applied && commit.covers(entry.op());
         let (wanted, others): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(is_wanted);
+        if wanted.is_empty() {
+            return Ok(others);
+        }
+        let lacked = self.lacks_below(archived);
         for entry in wanted {
             self.check_entry(&entry)?;
             if entry.op() <= base {
@@ -63,6 +67,15 @@ impl VsrNode {
             self.log.note_recorded(op, ordinal);
             turn.marks.hit(Mark::LogGrewDownward);
         }
+        if let Some(rest) = self.lacks_below(archived).filter(|rest| Some(*rest) != lacked) {
+            ask(turn, peer, rest);
+        }
         Ok(others)
     }
+}
+
+fn ask(turn: &mut Turn<'_>, peer: NodeId, (from, to): (Op, Op)) {
+    turn.marks.hit(Mark::AskedBelow);
+    let most = u64::from(turn.limits.repair_entries_max).max(1) - 1;
+    turn.out.push((peer, VsrMessage::RequestEntries { from, to: to.min(from.plus(most)) }));
 }

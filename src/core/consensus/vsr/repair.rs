@@ -141,7 +141,7 @@ impl VsrNode {
         entries: Vec<Entry>,
     ) -> Result<(), Discard> {
         let asked_for = entries.len();
-        let entries = self.take_below(turn, commit, entries)?;
+        let entries = self.take_below(turn, from, commit, entries)?;
         if entries.is_empty() && asked_for > 0 {
             return Ok(());
         }

@@ -146,3 +146,18 @@ fn a_log_that_a_snapshot_has_replaced_is_not_told_again_in_its_view() {
     said.extend(backup.wait());
     assert!(!kinds(&said).contains(&(2, "do-view-change")), "{said:?}");
 }
+
+#[test]
+fn who_sent_what_lies_below_the_log_is_asked_for_the_rest_at_once() {
+    let entries = first_entries(3);
+    let mut backup = Stage::begun(2);
+    assert!(backup.turn(|replica, turn| replica.install(turn, *entries[2].header(), &founding())).0);
+    backup.turn(|replica, turn| replica.ask_below(turn, Op::GENESIS));
+    let (log_view, commit) = (View::new(1), CommitIndex::At(Op::new(3)));
+    let mut hear = |entries: &[Entry]| {
+        backup.hear(3, VsrMessage::Entries { log_view, commit, entries: entries.to_vec() }).1
+    };
+    assert_eq!(hear(&entries[..1]), [(3, VsrMessage::RequestEntries { from: Op::new(2), to: Op::new(3) })]);
+    assert_eq!(hear(&entries[..1]), [], "an answer that comes twice is followed by one question");
+    assert_eq!(hear(&entries[1..]), []);
+}
