@@ -1,18 +1,16 @@
 //! Data directories of nonsense: what the checksums of every structure on disk would let pass, and nobody wrote.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
 use chronon_core::engine::{
-    DiskDone, DiskOp, DiskOut, DiskOutcome, Engine, EngineConfig, EngineError, EngineEvent, FileId, Identity,
-    ReadFile, Record, SnapshotBody, format, inspect,
+    At, DiskDone, DiskOp, DiskOut, DiskOutcome, Engine, EngineConfig, EngineError, EngineEvent, FileId,
+    Identity, ReadFile, Record, SnapshotBody, Sought, format, inspect,
 };
-use chronon_core::kernel::Executor;
 use chronon_core::types::{
-    Blob, ClusterId, Entry, EntryKind, GroupId, GroupInit, Hash, Monotonic, NoMarks, NodeId, Op, Timestamp,
-    View,
+    Archiving, Blob, ClusterId, Entry, EntryKind, GroupId, GroupInit, Hash, Monotonic, NoMarks, NodeId, Op,
+    Timestamp, View,
 };
 
 const CLUSTER: ClusterId = ClusterId::new(7);
@@ -23,6 +21,8 @@ const OPERATIONS_MAX: usize = 10_000;
 
 type Files = BTreeMap<FileId, Vec<u8>>;
 
+static WRITTEN: LazyLock<Files> = LazyLock::new(written);
+
 /// A data directory that an engine wrote, changed as `data` says, its checksums made right again: whoever opens it goes
 /// on or refuses, and neither panics nor runs for ever.
 pub fn directories(data: &[u8]) {
@@ -31,8 +31,7 @@ pub fn directories(data: &[u8]) {
 
 /// Whether the directory opens.
 fn opens(data: &[u8]) -> bool {
-    static WRITTEN: OnceLock<Files> = OnceLock::new();
-    let mut files = WRITTEN.get_or_init(written).clone();
+    let mut files = WRITTEN.clone();
     edit(&mut files, data);
     files.values_mut().for_each(|file| seal(file));
     let read = |file| {
@@ -44,34 +43,67 @@ fn opens(data: &[u8]) -> bool {
     let mut engine = Engine::new(config());
     let opens = start(&mut engine, &mut files).is_ok();
     if opens {
+        look_up(&mut engine, &mut files);
         work(&mut engine, &mut files, 1, 4);
     }
     opens
 }
 
-/// A snapshot of nonsense is refused, or is one.
-pub fn snapshots(data: &[u8]) {
-    if let Ok((executor, last)) = Executor::restore(Builtin, group(), data) {
-        assert_eq!(executor.applied(), last.op());
+/// A chunk of an archive as a peer sends it, changed and made right in the same way: it is refused, or kept and read.
+pub fn chunks(data: &[u8]) {
+    takes_chunk(data);
+}
+
+fn takes_chunk(data: &[u8]) -> bool {
+    let id = FileId::Archive { group: group().group, number: 2 };
+    let mut chunk = Files::from([(id, WRITTEN[&id].clone())]);
+    edit(&mut chunk, data);
+    chunk.values_mut().for_each(|file| seal(file));
+    let (mut engine, mut files, mut ops) = (Engine::new(config()), formatted(), Vec::new());
+    start(&mut engine, &mut files).expect("it was just formatted");
+    let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
+    let is_taken = engine.take_chunk_file(group().group, &Bytes::from(chunk[&id].clone()), true, out);
+    drive(&mut engine, &mut files, ops).expect("what a peer sends stops no engine");
+    look_up(&mut engine, &mut files);
+    is_taken
+}
+
+/// Has entries sought all over the archive, by op and by time.
+fn look_up(engine: &mut Engine, files: &mut Files) {
+    let mut ops = Vec::new();
+    for at in
+        [1, 15, 20, 40].into_iter().flat_map(|op| [At::Op(Op::new(op)), At::Time(Timestamp::from_nanos(op))])
+    {
+        if engine.archive_reaches(group().group, at) {
+            let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
+            engine.look_up(0, group().group, Sought { at, room: 1000 }, out);
+        }
     }
+    drive(engine, files, ops).expect("what cannot be read of an archive stops no engine");
 }
 
 fn config() -> EngineConfig {
     EngineConfig { segment_bytes: 64 << 10, flush_bytes_max: 8 << 10, ..EngineConfig::default() }
 }
 
-fn group() -> GroupInit {
+pub(crate) fn group() -> GroupInit {
     let (cluster, group, kind) = (CLUSTER, GroupId::new(3), "register".to_owned());
-    GroupInit { cluster, group, kind, voters: vec![NODE], sessions_max: 8, archive: None }
+    let archive = Some(Archiving { chunk_bytes: 4096, chunks_max: 8 });
+    GroupInit { cluster, group, kind, voters: vec![NODE], sessions_max: 8, archive }
 }
 
-/// Two runs of a node: several segments, promises, a truncation, a snapshot.
-fn written() -> Files {
+fn formatted() -> Files {
     let mut files = Files::new();
     let identity = Identity { cluster: CLUSTER, node: NODE, groups: vec![group()] };
     for op in format(&identity).expect("the identity is right") {
         run(&mut files, op);
     }
+    files
+}
+
+/// Two runs of a node: several segments, promises, a truncation, a snapshot, chunks of an archive.
+fn written() -> Files {
+    let mut files = formatted();
     for first in [1, 41] {
         let mut engine = Engine::new(config());
         start(&mut engine, &mut files).expect("it was just written");
@@ -82,12 +114,13 @@ fn written() -> Files {
 
 /// Gives the engine so many entries, each in a flush, and other records between them.
 fn work(engine: &mut Engine, files: &mut Files, first: u64, entries: u64) {
-    let mut parent = group().genesis();
+    let (mut parent, mut unarchived) = (group().genesis(), Vec::new());
     for op in 1..first + entries {
         let (view, at) = (View::new(1), Timestamp::from_nanos(op));
         let entry = Entry::next(&parent, EntryKind::Commands, view, at, Bytes::from(vec![op as u8; 300]));
         parent = *entry.header();
         let Some(writer) = engine.writer().filter(|_| op >= first) else { continue };
+        unarchived.push((parent, Some(entry.payload().clone())));
         writer.append(Record::Entry(entry));
         if op % 8 == 0 {
             let state = Bytes::from(vec![op as u8; 100]);
@@ -96,8 +129,11 @@ fn work(engine: &mut Engine, files: &mut Files, first: u64, entries: u64) {
         }
         let mut ops = Vec::new();
         engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
+        let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
+        if unarchived.len() >= 10 && engine.archive_ready(group().group, out) {
+            engine.seal_chunk(group().group, &std::mem::take(&mut unarchived), out);
+        }
         if op == 20 {
-            let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
             let mut body = SnapshotBody::new(4096);
             body.put(b"state");
             engine.save_snapshot(GroupId::new(3), Op::new(op), body, out);
@@ -206,6 +242,12 @@ fn seal(file: &mut [u8]) {
                 let payload = block.get(128..payload.checked_add(128)?)?;
                 Some((96, Hash::of_pieces(&[block.get(..96)?, payload])))
             }),
+            Some(b"CHRNARCH") => length(block, 44).and_then(|entries| {
+                if let Some(index) = block.get(BLOCK..BLOCK + entries * 16).map(Hash::of) {
+                    block[128..160].copy_from_slice(index.as_bytes());
+                }
+                Some((8, Hash::of(block.get(40..BLOCK)?)))
+            }),
             Some(b"CHRNMANI") => length(block, 12).and_then(|body| {
                 let body = block.get(56..body.checked_add(56)?)?;
                 Some((24, Hash::of_pieces(&[block.get(8..24)?, body])))
@@ -219,11 +261,11 @@ fn seal(file: &mut [u8]) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::{edit, opens, seal, snapshots, written};
+pub(crate) mod tests {
+    use super::{edit, opens, seal, takes_chunk, written};
 
     /// Numbers that look like chance and are the same each time.
-    fn words() -> impl Iterator<Item = u8> {
+    pub(crate) fn words() -> impl Iterator<Item = u8> {
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         std::iter::repeat_with(move || {
             state ^= state << 13;
@@ -257,11 +299,10 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_of_nonsense_are_restored_or_refused() {
+    fn chunks_of_nonsense_are_kept_or_refused() {
+        assert!(takes_chunk(&[]), "as it was sealed");
         let mut words = words();
-        for _ in 0..20_000 {
-            let bytes = usize::from(words.next().unwrap_or_default());
-            snapshots(&words.by_ref().take(bytes).collect::<Vec<u8>>());
-        }
+        let taken = (0..1_000).filter(|_| takes_chunk(&words.by_ref().take(9).collect::<Vec<u8>>())).count();
+        assert!((50..950).contains(&taken), "{taken} of 1000 taken: the edits reach too little, or too much");
     }
 }

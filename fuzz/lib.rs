@@ -1,6 +1,7 @@
 //! What the fuzz targets do with an input, so that it can be done without a fuzzer as well.
 
 mod disk;
+mod states;
 
 use std::fmt::{Debug, Display};
 use std::process::ExitCode;
@@ -12,7 +13,8 @@ use chronon_core::codec::{decode, encode, wire};
 use chronon_core::node::versions::{Worded, read_messages};
 use chronon_core::node::{Message, Reply, Request};
 use chronon_core::types::{Entry, EntryHeader};
-pub use disk::{directories, snapshots};
+pub use disk::{chunks, directories};
+pub use states::{promises, snapshots};
 
 /// A stream from a peer or a client: frames are cut from it until it is wrong or too short, and each body is read as
 /// everything that a body can be.

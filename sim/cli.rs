@@ -27,15 +27,15 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chronon_core::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
 use clap::{Parser, Subcommand};
 
 use crate::run::{ALL_HELD, Cause, Simulation, WRONG_USAGE, gravest};
 use crate::scenario::{self, Scenario};
+use crate::standard;
 use crate::swarm::record::{self, Record};
 use crate::time::WorldTime;
-use crate::workload::{BuiltinWorkload, Workload};
+use crate::workload::Workload;
 use subject::{Subject, What};
 
 /// Simulates clusters of chronon nodes from seeds and scenarios, with faults, and judges what happens.
@@ -133,7 +133,7 @@ struct OwnCli {
 /// Runs the command that the arguments name.
 pub fn main() -> ExitCode {
     let Cli { json, command } = Cli::parse();
-    let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+    let simulation = standard::simulation();
     end(match command {
         Command::Runs(runs) => run_one(&simulation, runs, json),
         Command::Mutants(args) => mutants::run(&args, json),
@@ -311,7 +311,7 @@ const DEVIATIONS_SHOWN: usize = 8;
 mod tests {
     use clap::Parser;
 
-    use super::{Builtin, BuiltinWorkload, Cli, Command, Runs, Simulation};
+    use super::{Cli, Command, Runs, standard};
 
     fn refused(arguments: &[&str]) -> String {
         let all = ["chronon-sim"].iter().chain(arguments);
@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn replay_takes_a_seed_or_a_file_and_says_what_it_could_not_read() {
-        let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+        let simulation = standard::simulation();
         let replayed = |what| {
             let cli = Cli::try_parse_from(["chronon-sim", "replay", what]).expect("a replay");
             let Command::Runs(Runs::Replay { what, .. }) = cli.command else { panic!("a replay") };

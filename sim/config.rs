@@ -11,7 +11,7 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeI
 use crate::changes::{Change, draw_changes, draw_replacement, draw_survival};
 use crate::disk::DiskModel;
 use crate::net::NetModel;
-use crate::plan::{Fault, FaultKind};
+use crate::plan::{Damage, Fault, FaultKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::sink::SinkModel;
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
@@ -26,6 +26,9 @@ pub const CLIENTS_MAX: u32 = 512;
 
 /// A seed commits at least so many client operations.
 pub const OPERATIONS_MIN: u64 = 200;
+
+/// One seed in so many has a group of the workload's rare kind.
+pub const RARE_KIND_EVERY: u64 = 8;
 
 /// One run, before it begins.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -213,6 +216,16 @@ impl WorldConfig {
         }
     }
 
+    /// Makes one group of this kind, if the seed is one of those that have one.
+    pub(crate) fn draw_rare_kind(&mut self, kind: &str) {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[RARE_KIND]);
+        if draw.below(RARE_KIND_EVERY) == 0 {
+            let group = draw.below(self.groups.len() as u64) as usize;
+            let before = std::mem::replace(&mut self.groups[group].kind, kind.to_owned());
+            self.forget_unused(&before);
+        }
+    }
+
     /// What `node` is told when it is made.
     pub fn node(&self, node: NodeId) -> NodeConfig {
         NodeConfig {
@@ -272,20 +285,28 @@ impl WorldConfig {
             let mut draw = randomness.draw(Purpose::Config, u64::from(init.group.get()), &[MEMBERS]);
             changes.extend(draw_changes(&mut draw, init, &node_ids, (changes_members, faults_ns)));
         }
-        let mut loss = None;
+        let mut loss = Vec::new();
+        let mut beyond_budget =
+            !changes_members && randomness.draw(Purpose::Config, 0, &[BUDGET]).below(16) == 0;
         if loses_one {
             groups.iter_mut().for_each(|init| init.voters = node_ids[..2].to_vec());
             let (lost, at, fault) = draw_loss(&mut survival, &node_ids[..2], faults_ns);
-            loss = Some(fault);
             for init in &groups {
                 let of = (lost, node_ids[2]);
                 changes.extend(draw_survival(&mut survival, init, of, (at, faults_ns)));
             }
+            // Now and then the survivor has lost something as well.
+            if survival.below(6) == 0 {
+                beyond_budget = true;
+                let survivor = node_ids[usize::from(lost == node_ids[0])];
+                loss.extend(draw_rot_and_crash(&mut survival, survivor, fault.at));
+            }
+            loss.push(fault);
         }
         if replaces_one {
             let founders = &node_ids[..nodes as usize];
             let (lost, at, fault) = draw_loss(&mut replacement, founders, faults_ns);
-            loss = Some(fault);
+            loss.push(fault);
             for init in groups.iter_mut().filter(|init| init.voters.contains(&lost)) {
                 // A smaller group does not go on without it.
                 if init.voters.len() < 3 {
@@ -329,7 +350,7 @@ impl WorldConfig {
             heal_ns: 60 * SECOND,
             plan: Vec::new(),
             changes,
-            beyond_budget: !changes_members && randomness.draw(Purpose::Config, 0, &[BUDGET]).below(16) == 0,
+            beyond_budget,
             disks_lost_max: 1,
             steps_max: 3_000_000,
             forks: Vec::new(),
@@ -348,6 +369,13 @@ fn draw_loss(draw: &mut Draw, nodes: &[NodeId], faults_ns: u64) -> (NodeId, u64,
     let (node, at) = (*draw.pick(nodes), draw.between(5 * SECOND, faults_ns / 2));
     let what = FaultKind::Wipe { node, down_ns: draw.tailed(400 * MILLISECOND) };
     (node, at, Fault { at: WorldTime::from_nanos(at), what })
+}
+
+/// A late flush of `node` rots, and the process dies that has it in memory.
+fn draw_rot_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [Fault; 2] {
+    let rot = FaultKind::Rot { node, how: Damage::Block, nth: draw.between(1, 4) };
+    let crash = FaultKind::Crash { node, down_ns: draw.tailed(400 * MILLISECOND) };
+    [rot, crash].map(|what| Fault { at, what })
 }
 
 /// A cluster in which another build is installed begins with the one before.
@@ -572,6 +600,8 @@ const SURVIVAL: u64 = 11;
 const REPLACEMENT: u64 = 14;
 /// Keys how often the scrub reads everything, and how fast.
 const SCRUB: u64 = 12;
+/// Keys which group is of the rare kind.
+const RARE_KIND: u64 = 16;
 
 #[cfg(test)]
 mod tests {

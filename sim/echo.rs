@@ -100,7 +100,8 @@ impl<T: Clone> Echoes<T> {
         let link = self.links.get_mut(&(from, to))?;
         let mut draw = link.key.draw(&[sending]);
         let (own, replaces) = (draw.below(SLOTS as u64) as usize, draw.chance(REPLACES_PPM));
-        let older = (link.at_work > 0).then(|| (draw.pick(&MessageKind::WORDS).0, draw.below(SLOTS as u64)));
+        let older =
+            (link.at_work > 0).then(|| (draw.pick(MessageKind::AIMED_AT).0, draw.below(SLOTS as u64)));
         let older = older.and_then(|(other, echoed)| {
             link.kept.get(&other).and_then(|slots| slots[echoed as usize].clone())
         });

@@ -109,16 +109,15 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::Builtin;
 
     use crate::config::Ahead;
     use crate::forgetful::failing;
-    use crate::run::Simulation;
-    use crate::workload::BuiltinWorkload;
+
+    use crate::standard;
 
     #[test]
     fn a_future_runs_again_from_its_seed_step_and_branch() {
-        let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+        let simulation = standard::simulation();
         let config = simulation.config_of_seed(5);
         let all =
             simulation.futures(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false).expect("a run that goes on");

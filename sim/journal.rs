@@ -16,7 +16,7 @@ pub(crate) struct Flush {
     pub generation: u64,
     /// Length of the head.
     pub head: usize,
-    /// Length of head and body: what lies behind them is padding and says nothing.
+    /// Length of head and body: what lies behind them is padding, without which it is as whole.
     pub meant: usize,
     /// Zeros between the first copies of records and the second ones: they say nothing either.
     pub between: Range<usize>,
@@ -317,6 +317,17 @@ pub(crate) fn snapshot_named(bytes: &[u8]) -> Option<(GroupId, Op)> {
     let is_chunk = head.array::<8>(0).ok()? == b"CHRNSNAP";
     let named = (GroupId::new(head.u32(48).ok()?), Op::new(head.u64(40).ok()?));
     is_chunk.then_some(named)
+}
+
+/// The hash of the whole snapshot that these bytes begin a chunk of.
+pub(crate) fn snapshot_hash(bytes: &[u8]) -> Option<[u8; 32]> {
+    Fields(bytes).array(8).ok().copied()
+}
+
+/// The sequence of the manifest that these bytes begin with.
+pub(crate) fn manifest_sequence(bytes: &[u8]) -> Option<u64> {
+    let head = Fields(bytes);
+    head.u64(16).ok().filter(|_| bytes.starts_with(b"CHRNMANI"))
 }
 
 /// A command of a batch: whose, and which.

@@ -30,6 +30,7 @@ pub mod run;
 pub mod scenario;
 pub mod shrink;
 pub mod sink;
+pub mod standard;
 pub mod swarm;
 pub mod tally;
 pub mod time;

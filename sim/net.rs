@@ -98,11 +98,13 @@ pub enum MessageKind {
     Reply,
     /// A primary's word that another view is to follow.
     HandOver,
+    /// What came of a log on a replica.
+    Digests,
 }
 
 impl MessageKind {
     /// Every kind and its word.
-    pub const WORDS: [(Self, &'static str); 21] = [
+    pub const WORDS: [(Self, &'static str); 22] = [
         (Self::Heartbeat, "heartbeat"),
         (Self::Prepare, "prepare"),
         (Self::PrepareOk, "prepare-ok"),
@@ -124,7 +126,10 @@ impl MessageKind {
         (Self::Request, "request"),
         (Self::Reply, "reply"),
         (Self::HandOver, "hand-over"),
+        (Self::Digests, "digests"),
     ];
+    /// Those that drawn faults aim at: all but digests, for which nothing waits.
+    pub const AIMED_AT: &[(Self, &'static str)] = Self::WORDS.split_at(Self::WORDS.len() - 1).0;
 
     /// The word for it.
     pub fn word(self) -> &'static str {
@@ -178,6 +183,11 @@ impl Subject {
             Message::ChunkGone(gone) => {
                 let (group, op) = (gone.group.get(), gone.first);
                 Self { kind: MessageKind::ChunkGone, group, view: 0, op, bytes: 0 }
+            }
+            Message::Digests(digests) => {
+                let op = digests.checkpoints.last().map_or(0, |newest| newest.op.get());
+                let (group, view) = (digests.group.get(), u64::from(digests.asks));
+                Self { kind: MessageKind::Digests, group, view, op, bytes: 0 }
             }
             Message::Group { group, body } => Self { group: group.get(), ..Self::of_body(body) },
         }

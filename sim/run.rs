@@ -31,6 +31,7 @@ use crate::world::{Deviation, Failure, IdleChange, Progress, World};
 pub struct Simulation<A, W> {
     application: A,
     workload: W,
+    kinds: Vec<&'static str>,
     oracles: fn() -> Vec<Box<dyn Oracle>>,
 }
 
@@ -295,17 +296,22 @@ const GRAVITY: [u8; 5] = [INVARIANT_BROKE, STOPPED, NO_PROGRESS, NOT_DETERMINIST
 impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// The application and the workload, under every oracle.
     pub fn new(application: A, workload: W) -> Self {
-        Self { application, workload, oracles: oracle::all }
+        let kinds = workload.kinds().iter().copied().chain(workload.rare_kind()).collect();
+        Self { application, workload, kinds, oracles: oracle::all }
     }
 
     /// The kinds of groups that the workload knows.
     pub fn kinds(&self) -> &[&'static str] {
-        self.workload.kinds()
+        &self.kinds
     }
 
     /// What `seed` draws for this workload.
     pub fn config_of_seed(&self, seed: u64) -> WorldConfig {
-        WorldConfig::of_seed(seed, self.workload.kinds())
+        let mut config = WorldConfig::of_seed(seed, self.workload.kinds());
+        if let Some(kind) = self.workload.rare_kind() {
+            config.draw_rare_kind(kind);
+        }
+        config
     }
 
     /// The world before its first step.

@@ -59,6 +59,11 @@ pub trait Workload<A: ChrApplication>: Clone {
     /// The kinds of groups it knows how to use.
     fn kinds(&self) -> &[&'static str];
 
+    /// One more kind, of which one seed in [`crate::config::RARE_KIND_EVERY`] has one group.
+    fn rare_kind(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Hears what the run is made of, before it begins.
     fn begin(&mut self, config: &WorldConfig) {
         let _ = config;
@@ -98,15 +103,17 @@ pub trait Workload<A: ChrApplication>: Clone {
         Ok(())
     }
 
-    /// So many nanoseconds after a group stood still over a panic of the application, an operator has the event skipped. `None`
+    /// So many nanoseconds after the group stood still over a panic of the application, an operator has the event skipped. `None`
     /// of an application that panics over nothing: a panic is a failure then.
-    fn skips_after(&self) -> Option<u64> {
+    fn skips_after(&self, group: &GroupInit) -> Option<u64> {
+        let _ = group;
         None
     }
 
-    /// So many nanoseconds after the run began, and again until it is in force everywhere, an operator activates the latest schema
+    /// So many nanoseconds after the run began, and again until it is in force in the group, an operator activates the latest schema
     /// that the application knows. `None` leaves it at the first one.
-    fn activates_at(&self) -> Option<u64> {
+    fn activates_at(&self, group: &GroupInit) -> Option<u64> {
+        let _ = group;
         None
     }
 
@@ -131,7 +138,7 @@ pub trait Workload<A: ChrApplication>: Clone {
 pub struct Asking {
     /// The client, from 1.
     pub client: u32,
-    /// How many times it has begun again under another name.
+    /// How many times it has begun under a new name, from 1.
     pub life: u32,
     /// The request's number in its session, from 1.
     pub number: u64,

@@ -88,7 +88,7 @@ impl Embedded {
     pub async fn open(data_dir: impl AsRef<Path>) -> Result<Self, EmbeddedError> {
         let data_dir: PathBuf = data_dir.as_ref().to_owned();
         let identity = lone_node(&data_dir, &GROUPS)?;
-        let directory = DataDirectory::open(&data_dir)?;
+        let directory = DataDirectory::open_to_serve(&data_dir)?;
         let listener = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
         let (listeners, grpc) = (Listeners { requests: listener()?, peers: listener()? }, listener()?);
         let (requests, served_at) = (listeners.requests.local_addr()?, grpc.local_addr()?);

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use chronon_sim::mutants::{Mutant, Tree, build_together};
+use chronon_sim::mutants::{Mutant, Programs, Tree};
 
 #[test]
 fn every_mutant_can_be_planted() {
@@ -21,7 +21,7 @@ fn every_mutant_builds() {
     // It stays there, so that the next time is short.
     let tree = Tree::copy(root, &Path::new(env!("CARGO_TARGET_TMPDIR")).join("mutants"));
     let tree = tree.unwrap_or_else(|error| panic!("{error}"));
-    build_together(&tree, &mutants).unwrap_or_else(|error| panic!("{error}"));
+    Programs::check(&tree, &mutants).unwrap_or_else(|error| panic!("{error}"));
 }
 
 #[test]

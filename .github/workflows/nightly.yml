@@ -117,7 +117,7 @@ jobs:
           version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
           rustup toolchain install "$version" --profile minimal
           rustup default "$version"
-      - name: Does the swarm find every planted bug?
+      - name: Does the simulator find every planted bug?
         run: cargo run --release --locked -p chronon-sim -- mutants
 
   exhausted-mutants:

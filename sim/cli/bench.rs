@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use chronon_core::builtin::Builtin;
 use clap::{Args, Subcommand};
 
 use super::bench_checker;
@@ -11,8 +10,8 @@ use super::memory::peak_memory_mib;
 use crate::config::{Ahead, Asks, WorldConfig};
 use crate::run::{ALL_HELD, NOT_DETERMINISTIC, Report, Simulation};
 use crate::scenario::{nodes_up_to, quiet_config};
+use crate::standard::{Standard, StandardWorkload, simulation};
 use crate::time::{SECOND, WorldTime};
-use crate::workload::BuiltinWorkload;
 
 /// What to measure.
 #[derive(Debug, Args)]
@@ -36,10 +35,6 @@ pub(super) fn run(args: &BenchArgs, json: bool) -> Result<u8, String> {
         Some(What::Checker(args)) => bench_checker::run(args, json),
         None => Ok(run_simulator(args.seconds, json)),
     }
-}
-
-pub(super) fn simulation() -> Simulation<Builtin, BuiltinWorkload> {
-    Simulation::new(Builtin, BuiltinWorkload::default())
 }
 
 fn run_simulator(seconds: u64, json: bool) -> u8 {
@@ -100,7 +95,7 @@ fn run_simulator(seconds: u64, json: bool) -> u8 {
 }
 
 /// The core's share of the time: of the bench itself, and of a swarm's seeds.
-fn shares(simulation: &Simulation<Builtin, BuiltinWorkload>) -> Result<(CoreShare, CoreShare), String> {
+fn shares(simulation: &Simulation<Standard, StandardWorkload>) -> Result<(CoreShare, CoreShare), String> {
     let (mut quiet, mut seeds) = (CoreShare::default(), CoreShare::default());
     quiet.add(&bench_config(SHARE_SECONDS))?;
     for seed in 1..=SHARE_SEEDS {

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
 use chronon_core::codec::{decode, encode};
 use chronon_core::node::{Effect, Input, Node};
 use chronon_core::types::{NodeId, Now};
@@ -16,8 +15,8 @@ use crate::config::WorldConfig;
 use crate::marks::MarkCounts;
 use crate::oracle::{self, Counts, Observed, Oracle, Violation};
 use crate::random::{Purpose, Randomness};
+use crate::standard::{Standard, StandardWorkload};
 use crate::time::WorldTime;
-use crate::workload::BuiltinWorkload;
 use crate::world::World;
 
 /// Time of runs, and what of it the nodes take: `Node::step`, `Node::deadline`, which every driver asks after it, and, in
@@ -70,21 +69,21 @@ fn record(config: &WorldConfig) -> Result<Vec<Recorded>, String> {
 fn world(
     config: &WorldConfig,
     oracles: Vec<Box<dyn Oracle>>,
-) -> Result<World<Builtin, BuiltinWorkload>, String> {
-    let world = World::new(config.clone(), Builtin, BuiltinWorkload::default(), oracles, false);
+) -> Result<World<Standard, StandardWorkload>, String> {
+    let world = World::new(config.clone(), Standard, StandardWorkload::default(), oracles, false);
     world.map_err(|error| error.to_string())
 }
 
 /// Gives nodes what was recorded; the time that it took them.
 fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, String> {
     let randomness = Randomness::new(config.seed, 0);
-    let mut nodes: BTreeMap<NodeId, Node<Builtin, MarkCounts>> = BTreeMap::new();
+    let mut nodes: BTreeMap<NodeId, Node<Standard, MarkCounts>> = BTreeMap::new();
     let mut effects = Vec::new();
     let began = processor_time();
     for Recorded { node, boot, step } in recorded {
         let Some(Step { now, given, effects: expected }) = step else {
             let entropy = randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
-            let fresh = Node::with_marks(config.node(node), Builtin, entropy, MarkCounts::default());
+            let fresh = Node::with_marks(config.node(node), Standard, entropy, MarkCounts::default());
             nodes.insert(node, fresh);
             continue;
         };
@@ -205,7 +204,7 @@ impl Oracle for Recorder {
 #[cfg(test)]
 mod tests {
     use super::CoreShare;
-    use crate::cli::bench::simulation;
+    use crate::standard::simulation;
     use crate::time::SECOND;
 
     #[test]

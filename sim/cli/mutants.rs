@@ -8,15 +8,21 @@ use clap::Args;
 use super::interrupt::{self, INTERRUPTED};
 use super::progress::Progress;
 use crate::lines::{Results, ResultsError};
-use crate::mutants::{Budget, Ended, Mutant, MutantsHeader, Outcome, Score, Shrinking, Tree, Trial, Verdict};
+use crate::mutants::{
+    Budget, Ended, Mutant, MutantsHeader, Outcome, Programs, Score, Shrinking, Tree, Trial, Verdict,
+};
 use crate::run::ALL_HELD;
 use crate::units::{parse_span, show_span};
 
 /// Plant each known bug and report the seeds and seconds that finding it took.
 ///
-/// Each mutant of sim/mutants is planted in a copy of the tree (in target/mutants, where it stays for the next time),
-/// built, and swarmed until a run fails or the budget is used up. A run that found it is then run once more without the
-/// fault that the mutant names. Equivalents must survive their whole budget. Needs cargo.
+/// The mutants of sim/mutants are planted in a copy of the tree (in target/mutants, where it stays for the next time) and
+/// built together. Each is swarmed until a run fails or the budget is used up, or judged by the scenario that its file
+/// names. One that the swarm misses is given to `exhaust`, if its file says how.
+/// A run that found it is then run once more without the fault that the mutant names. Equivalents must survive
+/// their whole budget. Needs cargo.
+///
+/// Afterwards `CHRONON_MUTANT=NAME target/mutants/chronon-sim` is the simulator with that bug, to replay, explain or shrink.
 ///
 /// Exit status: 0 when every bug was found and no equivalent was, else 10. Ctrl-C ends it with what was judged, and
 /// with 130 if that was right; --resume goes on.
@@ -127,16 +133,17 @@ fn judge_all(
 ) -> Result<(), Ended> {
     let mut progress = Progress::new("mutants", Some(mutants.len() as u64));
     let known = |mutant: &Mutant| known.iter().rfind(|verdict| verdict.digest == mutant.digest).cloned();
-    if mutants.iter().any(|mutant| known(mutant).is_none()) {
-        progress.say("building the tree as it is".to_owned());
-        trial.prepare()?;
-    }
+    let mut programs = None;
     let mut equivalents = false;
     for mutant in mutants {
         let verdict = match known(mutant) {
             Some(verdict) => verdict,
             None => {
-                let verdict = trial.judge(mutant, &|how| progress.say(how))?;
+                let programs = match &programs {
+                    Some(programs) => programs,
+                    None => programs.insert(build(trial, &progress)?),
+                };
+                let verdict = trial.judge(programs, mutant, &|how| progress.say(how))?;
                 // One that does not build here and now may do so the next time.
                 let lasts = !matches!(verdict.outcome, Outcome::DoesNotBuild(_) | Outcome::Broke(_));
                 if let Some(results) = results.as_mut().filter(|_| lasts) {
@@ -161,6 +168,19 @@ fn judge_all(
     }
     progress.finish();
     Ok(())
+}
+
+/// With all mutants, whichever are asked for: what was built for others is of use then.
+fn build<'a>(trial: &Trial<'a>, progress: &Progress) -> Result<Programs<'a>, Ended> {
+    progress.say("building the tree with its mutants".to_owned());
+    let all = Mutant::load_all(&trial.tree.copied(), &[]).map_err(Ended::Failed)?;
+    let programs = Programs::build(trial.tree, &all, trial.stop)?;
+    if let Some(what) = &programs.apart {
+        progress.beside(|| {
+            eprintln!("chronon-sim: mutants do not build together, so each is built alone: {what}")
+        });
+    }
+    Ok(programs)
 }
 
 /// Where in the tree the copy lies.

@@ -1,39 +1,38 @@
 //! Whether the fault that a mutant names is what exposes it: a run that found it, once more without that fault.
 
 use std::fs::{self, File};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Instant;
 
-use chronon_core::builtin::Builtin;
-
+use super::faults::{faults, is_named};
 use super::process::{Ended, Running};
+use super::programs::Program;
 use super::trial::{Hunt, Trial, record_of};
 use super::verdict::{Exposed, Finding};
 use crate::config::WorldConfig;
-use crate::plan::FaultKind;
-use crate::run::{ALL_HELD, Simulation};
-use crate::scenario;
-use crate::workload::BuiltinWorkload;
+use crate::run::{ALL_HELD, NOTHING_COMPARED};
+use crate::scenario::{self, Scenario};
+use crate::standard;
 
 impl Trial<'_> {
     /// Looks for a run that finds the bug and does not without the fault: the first that found it, then some more.
     pub(super) fn exposed(
         &self,
-        program: &Path,
+        program: &Program,
         fault: &str,
         finding: &Finding,
         last: u64,
         until: Instant,
     ) -> Result<Exposed, Ended> {
-        if fault != DUPLICATES && FaultKind::WORDS.iter().all(|(word, _)| *word != fault) {
+        if !can_be_taken_out(fault) {
             return Ok(Exposed::NotAsked);
         }
         let mut finding = finding.clone();
         let mut tried = 0;
         loop {
+            let config = standard::simulation().config_of_seed(finding.seed);
             // A run that ends without a verdict shows nothing.
-            match self.holds_without(program, fault, &finding, until) {
+            match self.holds_without(program, fault, &config, until) {
                 Ok(true) => return Ok(Exposed::Shown(finding.seed)),
                 Ok(false) | Err(Ended::Failed(_)) => tried += 1,
                 Err(Ended::OutOfTime) => return Ok(Exposed::NotShown(tried)),
@@ -50,21 +49,41 @@ impl Trial<'_> {
         }
     }
 
-    /// Whether the run of a seed holds when `fault` is taken out of it.
-    fn holds_without(
+    /// The same of the scenario that found it. What that merely expects is not to be expected without its faults.
+    pub(super) fn exposed_in(
         &self,
-        program: &Path,
+        program: &Program,
         fault: &str,
         finding: &Finding,
+        file: &str,
+        until: Instant,
+    ) -> Result<Exposed, Ended> {
+        if !can_be_taken_out(fault) || finding.exit == NOTHING_COMPARED {
+            return Ok(Exposed::NotAsked);
+        }
+        let scenario = Scenario::load(&self.tree.copied().join(file), standard::simulation().kinds())
+            .map_err(Ended::Failed)?;
+        match self.holds_without(program, fault, &scenario.config, until) {
+            Ok(true) => Ok(Exposed::Shown(finding.seed)),
+            Ok(false) | Err(Ended::Failed(_) | Ended::OutOfTime) => Ok(Exposed::NotShown(1)),
+            Err(Ended::Stopped) => Err(Ended::Stopped),
+        }
+    }
+
+    /// Whether a run holds when `fault` is taken out of it.
+    fn holds_without(
+        &self,
+        program: &Program,
+        fault: &str,
+        config: &WorldConfig,
         until: Instant,
     ) -> Result<bool, Ended> {
-        let config = Simulation::new(Builtin, BuiltinWorkload::default()).config_of_seed(finding.seed);
-        let Some(less) = without(&config, fault) else { return Ok(false) };
+        let Some(less) = without(config, fault) else { return Ok(false) };
         let (file, out) = (self.tree.work().join("without.toml"), self.tree.work().join("replay.log"));
         let failed = |error| Ended::Failed(format!("{}: {error}", self.tree.work().display()));
-        let name = format!("seed {} without {fault}", finding.seed);
+        let name = format!("seed {} without {fault}", config.seed);
         fs::write(&file, scenario::text_of(&name, &less)).map_err(failed)?;
-        let mut command = Command::new(program);
+        let mut command = program.command();
         command.args(["--json", "replay"]).arg(&file).stdin(Stdio::null()).stderr(Stdio::null());
         command.stdout(File::create(&out).map_err(failed)?);
         let status = Running::start(&mut command)?.wait(self.stop, Some(until))?;
@@ -76,9 +95,13 @@ impl Trial<'_> {
     }
 }
 
+fn can_be_taken_out(fault: &str) -> bool {
+    fault == DUPLICATES || faults().any(|known| known == fault)
+}
+
 /// The run without a kind of fault; none when it has no such fault.
 fn without(config: &WorldConfig, fault: &str) -> Option<WorldConfig> {
-    let mut less = config.with_faults(|place| config.plan[place].what.word() != fault);
+    let mut less = config.with_faults(|place| !is_named(&config.plan[place].what, fault));
     match fault {
         // What links lose and double all the time is of the same kind.
         "lossy" => less.net.loss_ppm = 0,
@@ -95,15 +118,14 @@ const PROOFS_MAX: u64 = 5;
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::Builtin;
 
     use super::without;
-    use crate::run::Simulation;
-    use crate::workload::BuiltinWorkload;
+
+    use crate::standard;
 
     #[test]
     fn a_fault_is_taken_out_of_a_run_if_it_is_there() {
-        let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+        let simulation = standard::simulation();
         let has = |seed: &u64| {
             let plan = simulation.config_of_seed(*seed).plan;
             plan.iter().any(|fault| fault.what.word() == "crash")

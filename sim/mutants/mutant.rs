@@ -3,9 +3,10 @@
 //! ```toml
 //! name = "quorum-one-short"               # the file's name
 //! seen = "where the bug was seen: a paper, a report"
-//! fault = "power_loss"                    # what must expose it: a fault, a condition, or "none"
+//! fault = "power_loss"                    # what must expose it: a fault, one manner of it ("rot lost"), a condition, or "none"
 //! what = "An op commits with one durable copy less than a majority."
 //! seeds = 300                             # optional: its own budget
+//! scenario = "scenarios/15-late-acks.toml" # optional: finds it in the place of a swarm, which seldom does
 //! exhaust = "--nodes 3 --requests 1"      # optional: what `exhaust` is given to find it
 //! equivalent = true                       # optional: not a bug, and must not be found
 //! why = "why not"                         # of equivalents alone
@@ -22,7 +23,7 @@ use std::path::{Component, Path, PathBuf};
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::plan::FaultKind;
+use super::faults::faults;
 use crate::scenario::error::Located;
 
 /// A planted bug, or an equivalent.
@@ -40,6 +41,8 @@ pub struct Mutant {
     pub seeds: Option<u64>,
     /// What `chronon-sim exhaust` is given to find it, in the folder of the tree.
     pub exhaust: Option<String>,
+    /// The scenario that finds it, as a path in the tree, where a swarm seldom does.
+    pub scenario: Option<String>,
     /// The hash of its file.
     pub digest: String,
     path: PathBuf,
@@ -59,6 +62,7 @@ struct Shape {
     why: Option<Spanned<String>>,
     seeds: Option<Spanned<u64>>,
     exhaust: Option<String>,
+    scenario: Option<String>,
     edit: Vec<EditShape>,
 }
 
@@ -117,6 +121,7 @@ impl Mutant {
             equivalent: shape.why.map(Spanned::into_inner),
             seeds: shape.seeds.map(Spanned::into_inner),
             exhaust: shape.exhaust,
+            scenario: shape.scenario,
             digest: blake3::hash(text.as_bytes()).to_hex().as_str().to_owned(),
             path: path.to_owned(),
             text,
@@ -136,19 +141,6 @@ impl Mutant {
             files.into_iter().map(|file| Ok((file.to_owned(), self.planted_in(root, file)?))).collect()
         };
         planted().map_err(|error| error.show(&self.path.display().to_string(), &self.text))
-    }
-
-    /// Whether it changes nothing that the others put there.
-    pub(super) fn is_apart_from(&self, others: &[&Self]) -> bool {
-        let put = others
-            .iter()
-            .flat_map(|other| &other.edits)
-            .map(|edit| (&edit.file, edit.replace.get_ref().trim()));
-        let is_in = |(file, put): (&Spanned<String>, &str)| {
-            let mut own = self.edits.iter().filter(|edit| edit.file.get_ref() == file.get_ref());
-            !put.is_empty() && own.any(|edit| edit.find.get_ref().contains(put))
-        };
-        !put.into_iter().any(is_in)
     }
 
     /// Every text to find is looked for in the file as it is, not in what another edit makes of it.
@@ -197,9 +189,8 @@ fn check(shape: &Shape, path: &Path) -> Result<(), Located> {
         return refuse(empty.span(), "this must not be empty".to_owned());
     }
     let fault = shape.fault.get_ref().as_str();
-    let mut faults = FaultKind::WORDS.iter().map(|(word, _)| *word).chain(CONDITIONS);
-    if !faults.any(|word| word == fault) {
-        let words: Vec<&str> = FaultKind::WORDS.iter().map(|(word, _)| *word).chain(CONDITIONS).collect();
+    let words: Vec<String> = faults().chain(CONDITIONS.map(str::to_owned)).collect();
+    if words.iter().all(|word| word != fault) {
         return refuse(
             shape.fault.span(),
             format!("there is no fault `{fault}`; there are {}", words.join(", ")),

@@ -42,12 +42,14 @@ impl Score {
         };
         let exposes = match verdict.exposed {
             Exposed::NotAsked => String::new(),
+            Exposed::Shown(_) if verdict.seeds == 0 => "yes".to_owned(),
             Exposed::Shown(seed) => format!("yes, seed {seed}"),
             Exposed::NotShown(tried) => format!("not in {tried} runs"),
         };
         let seconds = |ms: u64| format!("{:.1}", ms as f64 / 1e3);
         let Verdict { name, seeds, build_ms, swarm_ms, fault, .. } = verdict;
-        let (seeds, build, swarm) = (seeds.to_string(), seconds(*build_ms), seconds(*swarm_ms));
+        let seeds = if *seeds == 0 { "-".to_owned() } else { seeds.to_string() };
+        let (build, swarm) = (seconds(*build_ms), seconds(*swarm_ms));
         let shrunk = match &verdict.smallest {
             Smallest::NotAsked => String::new(),
             Smallest::Run(run) => told(run),
@@ -98,7 +100,7 @@ impl Score {
             flagged: of(true).filter(found).count(),
             asked: exposed(|exposed| *exposed != Exposed::NotAsked),
             shown: exposed(|exposed| matches!(exposed, Exposed::Shown(_))),
-            median: median(seeds),
+            median: median(seeds.into_iter().filter(|seeds| *seeds > 0).collect()),
             shrunk: self.shrunk(),
         }
     }
@@ -168,7 +170,7 @@ impl fmt::Display for Score {
 }
 
 fn row([name, by, seeds, build, swarm, fault, exposes, exit, shrunk]: [&str; 9]) -> String {
-    let found = format!("{name:<46}{by:<22}{seeds:>6}{build:>9}{swarm:>9}");
+    let found = format!("{name:<48}{by:<22}{seeds:>6}{build:>9}{swarm:>9}");
     let row = format!("{found}  {fault:<18}{exposes:<16}{exit:>4}  {shrunk}");
     row.trim_end().to_owned()
 }

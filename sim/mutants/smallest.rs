@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::process::{Ended, Running};
+use super::programs::Program;
 use super::tree::Tree;
 use super::verdict::{Finding, Smallest};
 use crate::lines::read_json;
@@ -25,14 +26,14 @@ impl Shrinking<'_> {
     pub(super) fn smallest(
         &self,
         tree: &Tree,
-        program: &Path,
+        program: &Program,
         name: &str,
         finding: &Finding,
         stop: &AtomicBool,
     ) -> Result<Smallest, Ended> {
         let (scenario, out) = (self.dir.join(format!("{name}.toml")), tree.work().join("shrink.log"));
         let failed = |error| Ended::Failed(format!("{}: {error}", out.display()));
-        let mut command = Command::new(program);
+        let mut command = program.command();
         command.args(["--json", "shrink", &finding.seed.to_string(), "-o"]).arg(scenario);
         command.args(["--for", &format!("{}ms", self.time.as_millis())]);
         command.stdin(Stdio::null()).stderr(Stdio::null()).stdout(File::create(&out).map_err(failed)?);

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::AtomicBool;
 
-use super::mutant::Mutant;
 use super::process::{Ended, Running};
+use super::schemata::Texts;
 
 /// A copy, locked as long as this lives. It stays where it is: the next one there builds what has changed since.
 pub struct Tree {
@@ -51,7 +51,7 @@ impl Tree {
             if there.get(path) != Some(content) {
                 write(&copy, path, content)?;
             }
-            if is_built(path) {
+            if bears_on_verdicts(path) {
                 hasher.update(path.as_os_str().as_encoded_bytes()).update(blake3::hash(content).as_bytes());
             }
         }
@@ -65,7 +65,7 @@ impl Tree {
     }
 
     /// The copy.
-    pub(super) fn copied(&self) -> PathBuf {
+    pub fn copied(&self) -> PathBuf {
         self.work.join(COPY)
     }
 
@@ -74,27 +74,39 @@ impl Tree {
         &self.work
     }
 
-    /// Builds the simulator with `mutant` in it, or as it is; where the program lies, or what the compiler says. After
-    /// that the copy is as it was.
-    pub(super) fn build(
-        &self,
-        mutant: Option<&Mutant>,
-        stop: &AtomicBool,
-    ) -> Result<Result<PathBuf, String>, Ended> {
-        let Some(mutant) = mutant else { return self.build_copy(stop) };
-        // The copy's own texts: the tree may have changed since.
-        let copy = self.copied();
-        let mut originals = Vec::new();
-        for (file, text) in mutant.planted(&copy).map_err(Ended::Failed)? {
-            let path = copy.join(&file);
-            let original = fs::read(&path).map_err(failed(&path))?;
-            originals.push((file, text, original));
+    /// Builds the simulator with these files; where the program lies, or what the compiler says.
+    pub(super) fn build(&self, texts: &Texts, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
+        self.with(texts, || self.build_copy(stop)).map_err(Ended::Failed)?
+    }
+
+    /// Has the compiler look at the core with these files; what it says against them.
+    pub(super) fn check(&self, texts: &Texts) -> Result<(), String> {
+        let mut cargo = self.cargo("check", &self.work.join("checked"));
+        cargo.args(["-p", "chronon-core", "--lib", "--message-format", "short"]);
+        let checked = self.with(texts, || cargo.output())?.map_err(|error| format!("cargo: {error}"))?;
+        if checked.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&checked.stderr).into_owned())
         }
-        let put = |file: &str, text: &[u8]| write(&copy, Path::new(file), text).map_err(Ended::Failed);
-        originals.iter().try_for_each(|(file, text, _)| put(file, text.as_bytes()))?;
-        let built = self.build_copy(stop);
-        originals.iter().try_for_each(|(file, _, original)| put(file, original))?;
-        built
+    }
+
+    /// Does `work` while the copy has these files. After that it is as it was.
+    fn with<T>(&self, texts: &Texts, work: impl FnOnce() -> T) -> Result<T, String> {
+        let copy = self.copied();
+        let read = |file: &String| fs::read(copy.join(file)).map_err(|error| format!("{file}: {error}"));
+        let originals = texts.keys().map(read).collect::<Result<Vec<_>, _>>()?;
+        texts.iter().try_for_each(|(file, text)| write(&copy, Path::new(file), text.as_bytes()))?;
+        let done = work();
+        texts.keys().zip(originals).try_for_each(|(file, text)| write(&copy, Path::new(file), &text))?;
+        Ok(done)
+    }
+
+    fn cargo(&self, verb: &str, target: &Path) -> Command {
+        let mut cargo = Command::new("cargo");
+        cargo.args([verb, "--quiet", "--locked"]).current_dir(self.copied()).stdin(Stdio::null());
+        cargo.env("CARGO_TARGET_DIR", target).env("RUSTFLAGS", LINTS_ASIDE);
+        cargo
     }
 
     fn build_copy(&self, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
@@ -103,25 +115,9 @@ impl Tree {
         let errors = File::create(&log).map_err(failed(&log))?;
         let half_built = self.work.join(HALF_BUILT);
         File::create(&half_built).map_err(failed(&half_built))?;
-        let mut cargo = Command::new("cargo");
-        cargo
-            .args([
-                "build",
-                "--quiet",
-                "--locked",
-                "--profile",
-                PROFILE,
-                "-p",
-                "chronon-sim",
-                "--bin",
-                "chronon-sim",
-            ])
-            .current_dir(self.copied())
-            .env("CARGO_TARGET_DIR", &target)
-            .env("RUSTFLAGS", LINTS_ASIDE)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(errors);
+        let mut cargo = self.cargo("build", &target);
+        cargo.args(["--profile", PROFILE, "-p", "chronon-sim", "--bin", "chronon-sim"]);
+        cargo.stdout(Stdio::null()).stderr(errors);
         let status = Running::start(&mut cargo)?.wait(stop, None)?;
         fs::remove_file(&half_built).map_err(failed(&half_built))?;
         if status.success() {
@@ -148,10 +144,11 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> Ended {
     move |error| Ended::Failed(format!("{path}: {error}"))
 }
 
-/// Whether a file is part of the program. Of the others, a mutant is judged by its own text whatever the rest say.
-fn is_built(path: &Path) -> bool {
+/// Whether a file is part of the program, or a run that may judge it. Of the others, a mutant is judged by its own text whatever the rest say.
+fn bears_on_verdicts(path: &Path) -> bool {
     let is_source = path.extension().is_some_and(|extension| extension == "rs");
-    is_source || path.ends_with("Cargo.toml") || path.ends_with("Cargo.lock")
+    let is_run = path.starts_with("scenarios") || path.starts_with("seeds");
+    is_source || is_run || path.ends_with("Cargo.toml") || path.ends_with("Cargo.lock")
 }
 
 fn write(copy: &Path, path: &Path, content: &[u8]) -> Result<(), String> {
@@ -189,7 +186,7 @@ const HALF_BUILT: &str = "half-built";
 /// Declared in the tree's Cargo.toml.
 const PROFILE: &str = "mutants";
 /// A bug may leave something unused.
-pub(super) const LINTS_ASIDE: &str = "--cap-lints allow";
+const LINTS_ASIDE: &str = "--cap-lints allow";
 const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
 #[cfg(test)]

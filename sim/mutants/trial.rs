@@ -2,15 +2,16 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::directed::Way;
 use super::mutant::Mutant;
 use super::process::{BETWEEN_LOOKS, Ended, Running, go_on};
+use super::programs::{Program, Programs};
 use super::smallest::Shrinking;
 use super::tree::Tree;
 use super::verdict::{Exposed, Finding, Outcome, Smallest, Verdict};
@@ -50,27 +51,36 @@ pub(super) struct Hunt {
     pub(super) unjudged: Option<String>,
 }
 
-impl Trial<'_> {
-    /// Builds the tree as it is, so that every mutant's build is only of what it changes.
-    ///
-    /// # Errors
-    /// [`Ended`], when the tree does not build too.
-    pub fn prepare(&self) -> Result<(), Ended> {
-        let built = self.tree.build(None, self.stop)?;
-        built
-            .map(drop)
-            .map_err(|what| Ended::Failed(format!("the tree does not build, without any mutant: {what}")))
+impl Hunt {
+    /// Takes note of how a run ended.
+    pub(super) fn note(&mut self, record: &Record) {
+        match record.exit {
+            ALL_HELD => {}
+            // What a scenario expects is a verdict as well.
+            NOTHING_COMPARED | GAVE_UP | WRONG_USAGE if record.kind.as_deref() != Some("unexpected") => {
+                let how = record.cause.as_deref().unwrap_or_default();
+                self.unjudged = Some(format!("seed {}: {how}", record.seed));
+            }
+            _ => self.finding = lower(self.finding.take(), record),
+        }
     }
+}
 
+impl Trial<'_> {
     /// Plants a mutant and tries to find it; `tell` hears how far it is.
     ///
     /// # Errors
     /// [`Ended`] when there is no verdict.
-    pub fn judge(&self, mutant: &Mutant, tell: &dyn Fn(String)) -> Result<Verdict, Ended> {
+    pub fn judge(
+        &self,
+        programs: &Programs<'_>,
+        mutant: &Mutant,
+        tell: &dyn Fn(String),
+    ) -> Result<Verdict, Ended> {
         let verdict = |outcome, seeds, times| Verdict::new(mutant, outcome, seeds, times);
         tell(format!("{}: building", mutant.name));
         let began = Instant::now();
-        let built = self.tree.build(Some(mutant), self.stop)?;
+        let built = programs.of(mutant, self.stop)?;
         let build_ms = millis(began);
         let program = match built {
             Ok(program) => program,
@@ -81,15 +91,10 @@ impl Trial<'_> {
         };
         let (began, seeds) = (Instant::now(), mutant.seeds.unwrap_or(self.budget.seeds));
         let until = began + self.budget.time;
-        let exhaust = mutant.exhaust.as_deref().filter(|_| self.exhaust);
-        let hunt = match exhaust {
-            Some(args) => self.exhausted(&program, args, until),
-            None => {
-                self.hunt(&program, (1, seeds), until, &|runs| tell(format!("{}: {runs} seeds", mutant.name)))
-            }
-        };
-        let hunt = match hunt {
-            Ok(hunt) => hunt,
+        let swarm =
+            || self.hunt(&program, (1, seeds), until, &|runs| tell(format!("{}: {runs} seeds", mutant.name)));
+        let (hunt, way) = match self.search(&program, mutant, until, swarm) {
+            Ok(searched) => searched,
             Err(Ended::Failed(what)) => {
                 return Ok(verdict(Outcome::Broke(what), 0, [build_ms, millis(began)]));
             }
@@ -105,10 +110,17 @@ impl Trial<'_> {
             return Ok(verdict(outcome, hunt.runs, times));
         };
         tell(format!("{}: without {}", mutant.name, mutant.fault));
-        let exposed = match mutant.equivalent.as_deref().or(exhaust) {
-            Some(_) => Exposed::NotAsked,
-            None => self.exposed(&program, &mutant.fault, &finding, seeds, until)?,
+        let exposed = match way {
+            _ if mutant.equivalent.is_some() => Exposed::NotAsked,
+            Way::Swarm => self.exposed(&program, &mutant.fault, &finding, seeds, until)?,
+            Way::Scenario(file) => self.exposed_in(&program, &mutant.fault, &finding, file, until)?,
+            Way::Exhaust => Exposed::NotAsked,
         };
+        if !matches!(way, Way::Swarm) {
+            let mut verdict = verdict(Outcome::Found(finding), 0, times);
+            verdict.exposed = exposed;
+            return Ok(verdict);
+        }
         tell(format!("{}: shrinking seed {}", mutant.name, finding.seed));
         let smallest = match self.shrink {
             Some(shrink) if mutant.equivalent.is_none() => {
@@ -125,7 +137,7 @@ impl Trial<'_> {
     /// Swarms over the seeds from the first to the last until one fails and all below it are known.
     pub(super) fn hunt(
         &self,
-        program: &Path,
+        program: &Program,
         (first, last): (u64, u64),
         until: Instant,
         tell: &dyn Fn(u64),
@@ -133,7 +145,7 @@ impl Trial<'_> {
         let (count, log) = (last - first + 1, self.tree.work().join("swarm.log"));
         let errors =
             File::create(&log).map_err(|error| Ended::Failed(format!("{}: {error}", log.display())))?;
-        let mut command = Command::new(program);
+        let mut command = program.command();
         command.args(["--json", "swarm", "--start", &first.to_string(), "--seeds", &count.to_string()]);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
         let mut running = Running::start(&mut command)?;
@@ -146,14 +158,7 @@ impl Trial<'_> {
                     let Some(record) = record_of(&line)? else { continue };
                     hunt.runs += 1;
                     below.push(record.seed);
-                    match record.exit {
-                        ALL_HELD => {}
-                        NOTHING_COMPARED | GAVE_UP | WRONG_USAGE => {
-                            let how = record.cause.as_deref().unwrap_or_default();
-                            hunt.unjudged = Some(format!("seed {}: {how}", record.seed));
-                        }
-                        _ => hunt.finding = lower(hunt.finding, &record),
-                    }
+                    hunt.note(&record);
                     tell(hunt.runs);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -213,7 +218,7 @@ pub(super) fn record_of(line: &[u8]) -> Result<Option<Record>, Ended> {
 }
 
 /// The finding of the lower seed.
-pub(super) fn lower(found: Option<Finding>, record: &Record) -> Option<Finding> {
+fn lower(found: Option<Finding>, record: &Record) -> Option<Finding> {
     if found.as_ref().is_some_and(|found| found.seed < record.seed) {
         return found;
     }
@@ -236,7 +241,7 @@ mod tests {
     use std::sync::atomic::AtomicBool;
     use std::time::{Duration, Instant};
 
-    use super::{Budget, Ended, Hunt, Trial};
+    use super::{Budget, Ended, Hunt, Program, Trial};
     use crate::mutants::Tree;
 
     /// A command that prints the line of a run.
@@ -262,7 +267,7 @@ mod tests {
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("a program");
         let (stop, budget) = (AtomicBool::new(false), Budget { seeds: 1, time });
         Trial { tree: &tree, budget, exhaust: false, shrink: None, stop: &stop }.hunt(
-            &program,
+            &Program { path: program, chosen: None },
             seeds,
             Instant::now() + time,
             &|_| {},

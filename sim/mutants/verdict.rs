@@ -61,7 +61,7 @@ pub struct Verdict {
     pub fault: String,
     /// How it ended.
     pub outcome: Outcome,
-    /// Seeds tried: up to the lowest that finds it, or all.
+    /// Seeds tried: up to the lowest that finds it, or all; 0 when a scenario or `exhaust` judged it.
     pub seeds: u64,
     /// How long the build took.
     pub build_ms: u64,

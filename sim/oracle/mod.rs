@@ -5,6 +5,7 @@
 //! It never calls the code that it judges: it imports the types of the door and of the messages, and reads disks with
 //! decoders of its own. Oracles are part of the world: they are cloned with it.
 
+mod abdication;
 mod acks;
 mod amnesia;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod digests;
 mod event_fates;
 mod few;
 mod linearizability;
+mod manifests;
 mod promises;
 mod read_fresh;
 mod replication;
@@ -48,10 +50,12 @@ use chronon_core::node::{Answer, Effect, Freshness, GroupStatus, Input, Limits, 
 use chronon_core::types::{Blob, Entry, GroupId, GroupInit, Membership, NodeId, Now, Op, View};
 use serde::{Deserialize, Serialize};
 
+pub use abdication::AbdicateQuiet;
 pub use amnesia::AmnesiacMute;
 pub use archives::Archives;
 pub use cluster_time::ClusterTime;
 pub use event_fates::{EventFate, EventFates};
+pub use manifests::ManifestFresh;
 pub use promises::promise_of;
 pub use read_fresh::ReadFresh;
 pub use replication::Replication;
@@ -495,6 +499,8 @@ pub fn all() -> Vec<Box<dyn Oracle>> {
         Box::<FailStop>::default(),
         Box::<RotRepaired>::default(),
         Box::<SnapshotAtomic>::default(),
+        Box::<ManifestFresh>::default(),
+        Box::<AbdicateQuiet>::default(),
         Box::<AmnesiacMute>::default(),
         Box::<Archives>::default(),
         Box::<SideEffects>::default(),

@@ -5,7 +5,8 @@ pub fn promise_of(invariant: &str) -> Option<&'static str> {
     PROMISES.iter().find(|(name, _)| *name == invariant).map(|(_, promise)| *promise)
 }
 
-const PROMISES: [(&str, &str); 84] = [
+const PROMISES: [(&str, &str); 87] = [
+    ("AbdicateQuiet", "a primary that has given its view up never says again that it leads it"),
     ("AckedSurvives", "what a client was told is committed is in every replica once the world has healed"),
     ("Addressed", "messages and answers go to somebody who exists"),
     ("AmnesiacMute", "a disk that was wiped or put back says nothing under its old name, and is told so"),
@@ -76,6 +77,7 @@ const PROMISES: [(&str, &str); 84] = [
     ("LearnerNeverCounts", "who does not vote leads nothing, and tells no new primary of its log"),
     ("Linearizable", "each operation takes effect at one moment between its request and its answer"),
     ("LogView", "the log view is not above the view, and equal to it while normal"),
+    ("ManifestFresh", "a start goes on from the newest manifest that was durable"),
     ("NackSound", "a replica never says that it did not hold what rotted on its disk"),
     ("NeverEarly", "no event is ready before its time, in consensus time"),
     ("NeverPanics", "an application panics over nothing that it is asked"),
@@ -113,6 +115,7 @@ const PROMISES: [(&str, &str); 84] = [
     ("SameReply", "a request that is sent again gets the first answer, byte for byte"),
     ("SchemaKnown", "a schema comes into force once every build in the group knows it"),
     ("SendImpliesDurable", "what a message claims, its sender had made durable before"),
+    ("SnapshotAgree", "snapshots of a group at one op are the same bytes on every disk"),
     ("SnapshotAtomic", "a snapshot in force is complete and as it was written, unless it rotted"),
     ("StallNamed", "a group that stands still beyond the fault budget names an entry that no voter has"),
     ("StateSafety", "replicas that applied the same op are in the same state"),

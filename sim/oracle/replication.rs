@@ -103,7 +103,7 @@ impl Replication {
                         Message::RequestSnapshot(_)
                         | Message::RequestChunk(_)
                         | Message::ChunkPiece(_)
-                        | Message::ChunkGone(_),
+                        | Message::ChunkGone(_) | Message::Digests(_),
                     ..
                 }
                 // What is read is judged by what clients hear.

@@ -39,7 +39,7 @@ struct Rotten {
     place: Range<u64>,
     /// Where its flush lies.
     flush: Range<u64>,
-    /// How often it was read since, and when last.
+    /// How often it was read until the process knew, and when last.
     reads: u32,
     read_at: WorldTime,
 }
@@ -106,7 +106,7 @@ impl Disk {
                 DiskOutcome::Failed => holds(&rotten.flush, &place),
                 DiskOutcome::Done | DiskOutcome::Missing | DiskOutcome::Full => false,
             };
-            if tells && holds(&place, &rotten.place) {
+            if tells && holds(&place, &rotten.place) && !rotten.is_known() {
                 rotten.reads += 1;
                 rotten.read_at = at;
             }

@@ -3,10 +3,12 @@
 //!
 //! A start reads every snapshot in force. A node that has to fetch one from a peer could not read it, and must not take part
 //! with one that covers less: it has acknowledged more.
+//!
+//! SnapshotAgree (24): whoever writes a snapshot of a group at one op writes the same one. Chunks of it may come from any peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_core::engine::FileId;
+use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::node::Phase;
 use chronon_core::types::{GroupId, NodeId, Op};
 
@@ -25,6 +27,9 @@ pub struct SnapshotAtomic {
     /// What a snapshot in force covered of each replica at most.
     saved: BTreeMap<(NodeId, GroupId), Op>,
     compared: u64,
+    /// The hash of each snapshot that was written, and by whom first.
+    written: BTreeMap<(GroupId, Op), ([u8; 32], NodeId)>,
+    written_again: u64,
 }
 
 impl Oracle for SnapshotAtomic {
@@ -32,6 +37,17 @@ impl Oracle for SnapshotAtomic {
         match seen {
             Observed::Start { node, .. } => {
                 self.starting.insert(*node, true);
+            }
+            Observed::DiskSubmitted { node, op: DiskOp::Write { file: FileId::Snapshot(_), data, .. } } => {
+                let named =
+                    journal::snapshot_named(data.as_slice()).zip(journal::snapshot_hash(data.as_slice()));
+                let Some(((group, op), hash)) = named else { return };
+                let (known, by) = *self.written.entry((group, op)).or_insert((hash, *node));
+                self.written_again += u64::from(by != *node);
+                if known != hash {
+                    let what = format!("its snapshot at op {op} is not the one that node {by} wrote");
+                    found.push(Violation::new("SnapshotAgree", what).at(*node).of(group));
+                }
             }
             Observed::Rot { node, file: FileId::Snapshot(_), flush, .. } => {
                 let named = journal::snapshot_named(flush);
@@ -66,11 +82,12 @@ impl Oracle for SnapshotAtomic {
     }
 
     fn invariants(&self) -> &'static [&'static str] {
-        &["SnapshotAtomic"]
+        &["SnapshotAgree", "SnapshotAtomic"]
     }
 
     fn count(&self, counts: &mut Counts) {
         counts.add("SnapshotAtomic", self.compared);
+        counts.add("SnapshotAgree", self.written_again);
     }
 
     fn fork(&self) -> Box<dyn Oracle> {

@@ -367,7 +367,7 @@ fn echo(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 /// Messages of one kind are lost, of everybody or from or to one node: what would have been settled within a round trip
 /// stays open through several views.
 fn drop_kind(draw: &mut Draw, shape: PlanShape) -> FaultKind {
-    let kind = Some(draw.pick(&MessageKind::WORDS).0);
+    let kind = Some(draw.pick(MessageKind::AIMED_AT).0);
     let mut end = || (draw.below(3) == 0).then(|| Endpoint::Node(some_node(draw, shape)));
     let (from, to) = (end(), end());
     let rule = DropRule { kind, from, to, attempts: u32::MAX, bytes_min: 0, count: u32::MAX };

@@ -3,21 +3,20 @@ use crate::config::{Ahead, Fork, WorldConfig};
 use crate::explain::explain;
 use crate::net::{Endpoint, MessageKind};
 use crate::plan::FaultKind;
-use crate::run::{NOTHING_COMPARED, Simulation};
+use crate::run::NOTHING_COMPARED;
+use crate::standard;
 use crate::time::{SECOND, WorldTime};
-use crate::workload::BuiltinWorkload;
-use chronon_core::builtin::{Builtin, KINDS};
 use chronon_core::types::NodeId;
 
 const HEAD: &str = "name = \"a test\"\nlength = \"20s\"\n\n[cluster]\nnodes = 3\n";
 
 fn parse(rest: &str) -> Scenario {
-    Scenario::parse(&format!("{HEAD}{rest}"), &KINDS)
+    Scenario::parse(&format!("{HEAD}{rest}"), standard::simulation().kinds())
         .unwrap_or_else(|error| panic!("{}", error.show("a.toml", HEAD)))
 }
 
 fn refuse(text: &str) -> String {
-    match Scenario::parse(text, &KINDS) {
+    match Scenario::parse(text, standard::simulation().kinds()) {
         Ok(_) => panic!("accepted: {text}"),
         Err(error) => error.show("a.toml", text),
     }
@@ -102,10 +101,11 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
 fn a_scenario_that_is_saved_again_is_the_same_run() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     for file in super::files_of(&dir).unwrap_or_else(|error| panic!("{error}")) {
-        let first = Scenario::load(&file, &KINDS).unwrap_or_else(|error| panic!("{error}"));
+        let first =
+            Scenario::load(&file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
         let text = text_of(&first.name, &first.config) + &first.expectations();
-        let again =
-            Scenario::parse(&text, &KINDS).unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
+        let again = Scenario::parse(&text, standard::simulation().kinds())
+            .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
         assert_eq!((again.config, again.expect), (first.config, first.expect), "{text}");
     }
 }
@@ -122,7 +122,7 @@ fn a_mark_that_no_node_came_by_fails_a_run_and_one_that_there_is_not_is_refused(
     let expecting = |mark: &str| format!("[[group]]\nkind = \"register\"\n[expect]\nmarks = [\"{mark}\"]\n");
     let run = |mark| {
         let scenario = parse(&expecting(mark));
-        let report = Simulation::new(Builtin, BuiltinWorkload::default()).run(scenario.config.clone(), None);
+        let report = standard::simulation().run(scenario.config.clone(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("engine: idle journal notes its last barrier"), None);
@@ -140,7 +140,7 @@ fn what_must_become_of_events_fails_a_run_in_which_it_did_not() {
     };
     let run = |fates| {
         let scenario = parse(&expecting(fates));
-        let report = Simulation::new(Builtin, BuiltinWorkload::default()).run(scenario.config.clone(), None);
+        let report = standard::simulation().run(scenario.config.clone(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("accepted = 10, duplicate = 3"), None);
@@ -154,7 +154,7 @@ fn what_must_become_of_events_fails_a_run_in_which_it_did_not() {
 fn a_mark_that_a_scenario_rules_out_fails_a_run() {
     let ruling_out = |mark: &str| {
         let scenario = parse(&format!("[[group]]\nkind = \"register\"\n[expect]\nnever = [\"{mark}\"]\n"));
-        let report = Simulation::new(Builtin, BuiltinWorkload::default()).run(scenario.config.clone(), None);
+        let report = standard::simulation().run(scenario.config.clone(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(ruling_out("engine: no space is left"), None);
@@ -171,7 +171,7 @@ fn the_longest_entry_is_measured_in_commands() {
             "disk_barrier = \"50ms\"\n[[group]]\nkind = \"register\"\n[clients]\ncount = {count}\n\
              [expect]\nentry_commands_min = 2\n"
         ));
-        let report = Simulation::new(Builtin, BuiltinWorkload::default()).run(scenario.config.clone(), None);
+        let report = standard::simulation().run(scenario.config.clone(), None);
         let held = report.tally.entry_commands_max;
         (held, scenario.judge(report).cause.map(|cause| cause.to_string()))
     };
@@ -233,7 +233,8 @@ fn tables_that_no_group_uses_are_refused() {
         let expected =
             format!("[{table}] does nothing here: it is for groups of kind `{kind}`, and there is none");
         assert!(error.starts_with("a.toml:6:") && error.contains(&expected), "{error}");
-        Scenario::parse(&format!("{text}\"{kind}\"\n"), &KINDS).expect("a group that uses it");
+        Scenario::parse(&format!("{text}\"{kind}\"\n"), standard::simulation().kinds())
+            .expect("a group that uses it");
     }
 }
 
@@ -290,7 +291,8 @@ fn every_scenario_of_the_repository_can_be_read() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let files = super::files_of(&dir).unwrap_or_else(|error| panic!("{error}"));
     for file in &files {
-        let scenario = Scenario::load(file, &KINDS).unwrap_or_else(|error| panic!("{error}"));
+        let scenario =
+            Scenario::load(file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
         let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         let number = stem.split('-').next().unwrap_or_default();
         assert!(scenario.name.starts_with(number), "{stem} is called {:?}", scenario.name);
@@ -302,7 +304,7 @@ fn every_scenario_of_the_repository_can_be_read() {
 fn every_failure_once_found_says_what_broke_and_why() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../seeds");
     for file in super::files_of(&dir).unwrap_or_else(|error| panic!("{error}")) {
-        Scenario::load(&file, &KINDS).unwrap_or_else(|error| panic!("{error}"));
+        Scenario::load(&file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
         let text = std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{error}"));
         let comment: Vec<&str> = text.lines().take_while(|line| line.starts_with('#')).collect();
         for part in ["# Broke: ", "# Cause: ", "# Fix: "] {
@@ -316,8 +318,7 @@ fn every_failure_once_found_says_what_broke_and_why() {
 fn a_fault_that_is_not_carried_out_is_told_with_the_reason_and_counted_apart() {
     let run = |faults: &[&str]| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}\n")).collect();
-        let report =
-            Simulation::new(Builtin, BuiltinWorkload::default()).run(parse(&faults.concat()).config, None);
+        let report = standard::simulation().run(parse(&faults.concat()).config, None);
         assert_eq!(report.cause, None);
         let deviations: Vec<String> = report.deviations.iter().map(ToString::to_string).collect();
         let count = |counts: &std::collections::BTreeMap<_, u64>| counts.values().sum::<u64>();
@@ -349,8 +350,8 @@ fn a_fault_that_is_not_carried_out_is_told_with_the_reason_and_counted_apart() {
 }
 
 fn run(text: &str) -> crate::run::Report {
-    Simulation::new(Builtin, BuiltinWorkload::default())
-        .run(Scenario::parse(text, &KINDS).expect("a scenario").config, None)
+    standard::simulation()
+        .run(Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").config, None)
 }
 
 #[test]
@@ -425,9 +426,8 @@ fn settings_with_which_nothing_can_work_are_refused_with_their_place() {
 fn a_cluster_that_stands_still_beyond_its_budget_holds_and_says_what_does() {
     let wipe = |at, node| format!("[[fault]]\nwipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}\n");
     let text = format!("beyond_budget = true\ndisks_lost_max = 2\n{HEAD}{}{}", wipe(5, 1), wipe(6, 2));
-    let scenario = Scenario::parse(&text, &KINDS).expect("a scenario");
-    let report = scenario
-        .judge(Simulation::new(Builtin, BuiltinWorkload::default()).run(scenario.config.clone(), None));
+    let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
+    let report = scenario.judge(standard::simulation().run(scenario.config.clone(), None));
     assert_eq!(report.cause, None);
     let stall = report.stall.expect("one of three voters is left");
     assert_eq!(stall, "group 1: quorum: too many of its nodes have halted or lost their disks");
@@ -439,7 +439,7 @@ fn every_expectation_that_is_not_met_is_told_and_each_is_explained_for_itself() 
         "[[fault]]\ncrash = { at = \"5s\", node = 2, down = \"1s\" }\n\
          [expect]\nview_changes_max = 0\ncommitted_min = 1000000\n",
     );
-    let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+    let simulation = standard::simulation();
     let judge = |report| scenario.judge(report);
     let explanation = explain(&simulation, &scenario.config, &judge, 2, &|_| ());
     let cause = explanation.report.cause.expect("neither is met");
@@ -456,8 +456,8 @@ fn every_expectation_that_is_not_met_is_told_and_each_is_explained_for_itself() 
 #[test]
 fn more_operations_than_there_is_time_for_are_no_standstill() {
     let text = format!("operations_min = 100000\nheal = \"5s\"\n{HEAD}");
-    let config = Scenario::parse(&text, &KINDS).expect("a scenario").config;
-    let report = Simulation::new(Builtin, BuiltinWorkload::default()).run(config, None);
+    let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").config;
+    let report = standard::simulation().run(config, None);
     let cause = report.cause.expect("clients take their time").to_string();
     let expected = "Heals: too few operations 5 s after all faults and changes ended, and more go on: ";
     assert!(cause.starts_with(expected) && cause.ends_with("and operations_min is 100000"), "{cause}");

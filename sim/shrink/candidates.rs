@@ -8,13 +8,21 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub(super) fn ends_at(config: &WorldConfig, at: WorldTime) -> Vec<WorldConfig> {
     let mut ended = config.with_faults(|place| config.plan[place].at <= at);
     let after = round_up(at.as_nanos() + 1);
-    ended.faults_ns = ended.faults_ns.min(after);
+    ended.changes.retain(|change| change.at <= at);
+    end_by(&mut ended, after);
     // A failure of the healed world: heal as soon as the last fault has begun.
     let last = config.plan.last().map_or(0, |fault| fault.at.as_nanos());
     let mut healed = config.clone();
-    healed.faults_ns = healed.faults_ns.min(round_up(last + 1));
+    end_by(&mut healed, round_up(last + 1));
     healed.operations_min = 0;
     vec![healed, ended]
+}
+
+/// The faults end at `ns` at the latest, and every change is due before: no scenario has one behind its end.
+fn end_by(config: &mut WorldConfig, ns: u64) {
+    config.faults_ns = config.faults_ns.min(ns);
+    let last = WorldTime::from_nanos(config.faults_ns.saturating_sub(1));
+    config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
 }
 
 /// One group alone, or all but one.
@@ -65,7 +73,7 @@ pub(super) fn fewer_changes(config: &WorldConfig) -> Vec<WorldConfig> {
     };
     let shorter = (0..config.changes.len()).map(|length| with(&|place| place < length));
     let one_less = (0..config.changes.len()).map(|left_out| with(&|place| place != left_out));
-    shorter.chain(one_less).filter(|smaller| smaller.check_changes().is_ok()).collect()
+    shorter.chain(one_less).collect()
 }
 
 /// The run with one aspect of it as it is when nothing is said.
@@ -166,7 +174,7 @@ fn sooner(config: &WorldConfig, place: usize, by: u64) -> WorldConfig {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);
     }
     let last = changed.plan.last().map_or(0, |fault| fault.at.as_nanos());
-    changed.faults_ns = changed.faults_ns.saturating_sub(by).max(last + 1);
+    end_by(&mut changed, config.faults_ns.saturating_sub(by).max(last + 1));
     changed
 }
 

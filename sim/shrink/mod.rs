@@ -188,8 +188,9 @@ impl Search<'_> {
 
     /// Takes the first of `candidates` that fails in the same way; whether there is one.
     fn one_of(&mut self, candidates: Vec<WorldConfig>) -> bool {
-        let candidates: Vec<WorldConfig> =
-            candidates.into_iter().filter(|candidate| *candidate != self.config).collect();
+        // A change that cannot be is never done, which looks like any other standstill.
+        let is_one = |other: &WorldConfig| *other != self.config && other.check_changes().is_ok();
+        let candidates: Vec<WorldConfig> = candidates.into_iter().filter(is_one).collect();
         let (tried, found) = self.trials.first_that_fails(&candidates, &self.cause);
         self.tried += tried;
         let Some((index, report)) = found else { return false };

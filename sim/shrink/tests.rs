@@ -1,13 +1,15 @@
 use std::sync::atomic::AtomicBool;
 
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, MembershipChange};
 
 use super::{Effort, Shrunk, Size, shrink};
+use crate::changes::{Change, Wanted};
 use crate::config::WorldConfig;
 use crate::forgetful::failing;
 use crate::plan::FaultKind;
-use crate::run::Cause;
+use crate::run::{Cause, Report};
 use crate::scenario::text_of;
+use crate::time::WorldTime;
 
 const EFFORT: Effort = Effort { jobs: 2, time: None };
 
@@ -39,6 +41,26 @@ fn what_does_not_matter_is_left_out_and_the_failure_stays_what_it_was() {
     assert_eq!((again.cause, again.simulated), (Some(shrunk.cause.clone()), shrunk.at));
     let text = text_of("shrunk", config);
     assert!(text.lines().count() < 35, "a person can read this:\n{text}");
+}
+
+#[test]
+fn no_run_is_tried_whose_changes_cannot_be() {
+    let (simulation, mut config) = failing();
+    let failed = simulation.run(config.clone(), None);
+    config.groups[0].voters.truncate(2);
+    let what = Wanted::Members(MembershipChange::Outlive { node: config.nodes[0] });
+    let at = WorldTime::from_nanos(config.faults_ns - 1);
+    config.changes = vec![Change { at, group: config.groups[0].group, what }];
+    let nodes = config.nodes.clone();
+    let run = |config: WorldConfig| {
+        assert_eq!(config.check_changes(), Ok(()));
+        let fails = config.nodes == nodes && !config.changes.is_empty();
+        Report { cause: failed.cause.clone().filter(|_| fails), ..failed.clone() }
+    };
+    let first = (failed.cause.clone().expect("the application forgets"), failed.simulated);
+    let shrunk = shrink(&run, config, first, EFFORT, &AtomicBool::new(false), &mut |_| {});
+    assert_eq!(shrunk.config.groups[0].voters.len(), 2);
+    assert!(shrunk.config.changes[0].at.as_nanos() < shrunk.config.faults_ns);
 }
 
 #[test]

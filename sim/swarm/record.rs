@@ -154,15 +154,14 @@ pub(crate) static PROGRAM: OnceLock<&str> = OnceLock::new();
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::Builtin;
 
     use super::Record;
-    use crate::run::{Cause, Simulation};
-    use crate::workload::BuiltinWorkload;
+    use crate::run::Cause;
+    use crate::standard;
 
     #[test]
     fn a_line_that_is_written_is_read_back() {
-        let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+        let simulation = standard::simulation();
         let mut config = simulation.config_of_seed(3);
         config.steps_max = 2_000;
         let report = simulation.run(config, None);
@@ -181,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_line_with_a_mistake_is_refused_with_its_column() {
-        let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
+        let simulation = standard::simulation();
         let mut config = simulation.config_of_seed(3);
         config.steps_max = 100;
         let line = Record::of_seed(&simulation.run(config, None)).to_line();

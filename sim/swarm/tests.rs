@@ -7,15 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Header, Known, Merged, News, Record, Seeds, Summary, SwarmPlan, merge, open, read, swarm};
 use crate::lines::ResultsError;
-use crate::run::{Report, Simulation};
+use crate::run::Report;
+use crate::standard::simulation;
 use crate::units::Shard;
-use crate::workload::BuiltinWorkload;
-use chronon_core::builtin::Builtin;
 use chronon_core::types::{Mark, Marks};
-
-fn simulation() -> Simulation<Builtin, BuiltinWorkload> {
-    Simulation::new(Builtin, BuiltinWorkload::default())
-}
 
 /// A record of a run that did not happen: only what the tests look at tells it from others.
 fn record(seed: u64, trace: &str, fails_at: Option<&str>) -> Record {

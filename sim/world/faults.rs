@@ -43,7 +43,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             FaultKind::Install { node, protocol, .. } => {
                 // Once a schema is activated, nobody goes back to a build that does not know it.
-                if *protocol < self.machine_mut(*node).speaks && self.workload.activates_at().is_some() {
+                let activates =
+                    self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
+                if *protocol < self.machine(*node).speaks && activates {
                     return Carried::Spared(
                         "a schema may be in force that this build does not know".to_owned(),
                     );

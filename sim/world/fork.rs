@@ -67,22 +67,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::Builtin;
 
     use crate::config::{Ahead, WorldConfig};
     use crate::oracle;
     use crate::random::Randomness;
+    use crate::standard::{Standard, StandardWorkload};
     use crate::time::{SECOND, WorldTime};
-    use crate::workload::BuiltinWorkload;
     use crate::world::World;
 
-    fn world(config: WorldConfig) -> World<Builtin, BuiltinWorkload> {
-        World::new(config, Builtin, BuiltinWorkload::default(), oracle::all(), false)
+    fn world(config: WorldConfig) -> World<Standard, StandardWorkload> {
+        World::new(config, Standard, StandardWorkload::default(), oracle::all(), false)
             .expect("a cluster that can be")
     }
 
     /// The world of a seed that has run for some seconds.
-    fn moment(seed: u64) -> World<Builtin, BuiltinWorkload> {
+    fn moment(seed: u64) -> World<Standard, StandardWorkload> {
         let mut world = world(WorldConfig::of_seed(seed, &["bank", "register"]));
         world.run_until(WorldTime::from_nanos(20 * SECOND));
         world
@@ -125,7 +124,7 @@ mod tests {
     #[test]
     fn no_part_keeps_the_randomness_of_another_branch() {
         let mut world = moment(3);
-        let parts = |world: &World<Builtin, BuiltinWorkload>| {
+        let parts = |world: &World<Standard, StandardWorkload>| {
             let disks: Vec<_> = world.machines.iter().map(|machine| &machine.disk).collect();
             format!("{:?} {:?} {:?} {:?} {disks:?}", world.randomness, world.net, world.sinks, world.sessions)
         };

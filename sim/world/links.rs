@@ -21,9 +21,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.judges.report(Violation::new("Addressed", what).at(self.nodes[from]));
             return;
         };
-        self.tally.messages += 1;
         let ends = (Endpoint::Node(self.nodes[from]), Endpoint::Node(to));
         let protocol = self.machines[from].speaks.min(self.machines[to_index].speaks);
+        if !message.is_known_to(protocol) {
+            return;
+        }
+        self.tally.messages += 1;
         let in_bytes = self.config.bytes_on_the_wire || protocol < ProtocolVersion::LATEST;
         self.carry(ends, Subject::of_message(&message), || {
             let packet = if in_bytes {

@@ -103,11 +103,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Why the disk of `node` may not become `disk`; `None` when it may.
     fn must_keep(&self, node: NodeId, disk: &DiskImage) -> Option<String> {
+        // Who is to go on alone must then refuse to, and say what it lacks.
+        let spends_entries = self.config.beyond_budget
+            && self.config.hosted_by(node).all(|init| self.is_to_be_outlived(init, node));
         let has_rotted = |other: &NodeId| {
             let machine = self.machine(*other);
             let rotted = &machine.rotted;
             let others = machine.rotted_snapshots.len() + machine.rotted_chunks.len();
-            *other != node && (!rotted.is_empty() || others > 0)
+            *other != node && (!rotted.is_empty() && !spends_entries || others > 0)
         };
         if self.is_lost(node) {
             return Some("it was lost already".to_owned());

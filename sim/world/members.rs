@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use chronon_core::node::{GroupStatus, Input, Order, Role};
+use chronon_core::node::{ArchiveRot, GroupStatus, Input, Order, Role};
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId, View};
 
 use super::nodes::OPERATOR;
 use super::{Item, World};
 use crate::changes::{Change, Wanted, is_done};
-use crate::oracle::{Observed, Violation};
+use crate::oracle::{Observed, Stall, Violation};
 use crate::time::MILLISECOND;
 use crate::workload::Workload;
 use chronon_core::kernel::ChrApplication;
@@ -213,8 +213,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Whether the next thing that the operator wants of a group is that it goes on without `node`.
     pub(super) fn is_to_be_outlived(&self, init: &GroupInit, node: NodeId) -> bool {
-        let done = self.group_index(init.group).map(|index| self.memberships[index].done);
-        let next = done.and_then(|done| self.config.changes_of(init.group).nth(done));
+        let next = self.next_change(init);
         let outlives = Wanted::Members(MembershipChange::Outlive { node });
         self.membership(init).voters.len() == 2 && next.is_some_and(|change| change.what == outlives)
     }
@@ -232,11 +231,44 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         has_quorum && self.config.changes_of(init.group).skip(known.done).any(replaces)
     }
 
-    /// What the operator still wants of a group.
-    pub(super) fn wanted_change(&self, group: GroupId) -> Option<String> {
-        let known = &self.memberships[self.group_index(group)?];
-        let mut changes = self.config.changes_of(group).skip(known.done);
-        changes.next().map(|change| format!("change: {} is not done", change.what))
+    /// What the operator still wants of a group, and can have.
+    pub(super) fn wanted_change(&self, init: &GroupInit) -> Option<String> {
+        let change = self.next_change(init).filter(|_| self.hopeless_change(init).is_none())?;
+        Some(format!("change: {} is not done", change.what))
+    }
+
+    /// Why a learner never comes to vote, beyond the fault budget: it has halted, or the only voter names what it has lost of the archive.
+    /// Not before repairs have had half of the time that the world has to heal.
+    pub(super) fn hopeless_change(&self, init: &GroupInit) -> Option<String> {
+        let Change { at, what, .. } = self.next_change(init).filter(|_| self.config.beyond_budget)?;
+        let Wanted::Members(MembershipChange::Promote { node }) = what else { return None };
+        if self.now.as_nanos() < at.as_nanos().max(self.config.faults_ns) + self.config.heal_ns / 2 {
+            return None;
+        }
+        if self.has_halted(*node) {
+            return Some(format!("change: {what} is not done, the node has halted"));
+        }
+        let rot = self.rot_of_only_voter(init)?;
+        Some(format!("change: {what} is not done, {rot} of the archive has rotted on the only voter"))
+    }
+
+    /// The entry for want of which a change is hopeless: it must be whole on no disk.
+    pub(super) fn stall_of_change(&self, init: &GroupInit) -> Option<Stall> {
+        match self.hopeless_change(init).and(self.rot_of_only_voter(init))? {
+            ArchiveRot::Entry(op) => Some(Stall { group: init.group, op }),
+            ArchiveRot::Chunk(_) => None,
+        }
+    }
+
+    fn rot_of_only_voter(&self, init: &GroupInit) -> Option<ArchiveRot> {
+        let [voter] = self.membership(init).voters[..] else { return None };
+        let machine = Some(self.machine(voter)).filter(|machine| !machine.rotted.is_empty())?;
+        machine.process.as_ref()?.node.group_status(init.group)?.archive_rot
+    }
+
+    fn next_change(&self, init: &GroupInit) -> Option<&Change> {
+        let done = self.memberships[self.group_index(init.group)?].done;
+        self.config.changes_of(init.group).nth(done)
     }
 }
 

@@ -154,7 +154,7 @@ enum Item {
     /// An operator sees to a group that stood still.
     Operator { group: usize },
     /// An operator activates what is not in force yet.
-    Activation,
+    Activation { group: usize },
     /// An operator wants the next change of a group's members.
     Change { group: usize },
     /// An operator looks at the side effects of a group that were given up.
@@ -400,10 +400,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             timeouts: &config.timeouts,
         };
         self.judges.see(self.now, &begin);
-        if let Some(at) = self.workload.activates_at() {
-            self.agenda.put(WorldTime::from_nanos(at), Item::Activation);
-        }
         for (group, init) in config.groups.iter().enumerate() {
+            if let Some(at) = self.workload.activates_at(init) {
+                self.agenda.put(WorldTime::from_nanos(at), Item::Activation { group });
+            }
             if let Some(change) = config.changes_of(init.group).next() {
                 self.agenda.put(change.at, Item::Change { group });
             }
@@ -475,7 +475,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Item::Attempt(going) => self.attempt_arrives(*going),
             Item::AttemptEnded(coming) => self.attempt_ended(*coming),
             Item::Operator { group } => self.see_to_group(group),
-            Item::Activation => self.activate(),
+            Item::Activation { group } => self.activate(group),
             Item::Change { group } => self.change_members(group),
             Item::DeadLook { group, look } => self.look_at_the_dead(group, look),
             Item::Orders(orders) => self.order(&orders),

@@ -5,9 +5,9 @@ use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::{ChrApplication, Halt, Schema};
 use chronon_core::node::{
-    Answer, Deed, Effect, GroupStatus, HaltReason, Input, Message, Order, Phase, Reply, Role, Route,
+    Answer, Deed, Effect, HaltReason, Input, Message, Order, Phase, Reply, Role, Route,
 };
-use chronon_core::types::EntryKind;
+use chronon_core::types::{EntryKind, NodeId};
 
 use super::machine::{self, Process};
 use super::spared::Carried;
@@ -226,7 +226,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.judges.see(self.now, &Observed::Applied { group: status.group, entry });
             }
             let Some(halt) = process.node.halted(status.group) else { continue };
-            match self.workload.skips_after() {
+            match self.workload.skips_after(&self.config.groups[group]) {
                 Some(after_ns) if !self.operators[group] => {
                     self.operators[group] = true;
                     self.agenda.put(self.now.after(after_ns), Item::Operator { group });
@@ -268,28 +268,35 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.step_node(index, Input::Order { route: OPERATOR, order });
             }
         }
-        if let Some(after_ns) = self.workload.skips_after().filter(|_| self.operators[group]) {
+        let after_ns = self.workload.skips_after(&self.config.groups[group]);
+        if let Some(after_ns) = after_ns.filter(|_| self.operators[group]) {
             self.agenda.put(self.now.after(after_ns), Item::Operator { group });
         }
     }
 
     /// An operator activates the latest schema where it is not in force yet.
-    pub(super) fn activate(&mut self) {
-        let Some(again_ns) = self.workload.activates_at() else { return };
-        for group in 0..self.config.groups.len() {
-            let id = self.config.groups[group].group;
-            for index in 0..self.machines.len() {
-                let Some(process) = &self.machines[index].process else { continue };
-                let status = process.node.group_status(id);
-                let wants = |status: GroupStatus| status.role == Role::Primary && status.schema < A::SCHEMA;
-                let knows_it = self.machines[index].speaks > ProtocolVersion::V1;
-                if knows_it && !self.is_lost(self.machines[index].node) && status.is_some_and(wants) {
-                    let order = Order { group: id, deed: Deed::Activate(A::SCHEMA) };
-                    self.step_node(index, Input::Order { route: OPERATOR, order });
-                }
+    pub(super) fn activate(&mut self, group: usize) {
+        let init = &self.config.groups[group];
+        let (id, Some(again_ns)) = (init.group, self.workload.activates_at(init)) else { return };
+        self.agenda.put(self.now.after(again_ns), Item::Activation { group });
+        // The primary sees to the builds of members. Of who is to join only the operator knows.
+        let is_old = |node: NodeId| self.machine(node).speaks == ProtocolVersion::V1;
+        if self
+            .config
+            .hosts(init)
+            .into_iter()
+            .any(|node| is_old(node) && !self.membership(init).is_member(node))
+        {
+            return;
+        }
+        for index in 0..self.machines.len() {
+            let Some(process) = &self.machines[index].process else { continue };
+            let wants = process.node.group_status(id).is_some_and(|status| status.schema < A::SCHEMA);
+            if wants && self.machines[index].speaks > ProtocolVersion::V1 && self.leads(index, id) {
+                let order = Order { group: id, deed: Deed::Activate(A::SCHEMA) };
+                self.step_node(index, Input::Order { route: OPERATOR, order });
             }
         }
-        self.agenda.put(self.now.after(again_ns), Item::Activation);
     }
 
     /// A build of protocol version 1 knows the first schema alone, for all that others have heard of it.

@@ -74,7 +74,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Stage::WindingDown if idle => self.probe(),
             Stage::Probing if idle => self.stage = Stage::Converging,
             Stage::Converging if self.has_converged() => {
-                if self.has_halted_nodes() {
+                let is_hopeless = |init| self.hopeless_change(init).is_some();
+                if self.has_halted_nodes() || self.config.groups.iter().any(is_hopeless) {
                     self.finish_stalled(&[]);
                     return;
                 }
@@ -110,7 +111,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Who is to join copies the archive first, chunk by chunk: where the disk is slow that takes long, and is progress.
     fn note_copied(&mut self) {
-        if self.config.groups.iter().all(|init| self.wanted_change(init.group).is_none()) {
+        if self.config.groups.iter().all(|init| self.wanted_change(init).is_none()) {
             return;
         }
         let statuses = self.machines.iter().filter_map(|machine| Some(&machine.process.as_ref()?.status));
@@ -170,6 +171,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// More was lost than the design survives, and the run ends where it is.
     fn finish_stalled(&mut self, stalls: &[Stall]) {
+        let of_changes = self.config.groups.iter().filter_map(|init| self.stall_of_change(init));
+        let stalls = &stalls.iter().copied().chain(of_changes).collect::<Vec<_>>();
         self.tally.stalled += 1;
         self.stall = Some(self.standstill());
         self.spare_the_rest();
@@ -182,7 +185,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// What stands still, for people.
     fn standstill(&self) -> String {
-        let of_group = |init: &GroupInit| Some(format!("group {}: {}", init.group, self.difference(init)?));
+        let what = |init: &GroupInit| self.difference(init).or_else(|| self.hopeless_change(init));
+        let of_group = |init: &GroupInit| what(init).map(|what| format!("group {}: {what}", init.group));
         let groups = self.config.groups.iter().filter_map(of_group);
         let halted = self.nodes.iter().filter(|node| self.has_halted(**node));
         let halted = halted.map(|node| format!("node {node} has halted over what its disk lost"));
@@ -233,7 +237,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return Some("quorum: too many of its nodes have halted or lost their disks".to_owned());
         }
         // Within the budget a halt ends the run: beyond it the others go on.
-        if let Some(wanted) = self.wanted_change(init.group) {
+        if let Some(wanted) = self.wanted_change(init) {
             return Some(wanted);
         }
         let members = self.members(init);

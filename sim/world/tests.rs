@@ -1,4 +1,3 @@
-use chronon_core::builtin::Builtin;
 use chronon_core::types::NodeId;
 
 use super::{Failure, World};
@@ -6,15 +5,15 @@ use crate::config::WorldConfig;
 use crate::oracle;
 use crate::plan::{Fault, FaultKind};
 use crate::scenario::{nodes_up_to, quiet_config};
+use crate::standard::{Standard, StandardWorkload};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
-use crate::workload::BuiltinWorkload;
 
-fn world(config: WorldConfig) -> World<Builtin, BuiltinWorkload> {
-    World::new(config, Builtin, BuiltinWorkload::default(), oracle::all(), false)
+fn world(config: WorldConfig) -> World<Standard, StandardWorkload> {
+    World::new(config, Standard, StandardWorkload::default(), oracle::all(), false)
         .expect("a cluster that can be")
 }
 
-fn seed(seed: u64) -> World<Builtin, BuiltinWorkload> {
+fn seed(seed: u64) -> World<Standard, StandardWorkload> {
     world(WorldConfig::of_seed(seed, &["bank", "register"]))
 }
 

@@ -97,7 +97,7 @@ impl Workload<Counter> for Counting {
         Ok(())
     }
 
-    fn activates_at(&self) -> Option<u64> {
+    fn activates_at(&self, _group: &GroupInit) -> Option<u64> {
         // Often enough that no group is busy each time.
         Some(7 * SECOND)
     }

@@ -105,7 +105,7 @@ impl Workload<Sums> for Numbers {
         Bytes::from(vec![draw.below(100) as u8])
     }
 
-    fn skips_after(&self) -> Option<u64> {
+    fn skips_after(&self, _group: &GroupInit) -> Option<u64> {
         self.0
     }
 }

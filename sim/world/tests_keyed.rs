@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::builtin::Builtin;
 use chronon_core::types::{Hash, NodeId};
 use proptest::prelude::*;
 
@@ -14,14 +13,14 @@ use crate::config::WorldConfig;
 use crate::net::Endpoint;
 use crate::oracle;
 use crate::plan::{Fault, FaultKind};
+use crate::standard::{Standard, StandardWorkload};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::trace::Entity;
-use crate::workload::BuiltinWorkload;
 
 /// The hash of everything that happened to each before the world healed.
 fn parts(config: &WorldConfig) -> BTreeMap<Entity, Hash> {
     let end = WorldTime::from_nanos(config.faults_ns);
-    let mut world = World::new(config.clone(), Builtin, BuiltinWorkload::default(), oracle::all(), false)
+    let mut world = World::new(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
         .expect("a cluster that can be");
     world.run_until(end);
     assert_eq!(world.failure(), None, "seed {}", config.seed);

@@ -32,7 +32,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, V
 use clap_complete::Shell;
 use tracing::level_filters::LevelFilter;
 
-use crate::client::ClientConfig;
+use crate::client::{ClientConfig, LastAnswered};
 use crate::server::whereabouts::{NoPlace, Place};
 
 /// Chronon: schedule it, and it happens once.
@@ -134,6 +134,9 @@ struct NodesArgs {
     /// Seconds to wait for an answer.
     #[arg(long, global = true, env = "CHRONON_TIMEOUT", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
+    /// Lasts over all that a verb asks.
+    #[arg(skip)]
+    last_answered: LastAnswered,
 }
 
 /// The address that a host and a port mean.
@@ -148,7 +151,11 @@ impl NodesArgs {
     }
 
     fn client(&self) -> ClientConfig {
-        ClientConfig { request_timeout: self.timeout(), ..ClientConfig::new(self.nodes.clone()) }
+        ClientConfig {
+            request_timeout: self.timeout(),
+            last_answered: self.last_answered.clone(),
+            ..ClientConfig::new(self.nodes.clone())
+        }
     }
 }
 

@@ -127,7 +127,7 @@ pub(super) fn run<A: ChrApplication>(
     if let Some(path) = &config.webhook_ca {
         webhooks.authorities = tls::authorities(path).context("cannot trust receivers of webhooks")?;
     }
-    let directory = DataDirectory::open(&config.data_dir)?;
+    let directory = DataDirectory::open_to_serve(&config.data_dir)?;
     let groups = directory.identity()?.groups;
     knows(served.groups, &groups).with_context(|| format!("data directory {}", config.data_dir.display()))?;
     let listeners = Listeners {

@@ -85,6 +85,9 @@ fn rows(report: &StatusReport, table: &mut Table) {
         let commit = group.commit.map_or("-".to_owned(), |op| op.to_string());
         let role = match group.missing {
             _ if group.halted.is_some() => format!("{}, stands still", group.role),
+            _ if let Some(op) = group.differs_at => {
+                format!("{}, differs from a voter by op {op}", group.role)
+            }
             Some(op) => format!("{}, lacks op {op}", group.role),
             None if unreached(report, group) > 0 => {
                 let voters = group.members.iter().filter(|member| member.votes).count();
@@ -97,6 +100,9 @@ fn rows(report: &StatusReport, table: &mut Table) {
                 format!("{}, its time is {ahead} ahead of the clocks and stands still", group.role)
             }
             None if group.keeps_too_much => format!("{}, keeps too much of the journal", group.role),
+            None if let Some(rot) = &group.archive_rot => {
+                format!("{}, {rot} of its archive has rotted", group.role)
+            }
             None => group.role.clone(),
         };
         let digest = group.digest.chars().take(12).collect();

@@ -12,6 +12,8 @@ mod worker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -44,12 +46,34 @@ pub struct ClientConfig {
     pub attempt_timeout: Duration,
     /// A request without an answer for this long is given up.
     pub request_timeout: Duration,
+    /// Where [`query`] and [`order`] begin, so that a silent node is waited for once and not each time.
+    pub last_answered: LastAnswered,
 }
+
+/// Which of a client's addresses answered last; the first one to begin with. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct LastAnswered(Arc<AtomicUsize>);
 
 impl ClientConfig {
     /// A client of these nodes, with the usual patience.
     pub fn new(addresses: Vec<SocketAddr>) -> Self {
-        Self { addresses, attempt_timeout: Duration::from_secs(1), request_timeout: Duration::from_secs(10) }
+        Self {
+            addresses,
+            attempt_timeout: Duration::from_secs(1),
+            request_timeout: Duration::from_secs(10),
+            last_answered: LastAnswered::default(),
+        }
+    }
+
+    /// The addresses, round and round, from the one that answered last.
+    fn in_turn(&self) -> impl Iterator<Item = SocketAddr> {
+        self.addresses.iter().copied().cycle().skip(self.last_answered.0.load(Ordering::Relaxed))
+    }
+
+    fn note_answer(&self, from: SocketAddr) {
+        if let Some(place) = self.addresses.iter().position(|address| *address == from) {
+            self.last_answered.0.store(place, Ordering::Relaxed);
+        }
     }
 }
 
@@ -171,13 +195,14 @@ fn query_about<A: Decode<()>>(
     let start = Instant::now();
     let query = Query { number: 0, group, about, body: Blob::from(codec::encode(question)), freshness };
     let mut last = None;
-    for address in config.addresses.iter().cycle() {
+    for address in config.in_turn() {
         let left = config.request_timeout.saturating_sub(start.elapsed());
         if left.is_zero() {
             break;
         }
-        let why = match ask_for_state(*address, left.min(config.attempt_timeout), &query) {
+        let why = match ask_for_state(address, left.min(config.attempt_timeout), &query) {
             Ok(Some(QueryAnswer::State { op, body })) => {
+                config.note_answer(address);
                 let answer = codec::decode(body.as_slice());
                 return answer
                     .map(|answer| (op, answer))
@@ -263,7 +288,7 @@ pub fn look_up(address: SocketAddr, timeout: Duration, look_up: LookUp) -> Resul
 pub fn order(config: &ClientConfig, order: Order) -> Result<Op, ClientError> {
     let start = Instant::now();
     let (mut last, mut primary_at) = (None, None);
-    let mut in_turn = config.addresses.iter().copied().cycle();
+    let mut in_turn = config.in_turn();
     while let Some(address) = primary_at.take().or_else(|| in_turn.next()) {
         let left = config.request_timeout.saturating_sub(start.elapsed());
         if left.is_zero() {
@@ -272,6 +297,9 @@ pub fn order(config: &ClientConfig, order: Order) -> Result<Op, ClientError> {
         let patience = left.min(config.attempt_timeout);
         let asked: Result<Vec<Reply>, _> =
             ask(address, patience, |link| link.ask_for(ORDER, &order), REPLIES);
+        if asked.is_ok() {
+            config.note_answer(address);
+        }
         let why = match asked.map(|replies| replies.into_iter().next().map(|reply| reply.answer)) {
             Ok(Some(Answer::Committed { op, .. })) => return Ok(op),
             Ok(Some(Answer::Halted(halt))) => {

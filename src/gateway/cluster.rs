@@ -53,7 +53,7 @@ pub(super) struct Cluster {
     map: ClusterMap,
     links: std::sync::Mutex<BTreeMap<(NodeId, Use), Slot>>,
     /// Whose turn it is to look something up.
-    looking_up: Mutex<()>,
+    looking_up: Mutex<Helper>,
     lanes: BTreeMap<GroupId, Lanes>,
 }
 
@@ -66,6 +66,10 @@ enum Use {
     Requests,
     LookUps,
 }
+
+/// The other node that last had what was looked up. One that is silent holds up all look-ups, so it is not to be waited for each time.
+#[derive(Debug, Default)]
+struct Helper(Option<NodeId>);
 
 /// Sessions of a group, each of which has one command on its way.
 #[derive(Debug)]
@@ -292,17 +296,19 @@ impl Cluster {
 
     /// Reads an entry of a group's log, and with it what follows and has no more than `room` bytes, here or at other nodes.
     pub(super) async fn look_up(&self, group: GroupId, op: Op, room: u32) -> Result<Vec<Entry>, Failure> {
-        let _turn = self.looking_up.lock().await;
+        let mut helper = self.looking_up.lock().await;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let mut nodes: Vec<NodeId> = self.nodes().into_keys().collect();
-        nodes.sort_by_key(|node| *node != self.map.local);
+        let nodes = helper.in_turn(self.map.local, self.nodes().into_keys().collect());
         let mut why = String::new();
         while Instant::now() < deadline {
             for node in &nodes {
                 let look_up = LookUp { group, sought: Sought { at: At::Op(op), room } };
                 let asked = async { self.link(*node, Use::LookUps).await?.look_up(look_up).await };
                 why = match timeout(ATTEMPT_TIMEOUT, asked).await {
-                    Ok(Ok(Found::Entries(entries))) => return Ok(entries),
+                    Ok(Ok(Found::Entries(entries))) => {
+                        helper.note(self.map.local, *node);
+                        return Ok(entries);
+                    }
                     Ok(Ok(found)) => format!("node {node} says {found:?}"),
                     Ok(Err(error)) => format!("node {node}: {error}"),
                     Err(_) => {
@@ -332,6 +338,20 @@ impl Cluster {
 
     fn links(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeId, Use), Slot>> {
         self.links.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+}
+
+impl Helper {
+    /// Whom to ask: the own node, who helped last, and the rest.
+    fn in_turn(&self, local: NodeId, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+        nodes.sort_by_key(|node| (*node != local, Some(*node) != self.0));
+        nodes
+    }
+
+    fn note(&mut self, local: NodeId, helped: NodeId) {
+        if helped != local {
+            self.0 = Some(helped);
+        }
     }
 }
 
@@ -384,3 +404,18 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Who waits for news hears from its replica at least so often.
 const PATIENCE_MS: u64 = 5000;
+
+#[cfg(test)]
+mod tests {
+    use super::{Helper, NodeId};
+
+    #[test]
+    fn who_helped_last_is_asked_right_after_the_own_node() {
+        let nodes @ [first, local, third] = [1, 2, 3].map(NodeId::new);
+        let mut helper = Helper::default();
+        assert_eq!(helper.in_turn(local, nodes.to_vec()), [local, first, third]);
+        helper.note(local, third);
+        helper.note(local, local);
+        assert_eq!(helper.in_turn(local, nodes.to_vec()), [local, third, first]);
+    }
+}

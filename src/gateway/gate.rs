@@ -307,18 +307,12 @@ mod tests {
         let gates = Gates::default();
         let gate = gates.open([member(1, 7)], 1, u64::MAX);
         let short = Duration::from_millis(100);
-        assert_eq!(gate.enter(place(1, 1), Instant::now(), short).await, Entry::Open);
+        let begun = Instant::now();
+        assert_eq!(gate.enter(place(1, 1), begun, short).await, Entry::Open);
         gates.prolonged(&member(1, 7), [place(1, 1)].into_iter());
-        assert_eq!(
-            gate.enter(place(1, 2), Instant::now(), short).await,
-            Entry::Late,
-            "it has half of its lease left"
-        );
-        assert_eq!(
-            gate.enter(place(1, 3), Instant::now(), LEASE).await,
-            Entry::Open,
-            "the first one went on for 100 ms"
-        );
+        assert_eq!(gate.enter(place(1, 2), Instant::now(), LEASE).await, Entry::Open);
+        assert!(begun.elapsed() >= short, "the first one went on for its lease");
+        assert_eq!(gate.enter(place(1, 3), Instant::now(), short).await, Entry::Late);
     }
 
     #[tokio::test]

@@ -115,6 +115,7 @@ pub(crate) struct Gateway {
     settling: Arc<Settling>,
     consuming: Arc<Consuming>,
     pulling: Pulling,
+    poster: Arc<Poster>,
     /// Members of consumer groups, one a partition.
     members: Slots,
     /// Who watches an event.
@@ -144,7 +145,7 @@ pub fn start(
         io::Error::other("a gateway needs a group of kind `catalog` and one of kind `events`")
     })?;
     let (room, status, (keeper, leaving)) = (node.room, node.status.clone(), leaving::channel());
-    let gateway = Arc::new(Gateway::new(topics, node, leaving.clone()));
+    let gateway = Arc::new(Gateway::new(topics, poster, node, leaving.clone()));
     let planning = Arc::new(Planning {
         topics: Arc::clone(&gateway.topics),
         payloads: Arc::clone(&gateway.payloads),
@@ -158,7 +159,7 @@ pub fn start(
     let posting = Posting {
         consuming: Arc::clone(&gateway.consuming),
         publishing: Arc::clone(&gateway.publishing),
-        poster: Arc::new(poster),
+        poster: Arc::clone(&gateway.poster),
         posts_max: room.posts,
         room: Semaphore::new(room.posts),
         status: gateway.status.clone(),
@@ -260,7 +261,12 @@ impl Drop for Serving {
 }
 
 impl Gateway {
-    fn new(topics: Topics, Beside { status, disk, metrics, .. }: Beside, leaving: Leaving) -> Self {
+    fn new(
+        topics: Topics,
+        poster: Poster,
+        Beside { status, disk, metrics, .. }: Beside,
+        leaving: Leaving,
+    ) -> Self {
         let topics = Arc::new(topics);
         let payloads = Arc::new(Payloads::new(Arc::clone(&topics)));
         let settling = Settling::new(Arc::clone(&topics));
@@ -278,6 +284,7 @@ impl Gateway {
             metrics,
             leaving,
             pulling,
+            poster: Arc::new(poster),
             status,
             disk,
             publishing: Arc::new(Publishing::new(Arc::clone(&topics))),

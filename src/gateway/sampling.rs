@@ -50,7 +50,7 @@ async fn look_at(
         else {
             return Err(Refused::Unavailable(format!("group {group} does not tell its partitions")));
         };
-        metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, overdue));
+        metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, ago));
         let Some((last, _)) = partitions.last() else { return Ok(()) };
         after = last.clone();
         for (topic, partition) in &partitions {
@@ -61,7 +61,12 @@ async fn look_at(
 
 impl Sample {
     fn add(&mut self, topic: &str, partition: &PartitionView) {
-        let totals = self.topics.entry(topic.to_owned()).or_default();
+        let dedup_window = Duration::from_nanos(partition.config.dedup_window.as_nanos());
+        let totals = self
+            .topics
+            .entry(topic.to_owned())
+            .or_insert(TopicTotals { dedup_window, ..TopicTotals::default() });
+        totals.dedup_window = totals.dedup_window.min(partition.ids_since.map_or(dedup_window, ago));
         totals.scheduled += partition.scheduled;
         totals.ready += partition.ready;
         totals.message_ids += partition.ids;
@@ -85,10 +90,10 @@ impl Sample {
     }
 }
 
-/// How long ago something was due, by this machine's clock.
-fn overdue(due: Timestamp) -> Duration {
+/// How long ago something was, by this machine's clock.
+fn ago(time: Timestamp) -> Duration {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    now.saturating_sub(Duration::from_nanos(due.as_nanos()))
+    now.saturating_sub(Duration::from_nanos(time.as_nanos()))
 }
 
 /// How old what is told may be.

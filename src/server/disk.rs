@@ -17,7 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile};
-use rustix::fs::OFlags;
+use rustix::fs::{Access, OFlags};
 
 use super::aligned::{AlignedBuffer, is_aligned};
 
@@ -39,6 +39,16 @@ pub enum DirectoryError {
     /// It holds no node.
     #[error("data directory {}: it is not formatted (no file `manifest`); `chronon format` makes a new one", .path.display())]
     NotFormatted {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// It held a node, and nothing tells any more which, or what its files are.
+    #[error(
+        "data directory {}: it has a journal, and its file `manifest` is gone; have a node of a new id take its place \
+         (`chronon cluster replace`), or restore a backup",
+        .path.display()
+    )]
+    ManifestGone {
         /// The directory.
         path: PathBuf,
     },
@@ -114,7 +124,36 @@ impl DataDirectory {
         let lock = lock(path)?;
         let directory = Self { path: path.to_owned(), lock };
         if !directory.path_of(FileId::Manifest).is_file() {
-            return Err(DirectoryError::NotFormatted { path: path.to_owned() });
+            let has_journal = fs::read_dir(path.join(JOURNAL)).is_ok_and(|mut files| files.next().is_some());
+            let path = path.to_owned();
+            return Err(if has_journal {
+                DirectoryError::ManifestGone { path }
+            } else {
+                DirectoryError::NotFormatted { path }
+            });
+        }
+        Ok(directory)
+    }
+
+    /// Opens a formatted data directory for a node to run on.
+    ///
+    /// # Errors
+    /// As for [`DataDirectory::open`], and when it may not be written to.
+    pub fn open_to_serve(path: &Path) -> Result<Self, DirectoryError> {
+        let io = |what| move |cause| DirectoryError::Io { path: path.to_owned(), what, cause };
+        let directory = Self::open(path)?;
+        // Of a write that fails, the node knows no more than that.
+        for written in [path, &directory.path_of(FileId::Manifest)] {
+            rustix::fs::access(written, Access::WRITE_OK)
+                .map_err(io::Error::from)
+                .map_err(io("write to it"))?;
+        }
+        // A folder that is gone would be missed only by the first snapshot or chunk. What it held, the manifest names.
+        for folder in [JOURNAL, SNAPSHOTS, ARCHIVE].map(|folder| path.join(folder)) {
+            if !folder.is_dir() {
+                fs::DirBuilder::new().mode(OWNER_ALONE).create(folder).map_err(io("create its folders"))?;
+                sync_directory(path).map_err(io("sync it"))?;
+            }
         }
         Ok(directory)
     }

@@ -36,8 +36,8 @@ pub(super) struct DurabilityWorker {
     wake: Wake,
     /// Writes that go on where the one before ends, collected to be written at once, and barriers among them.
     run: Vec<Pending>,
-    /// Where writes are copied that do not lie as a device wants them.
-    buffer: AlignedBuffer,
+    /// Where writes are copied that do not lie as a device wants them; most workers never see one.
+    buffer: Option<AlignedBuffer>,
     /// Whether a write failed since the last barrier.
     writes_failed: bool,
     /// When the last file was there that it made.
@@ -65,8 +65,16 @@ impl DurabilityWorker {
         done: SyncSender<DiskDone>,
         wake: Wake,
     ) -> Self {
-        let buffer = AlignedBuffer::new(COPY_BYTES);
-        Self { directory, files, done, wake, run: Vec::new(), buffer, writes_failed: false, made_at: None }
+        Self {
+            directory,
+            files,
+            done,
+            wake,
+            run: Vec::new(),
+            buffer: None,
+            writes_failed: false,
+            made_at: None,
+        }
     }
 
     /// Works until nobody can submit any more.
@@ -268,10 +276,10 @@ fn writes(run: &[Pending]) -> impl DoubleEndedIterator<Item = &Write> {
 }
 
 /// Writes the run: from where its writes lie, or, of a single one that a device does not take from there, a copy.
-fn write(file: &File, run: &[Pending], buffer: &mut AlignedBuffer) -> io::Result<()> {
+fn write(file: &File, run: &[Pending], buffer: &mut Option<AlignedBuffer>) -> io::Result<()> {
     let Some(first) = writes(run).next() else { return Ok(()) };
     if !is_aligned(first.data.as_slice()) {
-        return write_copied(file, first, buffer);
+        return write_copied(file, first, buffer.get_or_insert_with(|| AlignedBuffer::new(COPY_BYTES)));
     }
     let mut pieces: Vec<_> = writes(run).map(|write| IoSlice::new(write.data.as_slice())).collect();
     let (mut left, mut offset) = (&mut pieces[..], first.offset);
@@ -306,6 +314,16 @@ fn read(file: &File, offset: u64, bytes: usize) -> io::Result<Blob> {
     Ok(Blob(room.into_bytes()))
 }
 
+/// For who hears of `done` from a worker. The kernel tends to wake it on that worker's processor and in its place, so the disk would
+/// stand idle while a whole segment is looked at: first the worker gets to ask for the next one.
+pub(super) fn let_reader_go_on(done: &DiskDone) {
+    if matches!(&done.outcome, DiskOutcome::Read(read) if read.as_slice().len() >= LONG_LOOK_BYTES) {
+        thread::yield_now();
+    }
+}
+
+/// To look at so much takes about a millisecond.
+const LONG_LOOK_BYTES: usize = 8 << 20;
 /// A file that is wanted so soon after the one before is in a hurry.
 const HURRIED_WITHIN: Duration = Duration::from_millis(250);
 /// Operations that a worker holds at most; more than that wait elsewhere for their turn.

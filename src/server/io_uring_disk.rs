@@ -22,7 +22,9 @@ use chronon_core::types::Blob;
 
 use super::aligned::is_aligned;
 use super::disk::DataDirectory;
-use super::durability_worker::{DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, outcome};
+use super::durability_worker::{
+    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, let_reader_go_on, outcome,
+};
 use super::ring::{self, FileSlot, Finished, HUGE_PAGE_BYTES, Memory, Ring, Room, Transfer};
 use super::wake::Wake;
 
@@ -280,6 +282,7 @@ impl VirtualDisk for IoUringDisk {
             if let Some(file) = self.allocating.remove(&performed.id) {
                 self.files.close(&self.ring, file);
             }
+            let_reader_go_on(&performed);
             self.done.push(performed);
         }
         done.append(&mut self.done);

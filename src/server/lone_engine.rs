@@ -8,14 +8,12 @@ use std::time::Instant;
 use bytes::Bytes;
 use chronon_core::engine::{
     DiskOp, DiskOut, Engine, EngineConfig, EngineError, EngineEvent, Identity, Opened, Record, Sealed,
-    SnapshotBody, Verifier, VirtualDisk, archived_bytes,
+    SnapshotBody, VirtualDisk, archived_bytes,
 };
 use chronon_core::types::{
     Archiving, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Monotonic, NoMarks, NodeId, Op,
     Ordinal, View,
 };
-
-use super::verify::verify_at_once;
 
 /// One group of one voter, whose log it writes, and archives if asked to.
 pub fn identity(archive: Option<Archiving>) -> Identity {
@@ -68,7 +66,7 @@ impl LoneEngine {
     ) -> Result<(Self, Opened), LoneEngineError> {
         let identity = identity(None);
         let mut lone = Self {
-            engine: Engine::new(EngineConfig { verifier: Verifier(verify_at_once), ..config }),
+            engine: Engine::new(config),
             disk,
             began: Instant::now(),
             ops: Vec::new(),

@@ -27,7 +27,6 @@ pub mod runtime;
 pub mod status;
 pub mod stop;
 pub mod sync_disk;
-mod verify;
 pub mod wake;
 mod webhooks;
 pub mod whereabouts;

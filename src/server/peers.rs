@@ -401,6 +401,9 @@ impl Link {
             LinkState::Up { version, connection } => {
                 while connection.backlog() + packer.bytes() < OUTGOING_BYTES_MAX {
                     let Some(message) = messages.pop_front() else { break };
+                    if !message.is_known_to(*version) {
+                        continue;
+                    }
                     if !packer.push(&Worded(*version, &message), &mut connection.outgoing) {
                         tracing::error!("a message longer than any frame was dropped");
                     }

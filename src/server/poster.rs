@@ -108,9 +108,14 @@ impl Poster {
         Self { allowed, client, cluster: format!("{:032x}", cluster.get()) }
     }
 
+    /// Whether it may post there.
+    pub(crate) fn allows(&self, target: &str) -> bool {
+        self.allowed.allows(target)
+    }
+
     /// Waits until there is an answer, or none in time.
     pub(crate) async fn post(&self, post: Post<'_>) -> Posted {
-        if !self.allowed.allows(post.target) {
+        if !self.allows(post.target) {
             let why =
                 format!("{} is none of the targets that this node may post to (key `webhooks`)", post.target);
             return Posted::Failed { why, rest: REST_OF_THE_FORBIDDEN };

@@ -38,7 +38,7 @@ pub(super) enum Memory {
 
 /// Memory without contents, until the kernel has read something into it.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(crate) struct Room {
     /// The room lies in the capacity of this, which has no length.
     memory: Vec<u8>,
     start: usize,
@@ -303,7 +303,7 @@ impl Flight {
 
 impl Room {
     /// Room for so many bytes.
-    pub(super) fn new(bytes: usize) -> Self {
+    pub(crate) fn new(bytes: usize) -> Self {
         let is_long = bytes >= HUGE_PAGE_BYTES;
         let align = if is_long { HUGE_PAGE_BYTES } else { BLOCK_BYTES };
         let memory: Vec<u8> = Vec::with_capacity(bytes + align);
@@ -323,7 +323,7 @@ impl Room {
     ///
     /// # Errors
     /// The system's word, also when the file ends before.
-    pub(super) fn fill(&mut self, file: &File, offset: u64) -> io::Result<()> {
+    pub(crate) fn fill(&mut self, file: &File, offset: u64) -> io::Result<()> {
         while self.filled < self.bytes {
             let (from, left) = (offset + self.filled as u64, self.filled..self.bytes);
             match rustix::io::pread(file, &mut self.spare()[left], from) {
@@ -337,7 +337,7 @@ impl Room {
     }
 
     /// What was read, without copying it.
-    pub(super) fn into_bytes(self) -> Bytes {
+    pub(crate) fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
 }

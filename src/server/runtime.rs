@@ -16,7 +16,7 @@ use std::net::TcpListener as StdListener;
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, EngineConfig, Verifier, VirtualDisk};
+use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
 use chronon_core::node::{Effect, Effects, HaltReason, Input, Message, Node, NodeConfig, Role};
 use chronon_core::types::{GroupId, Monotonic, NodeId, Now, Wall};
@@ -37,7 +37,6 @@ use super::poster::Receivers;
 use super::protocol::{Greeting, LookUp, Worked};
 use super::status::{StatusCell, StatusReport};
 use super::stop::Stop;
-use super::verify::verify_at_once;
 use super::wake::Wake;
 use super::webhooks::Webhooks;
 use super::whereabouts::Place;
@@ -100,6 +99,12 @@ impl std::fmt::Display for HaltWords {
             HaltReason::Disk { what } => write!(f, "a disk operation failed: {what}"),
             HaltReason::Config { what } => write!(f, "the configuration cannot work: {what}"),
             HaltReason::Storage { what } => write!(f, "the data directory cannot be used: {what}"),
+            HaltReason::Diverged { group, op } => write!(
+                f,
+                "up to op {op} the log of group {group} came to other outcomes here than on a majority of its voters: this node runs a \
+                 build that behaves otherwise, its memory has failed, or the application is not deterministic. Start it with the build \
+                 of the others; if it stops again, replace it by a new node"
+            ),
         }
     }
 }
@@ -175,10 +180,8 @@ impl<A: ChrApplication> Runtime<A> {
         getrandom::fill(&mut entropy).map_err(RuntimeError::Entropy)?;
         let identity = Greeting { cluster: config.node.cluster, node: config.node.node };
         let now = Instant::now();
-        let engine = EngineConfig { verifier: Verifier(verify_at_once), ..config.node.engine };
-        let node = NodeConfig { engine, ..config.node };
         Ok(Self {
-            node: Node::with_marks(node, application, entropy, metrics.marks.clone()).guarded(GUARD),
+            node: Node::with_marks(config.node, application, entropy, metrics.marks.clone()).guarded(GUARD),
             disk,
             poll,
             peer_listener,

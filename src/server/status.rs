@@ -106,6 +106,8 @@ pub struct GroupReport {
     pub overlong: Option<OverlongReport>,
     /// It keeps too much of the journal, and takes no new commands until that is less.
     pub keeps_too_much: bool,
+    /// At this op or before it the log came to other outcomes on some voter than here.
+    pub differs_at: Option<u64>,
     /// No majority of its voters' clocks agrees, as far as the node knows: it takes no new commands.
     pub lacks_clock: bool,
     /// This node's clock is off: a majority of the others outvotes it.
@@ -122,6 +124,8 @@ pub struct GroupReport {
     pub dead: u64,
     /// The op that it waits for before it can apply more, if its payload is not here: it is asked of peers.
     pub missing: Option<u64>,
+    /// What has rotted of its archive, and is asked of peers: `chunk 3` or `op 77`.
+    pub archive_rot: Option<String>,
     /// The event that the application cannot execute, if the group stands still here.
     pub halted: Option<HaltReport>,
     /// Hash over all that was applied, in hex.
@@ -395,6 +399,13 @@ impl StatusReport {
                 None if was_halted.is_some() => tracing::info!(group = group.group, "the group goes on"),
                 Some(_) | None => {}
             }
+            if let Some(op) = group.differs_at.filter(|_| seen.is_none_or(|seen| seen.differs_at.is_none())) {
+                tracing::error!(
+                    group = group.group,
+                    op,
+                    "the same log came to other outcomes on another voter"
+                );
+            }
             if group.keeps_too_much && seen.is_none_or(|seen| !seen.keeps_too_much) {
                 tracing::warn!(
                     group = group.group,
@@ -407,6 +418,14 @@ impl StatusReport {
                 tracing::warn!(
                     group = group.group,
                     "no majority of the voters' clocks agrees, or too few are heard: the group can take no commands"
+                );
+            }
+            if let Some(rot) = &group.archive_rot
+                && seen.is_none_or(|seen| seen.archive_rot != group.archive_rot)
+            {
+                tracing::warn!(
+                    group = group.group,
+                    "{rot} of the archive has rotted, and is asked of the others"
                 );
             }
             if let Some(op) = group.missing.filter(|op| seen.is_none_or(|seen| seen.missing != Some(*op))) {
@@ -449,6 +468,7 @@ impl GroupReport {
             overlong: status
                 .overlong
                 .map(|Overlong { below, chunks }| OverlongReport { below: below.get(), chunks }),
+            differs_at: status.differs_at.map(|op| op.get()),
             keeps_too_much: status.keeps_too_much,
             lacks_clock: status.lacks_clock,
             is_outvoted: status.is_outvoted,
@@ -458,6 +478,7 @@ impl GroupReport {
             oldest_side_effect: status.oldest_side_effect.map(Op::get),
             dead: status.dead,
             missing: status.missing.map(Op::get),
+            archive_rot: status.archive_rot.map(|rot| rot.to_string()),
             halted: halted.map(|(_, halt)| HaltReport {
                 op: halt.place.op.get(),
                 index: halt.place.index,

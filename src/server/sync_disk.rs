@@ -17,7 +17,9 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use chronon_core::engine::{self, DiskDone, DiskOp, DiskOutcome, Identity, VirtualDisk};
 
 use super::disk::{DataDirectory, DirectoryError};
-use super::durability_worker::{DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker};
+use super::durability_worker::{
+    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, let_reader_go_on,
+};
 use super::wake::Wake;
 
 /// Why a data directory was not formatted.
@@ -101,6 +103,7 @@ impl VirtualDisk for SyncDisk {
     fn poll(&mut self, done: &mut Vec<DiskDone>) {
         while let Ok(completion) = self.done.try_recv() {
             self.completed();
+            let_reader_go_on(&completion);
             done.push(completion);
         }
     }

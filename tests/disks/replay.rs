@@ -163,10 +163,8 @@ impl Moment {
     /// The disk as the power's failure leaves it.
     fn image(&self, keeps: impl Fn(usize) -> bool, draw: &mut Draw) -> BTreeMap<FileId, Bytes> {
         let mut image: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
-        for (unit, (index, sector)) in self.sectors().into_iter().enumerate().filter(|(unit, _)| keeps(*unit))
-        {
+        for (_, (index, sector)) in self.sectors().into_iter().enumerate().filter(|(unit, _)| keeps(*unit)) {
             let (_, file, offset, data) = &self.uncovered[index];
-            let _ = unit;
             let bytes = image.entry(*file).or_insert_with(|| self.files[file].to_vec());
             let within = sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES;
             bytes[offset + within.start..offset + within.end].copy_from_slice(&data[within]);
@@ -301,10 +299,16 @@ fn a_disk_whose_barriers_do_nothing_is_found_out() {
     let mut place = 0..;
     run.events.retain(|event| {
         let late = place.next().is_some_and(|place| place > half);
-        !(late && matches!(event, Event::Completed(DiskDone { outcome: DiskOutcome::Done, .. })))
+        !(late && matches!(event, Event::Submitted(DiskOp::Barrier { .. })))
     });
     let told = replay(&run).expect_err("acknowledged entries are gone");
-    let losses = ["was acknowledged, and is lost", "which is not whole", "is called rotten", "are rotten"];
+    let losses = [
+        "was acknowledged, and is lost",
+        "which is not whole",
+        "is called rotten",
+        "rotten behind offset",
+        "no two equal copies",
+    ];
     assert!(losses.iter().any(|loss| told.contains(loss)), "{told}");
 }
 

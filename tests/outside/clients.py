@@ -2,7 +2,7 @@
 
 usage: clients.py CHRONON PROTO_DIR
 
-One node first, and each service of it (`services.py`, `workers.py`, `traces.py`): publish, duplicates, what is refused, consumer groups, acknowledgements, failures, dead letters, a restart in between.
+One node first, and each service of it (`services.py`, `workers.py`, `dead_letters.py`, `traces.py`): publish, duplicates, what is refused, consumer groups, acknowledgements, failures, dead letters, a restart in between.
 Then three, whose leader is killed in between: what was accepted is delivered to every group, once it is acknowledged no more.
 """
 
@@ -24,7 +24,9 @@ import time
 import urllib.request
 
 import grpc
+from google.protobuf import descriptor_pool, json_format, message_factory
 from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 from grpc_tools import protoc
 
 WAIT_S = 30
@@ -53,12 +55,13 @@ def make_stubs(protos, into):
     )
     assert status == 0, "protoc makes no stubs of proto/"
     sys.path.insert(0, into)
-    global pb, rpc, ext, ext_rpc, services, traces, workers
+    global pb, rpc, ext, ext_rpc, dead_letters, services, traces, workers
     import cronos_db_pb2 as pb
     import cronos_db_pb2_grpc as rpc
     import cronos_db_ext_pb2 as ext
     import cronos_db_ext_pb2_grpc as ext_rpc
 
+    import dead_letters
     import services
     import traces
     import workers
@@ -202,6 +205,7 @@ def one_node(binary, scratch):
         client = Client(node.address)
         checked = health_pb2_grpc.HealthStub(client.channel).Check(health_pb2.HealthCheckRequest(), timeout=WAIT_S)
         assert checked.status == health_pb2.HealthCheckResponse.SERVING
+        by_reflection(client)
         what_is_refused(client)
         duplicates_and_batches(client)
         groups_and_failures(client)
@@ -214,12 +218,34 @@ def one_node(binary, scratch):
         services.of_one_node(client)
         workers.of_one_node(client, http)
         workers.last_voter(client)
+        dead_letters.of_one_node(client)
         metrics(http)
         services.of_metrics(http)
         traces.of_one_node(client, Sink(), node.logged)
         restart(node, client)
     finally:
         node.kill()
+
+
+def by_reflection(client):
+    """The quick start as grpcurl does it: with no stubs, by what the node tells of itself."""
+    told = ProtoReflectionDescriptorDatabase(client.channel)
+    pool = descriptor_pool.DescriptorPool(told)
+    ours = {service.full_name for file in (pb, ext) for service in file.DESCRIPTOR.services_by_name.values()}
+    assert ours <= set(told.get_services()), told.get_services()
+
+    def call(service, name, text):
+        method = pool.FindServiceByName(service).methods_by_name[name]
+        request, answer = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
+        ask = client.channel.unary_unary(f"/{service}/{name}", request.SerializeToString, answer.FromString)
+        return ask(json_format.Parse(text, request()), timeout=WAIT_S)
+
+    event = '{"event":{"message_id":"a1","topic":"orders","payload":"aGk=","schedule_ts":1}}'
+    assert call("cronos_db.EventService", "Publish", event).success
+    claim = '{"topic":"orders","consumer_group":"g","worker":"w","wait_ms":10000}'
+    (delivery,) = call("cronos_db.ext.v1.EffectService", "Claim", claim).deliveries
+    assert delivery.event.payload == b"hi", delivery
+    assert call("cronos_db.ext.v1.EffectService", "Complete", json.dumps({"delivery_id": delivery.delivery_id})).success
 
 
 def what_is_refused(client):
@@ -565,7 +591,9 @@ def endpoints(client):
         except grpc.RpcError as error:
             assert error.code() == grpc.StatusCode.INVALID_ARGUMENT, error
     # Nothing is posted to where nobody may post.
-    set_endpoint("elsewhere", target=sink.url.replace("/in/", "/out/"))
+    assert set_endpoint("elsewhere", target=sink.url.replace("/in/", "/out/")).forbidden
+    listed = effects.ListEndpoints(ext.ListEndpointsRequest(topic="posted"), timeout=WAIT_S).endpoints
+    assert [endpoint.name for endpoint in listed if endpoint.forbidden] == ["elsewhere"], listed
     effects.RemoveEndpoint(ext.RemoveEndpointRequest(topic="posted", name="fine"), timeout=WAIT_S)
     time.sleep(1.2)
     assert client.publish("e2", topic="posted").success
@@ -634,25 +662,28 @@ def three_nodes(binary, scratch):
         topics.CreateTopic(ext.CreateTopicRequest(topic="orders"), timeout=WAIT_S)
         clients = [Client(node.address) for node in nodes]
         services.of_three_nodes(clients)
-        members(binary, scratch, nodes, clients, peers)
+        members(binary, scratch, clients, peers, 4, workers.of_members)
+        members(binary, scratch, clients, peers, 5, workers.of_earlier_members)
         leader_killed(nodes)
+        flooded(nodes)
     finally:
         for node in nodes:
             if node.process.poll() is None:
                 node.kill()
 
 
-def members(binary, scratch, nodes, clients, peers):
+def members(binary, scratch, clients, peers, number, test):
+    """Has `test` see to one more node, which is formatted to join."""
     own, between, http, grpc_port = free_ports(4)
     address = f"127.0.0.1:{between}"
-    identity = ["--data-dir", os.path.join(scratch, "node-4"), "--cluster", "c1", "--node", "4"]
+    identity = ["--data-dir", os.path.join(scratch, f"node-{number}"), "--cluster", "c1", "--node", str(number)]
     groups = ["--group", "0:catalog", "--group", "1:events", "--group", "2:events", "--archive", "4194304:64"]
     subprocess.run([binary, "format", *identity, "--voters", "1,2,3", "--join", *groups], check=True, stdout=subprocess.DEVNULL)
     listen = ["--requests", f"127.0.0.1:{own}", "--peers-listen", address]
     listen += ["--http", f"127.0.0.1:{http}", "--grpc", f"127.0.0.1:{grpc_port}"]
     node = Node([binary, "serve", *identity, *listen, "--peers", peers], grpc_port, http)
     try:
-        workers.of_members(clients, node.start, address)
+        test(clients, node.start, address)
     finally:
         if node.process is not None and node.process.poll() is None:
             node.kill()
@@ -696,6 +727,24 @@ def leader_killed(nodes):
     assert not again, f"acknowledged more than once: {again}"
     for member in members:
         member.close()
+
+
+def flooded(nodes):
+    """Without a majority nothing is answered, so the flood is faster than the cluster on any machine."""
+    until("node 1 is ready", nodes[0].is_ready)
+    client = Client(nodes[0].address)
+    assert client.publish("before the flood").success
+    for node in nodes[1:]:
+        node.kill()
+    ended, calls = queue.Queue(), []
+    for number in range(34):
+        event = pb.Event(message_id=f"flood{number}", topic="orders", schedule_ts=1, payload=b"p" * PAYLOAD_MAX)
+        calls.append(client.events.Publish.future(pb.PublishRequest(event=event), timeout=WAIT_S))
+        calls[-1].add_done_callback(ended.put)
+    first = ended.get(timeout=WAIT_S)
+    assert first.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "128 MiB" in first.details(), first
+    for call in calls:
+        call.cancel()
 
 
 if __name__ == "__main__":

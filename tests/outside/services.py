@@ -35,6 +35,7 @@ def of_one_node(client):
     replication(client)
     altered_topic(client)
     consumer_groups(client)
+    groups_of_earlier_clients(client)
     administered_groups(client)
     paused_and_deleted_topics(client)
     listed_by_state(client)
@@ -50,6 +51,9 @@ def partitions(client):
     assert len(listed) == 2 and all(known.leader_id == "1" for known in listed), listed
     assert all(list(known.replica_ids) == ["1"] for known in listed), listed
     used = next(known for known in listed if known.last_offset == 0)
+    get = lambda partition: asked.GetPartition(pb.GetPartitionRequest(partition_id=partition), timeout=WAIT_S)
+    assert get(used.partition_id) == used and (used.topic, used.high_watermark) == ("parts", 1), used
+    refused_with(grpc.StatusCode.NOT_FOUND, lambda: get(used.partition_id + 2))
     scheduler = asked.GetSchedulerStatus(pb.GetSchedulerStatusRequest(partition_id=used.partition_id), timeout=WAIT_S)
     assert (scheduler.active_timers, scheduler.ready_events) == (1, 0), scheduler
     wal = asked.GetWALStatus(pb.GetWALStatusRequest(partition_id=used.partition_id), timeout=WAIT_S)
@@ -73,10 +77,11 @@ def consensus(client):
         status = raft.Status(request, timeout=WAIT_S)
         assert (status.node_id, status.is_leader, status.leader_id, list(status.peers)) == ("1", True, "1", [])
         assert status.term > 0 and 0 < status.last_applied <= status.commit_index, status
-    joined = raft.Join(pb.RaftJoinRequest(node_id="9", address="127.0.0.1:1"), timeout=WAIT_S)
-    assert not joined.success and "chronon cluster add" in joined.error, joined
+    for node, address, why in (("nine", "127.0.0.1:1", "a whole number"), ("9", "here", "IP:PORT")):
+        joined = raft.Join(pb.RaftJoinRequest(node_id=node, address=address), timeout=WAIT_S)
+        assert not joined.success and why in joined.error, joined
     left = raft.Leave(pb.RaftLeaveRequest(node_id="1"), timeout=WAIT_S)
-    assert not left.success and "chronon cluster remove" in left.error, left
+    assert not left.success and "0 voters would be left" in left.error, left
     transactions = rpc.TransactionServiceStub(client.channel)
     for answer in (
         transactions.BeginTransaction(pb.BeginTransactionRequest(transaction_id="t"), timeout=WAIT_S),
@@ -163,6 +168,21 @@ def consumer_groups(client):
     assert [each.event.message_id for each in taken if each is not None] == ["lags"], taken
     member.close()
     other.close()
+
+
+def groups_of_earlier_clients(client):
+    groups = rpc.ConsumerGroupServiceStub(client.channel)
+    create = lambda name: groups.CreateConsumerGroup(pb.CreateConsumerGroupRequest(group_id=name, topic="early"), timeout=WAIT_S)
+    get = lambda: groups.GetConsumerGroup(pb.GetConsumerGroupRequest(group_id="early-birds"), timeout=WAIT_S)
+    refused_with(grpc.StatusCode.NOT_FOUND, get)
+    assert create("early-birds").success and not create("").success
+    partition = client.publish("worm", topic="early").partition_id
+    known = get()
+    assert (known.topic, known.lag, known.committed_offsets.get(partition)) == ("early", 1, 0), known
+    member = client.subscribe("early-birds", topic="early")
+    assert member.ack(member.take().delivery_id).success
+    assert get().committed_offsets[partition] == 1
+    member.close()
 
 
 def administered_groups(client):

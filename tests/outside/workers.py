@@ -8,6 +8,8 @@ import time
 
 import cronos_db_ext_pb2 as ext
 import cronos_db_ext_pb2_grpc as ext_rpc
+import cronos_db_pb2 as pb
+import cronos_db_pb2_grpc as rpc
 import grpc
 from services import WAIT_S, now_ms, refused_with
 
@@ -287,6 +289,20 @@ def of_members(clients, fourth, address):
     steps = remove(node=4)
     assert [step.group for step in steps if step.done] == [0, 1, 2], steps
     until("node 4 votes nowhere", lambda: voters() == [[1, 2, 3]] * 3)
+
+
+def of_earlier_members(clients, fifth, address):
+    """Node 5 joins and leaves as earlier clients ask for it; `fifth` starts it."""
+    cluster, raft = ext_rpc.ClusterServiceStub(clients[0].channel), rpc.RaftServiceStub(clients[0].channel)
+    groups = lambda: cluster.Status(ext.ClusterStatusRequest(), timeout=WAIT_S).groups
+    voters = lambda: [sorted(member.node for member in group.members if member.votes) for group in groups()]
+    fifth()
+    joined = raft.Join(pb.RaftJoinRequest(node_id="5", address=address), timeout=4 * WAIT_S)
+    assert joined.success and joined.term > 0, joined
+    until("node 5 votes in each group", lambda: voters() == [[1, 2, 3, 5]] * 3)
+    left = raft.Leave(pb.RaftLeaveRequest(node_id="5"), timeout=4 * WAIT_S)
+    assert left.success, left
+    until("node 5 votes nowhere", lambda: voters() == [[1, 2, 3]] * 3)
 
 
 def last_voter(client):

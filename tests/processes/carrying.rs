@@ -12,20 +12,22 @@ use crate::folder::{CHRONON, Folder};
 const ARCHIVE: &str = "65536:4";
 /// More than that, for each of three groups.
 const NOISE: usize = 600;
+/// About a chunk for each: what is not settled yet keeps an archive long by itself.
+const LITTLE_NOISE: usize = 50;
 const PAYLOAD_BYTES: usize = 4 << 10;
 
 /// Publishes to topic `t`, and has a consumer group settle all of it.
-async fn noise(events: &Events, round: usize) {
+async fn noise(events: &Events, round: usize, count: usize) {
     let event = |number| {
         let payload = vec![b'x'; PAYLOAD_BYTES];
         NewEvent::new("t", payload).named(format!("noise-{round}-{number}"))
     };
-    for from in (0..NOISE).step_by(100) {
-        let published = events.publish_batch((from..from + 100).map(event)).await.unwrap();
+    for from in (0..count).step_by(LITTLE_NOISE) {
+        let published = events.publish_batch((from..from + LITTLE_NOISE).map(event)).await.unwrap();
         assert!(published.iter().all(Result::is_ok), "{published:?}");
     }
     let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
-    for _ in 0..NOISE {
+    for _ in 0..count {
         deliveries.next().await.unwrap().unwrap().ack().await.unwrap();
     }
 }
@@ -53,7 +55,7 @@ fn an_event_that_waits_outlives_the_archive_and_does_not_hold_its_length_up() {
         events.publish(NewEvent::new("waits", "for its time").due(Due::In(due))).await.unwrap();
         events.publish(NewEvent::new("waits", "for a consumer")).await.unwrap();
         let mut round = 0;
-        noise(&events, round).await;
+        noise(&events, round, NOISE).await;
         // Longer than it was to be, until what waits is written once more and the next chunks come.
         while chunks(&cluster) > 3 * 8 {
             assert!(
@@ -62,7 +64,7 @@ fn an_event_that_waits_outlives_the_archive_and_does_not_hold_its_length_up() {
                 chunks(&cluster)
             );
             round += 1;
-            noise(&events, round).await;
+            noise(&events, round, LITTLE_NOISE).await;
         }
         let mut deliveries = events.subscribe(Subscribe::new("waits", "late")).unwrap();
         for payload in ["for a consumer", "for its time"] {

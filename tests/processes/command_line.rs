@@ -7,6 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::folder::{CHRONON, Folder};
+use chronon_core::types::Hash;
 use serde_json::Value;
 
 /// Runs the binary to its end.
@@ -70,6 +71,44 @@ fn a_directory_that_cannot_be_served_is_named_with_the_reason() {
     assert!(words.contains("n1") && words.contains("it belongs to node 1, not to 2"), "{words}");
     let words = error(&serve(&path, "c2", "1"));
     assert!(words.contains("n1") && words.contains("it belongs to cluster"), "{words}");
+    set_format_version(&path, 1000);
+    let words = error(&serve(&path, "c1", "1"));
+    assert!(words.contains("n1") && words.contains("format version 1000, and this build reads"), "{words}");
+}
+
+/// Has each copy of the manifest be as a build of that version would write it.
+fn set_format_version(path: &Path, version: u32) {
+    let mut manifest = std::fs::read(path.join("manifest")).unwrap();
+    let copy_bytes = manifest.len() / 8;
+    for copy in manifest.chunks_mut(copy_bytes).filter(|copy| copy.starts_with(b"CHRNMANI")) {
+        copy[8..12].copy_from_slice(&version.to_le_bytes());
+        let body_bytes = u32::from_le_bytes(copy[12..16].try_into().unwrap()) as usize;
+        let hash = Hash::of(&[&copy[8..24], &copy[56..56 + body_bytes]].concat());
+        copy[24..56].copy_from_slice(hash.as_bytes());
+    }
+    std::fs::write(path.join("manifest"), manifest).unwrap();
+}
+
+#[test]
+fn a_half_deleted_directory_is_served_only_if_nothing_is_lost() {
+    let folder = Folder::new("half-deleted");
+    let path = folder.path().join("dev");
+    Dev::start(&folder).ask(&["kv", "set", "greeting", "hello"]);
+    std::fs::remove_dir(path.join("snapshots")).unwrap();
+    let dev = Dev::start(&folder);
+    assert_eq!(dev.ask(&["kv", "get", "greeting"])["value"], "hello");
+    assert!(path.join("snapshots").is_dir());
+    let cluster = dev.ask(&["status"])[0]["cluster"].as_str().unwrap().to_owned();
+    drop(dev);
+    let aside = folder.path().join("aside");
+    for (gone, why) in
+        [("manifest", "its file `manifest` is gone"), ("journal", "journal segment 0: missing")]
+    {
+        std::fs::rename(path.join(gone), &aside).unwrap();
+        let words = error(&serve(&path, &cluster, "1"));
+        assert!(words.contains(path.to_str().unwrap()) && words.contains(why), "{words}");
+        std::fs::rename(&aside, path.join(gone)).unwrap();
+    }
 }
 
 #[test]

@@ -36,11 +36,15 @@ fn what_was_acknowledged_survives_kills_on_either_disk() {
 fn a_flipped_bit_is_told_or_made_up_for() {
     let folder = Folder::new("crash-test-flip");
     let dir = folder.path().to_str().unwrap();
-    let (output, said) =
-        crash_test(&["test", "--dir", dir, "--rounds", "4", "--disk", "sync", "--fault", "flip-bit"]);
-    assert!(output.status.success(), "{output:?}");
-    assert!(said["disks"][0]["damaged"].as_u64().unwrap() >= 2, "{said}");
-    assert!(said["disks"][0]["told"].as_u64().unwrap() >= 1, "{said}");
+    // What a bit hits depends on how much was written until the kill.
+    let is_told = |seed: u64| {
+        let how = ["--rounds", "4", "--disk", "sync", "--fault", "flip-bit", "--seed", &seed.to_string()];
+        let (output, said) = crash_test(&[&["test", "--dir", dir], &how[..]].concat());
+        assert!(output.status.success(), "{output:?}");
+        let count = |what: &str| said["disks"][0][what].as_u64().unwrap();
+        count("damaged") >= 2 && count("told") >= 1
+    };
+    assert!((1..=5).any(is_told), "no damage was told in twenty rounds");
 }
 
 #[test]

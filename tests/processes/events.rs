@@ -40,9 +40,10 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
     let missing = verb(&cluster, 0, &["publish", "orders", "one"]).unwrap_err();
     assert!(missing.contains("no such topic: orders; `chronon topic create` makes one"), "{missing}");
     verb(&cluster, 0, &["topic", "create", "orders"]).unwrap();
-    let published = verb(&cluster, 0, &["publish", "orders", "one", "--id", "a", "--in", "2s"]).unwrap();
-    let due = published[0]["due"].as_i64().unwrap();
-    assert!((now_ms() + 1..now_ms() + 3000).contains(&due), "{published:?}");
+    let asked = now_ms();
+    let published = verb(&cluster, 0, &["publish", "orders", "one", "--id", "a", "--in", "30m"]).unwrap();
+    let accepted = published[0]["due"].as_i64().unwrap() - 1_800_000;
+    assert!((asked - 1000..now_ms() + 1000).contains(&accepted), "{published:?}");
     let again = verb(&cluster, 1, &["publish", "orders", "one", "--id", "a"]).unwrap();
     assert_eq!(again[0]["status"], "duplicate");
     verb(&cluster, 1, &["publish", "orders", "two", "--id", "b", "--in", "1h"]).unwrap();
@@ -61,6 +62,8 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
     let nothing = verb(&cluster, 1, &["topic", "alter", "orders"]).unwrap_err();
     assert!(nothing.contains("--dedup-window"), "{nothing}");
 
+    let sooner = verb(&cluster, 0, &["schedule", "reschedule", "orders", "a", "--in", "2s"]).unwrap();
+    let due = sooner[0]["due"].as_i64().unwrap();
     cluster.kill(0);
     let words = ["subscribe", "orders", "--group", "g", "--count", "1", "--wait", "30s"];
     let delivered = verb(&cluster, 1, &words).unwrap();
@@ -266,7 +269,7 @@ fn only_what_a_consumer_was_shown_spends_an_attempt() {
     assert_eq!(verb(&cluster, 0, &["dlq", "list", "jobs", "g"]).unwrap()[0], json!([]));
 
     // Nothing is acknowledged: each is shown twice, and then dead.
-    let short = ["consumers", "create", "jobs", "h", "--max-deliver", "2", "--ack-timeout", "300ms"];
+    let short = ["consumers", "create", "jobs", "h", "--max-deliver", "2", "--ack-timeout", "2s"];
     verb(&cluster, 0, &short).unwrap();
     let words = ["subscribe", "jobs", "--group", "h", "--ack", "manual", "--credits", "3", "--count", "24"];
     let shown = verb(&cluster, 0, &words).unwrap();
@@ -301,8 +304,40 @@ fn dead_letters_are_told_and_redriven_however_many_there_are() {
     assert_eq!(listed("1")[0]["payload"], "work");
     let letter = listed("1")[0]["letter"].as_str().unwrap().to_owned();
     let id = listed("1")[0]["id"].as_str().unwrap().to_owned();
+    assert_eq!(verb(&cluster, 0, &["dlq", "show", "jobs", "w", &letter]).unwrap(), listed("1"));
     verb(&cluster, 0, &["dlq", "discard", "jobs", "w", &letter]).unwrap();
     let fate = verb(&cluster, 0, &["event", "show", "jobs", &id]).unwrap();
     assert_eq!(fate[0]["deliveries"][0]["why"], "it was given up, and its dead letter was discarded");
-    assert_eq!(verb(&cluster, 0, &["dlq", "redrive", "jobs", "w"]).unwrap()[0]["redriven"], 6);
+    let redrive = |more: &[&str]| verb(&cluster, 0, &[&["dlq", "redrive", "jobs", "w"], more].concat());
+    assert!(redrive(&[&letter]).unwrap_err().contains("0 were dead letters"));
+    let (past, future) = ("2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z");
+    for none in [["--why", "yes"], ["--filter", "a=b"], ["--from", future], ["--before", past]] {
+        assert_eq!(redrive(&none).unwrap()[0]["matched"], 0, "{none:?}");
+    }
+    let names: Vec<Value> = listed("100").iter().map(|row| row["letter"].clone()).collect();
+    let tried = redrive(&["--dry-run", "--why", "no", "--from", past, "--before", future]).unwrap();
+    assert_eq!(tried[0], json!({ "matched": 6, "redriven": 0, "letters": names }));
+    let began = Instant::now();
+    assert_eq!(redrive(&["--rate", "10"]).unwrap()[0]["redriven"], 6);
+    assert!(began.elapsed() >= Duration::from_millis(500));
+}
+
+#[test]
+fn a_scheduled_event_is_shown_and_run_before_its_time() {
+    let folder = Folder::new("run-now");
+    let cluster = lone(&folder, "jobs");
+    let schedule = |what: &str| verb(&cluster, 0, &["schedule", what, "jobs", "a"]);
+    assert!(schedule("show").unwrap_err().contains("no such event"));
+    verb(&cluster, 0, &["publish", "jobs", "work", "--id", "a", "--in", "1h"]).unwrap();
+    let moved = verb(&cluster, 0, &["schedule", "reschedule", "jobs", "a", "--in", "2h"]).unwrap();
+    let shown = schedule("show").unwrap();
+    assert_eq!((&shown[0]["payload"], &shown[0]["due"]), (&"work".into(), &moved[0]["due"]));
+    let due = schedule("run-now").unwrap()[0]["due"].as_i64().unwrap();
+    assert!(due.abs_diff(now_ms()) < 60_000, "{due}");
+    let delivered = verb(&cluster, 0, &["subscribe", "jobs", "--group", "g", "--count", "1"]).unwrap();
+    assert_eq!(delivered[0]["id"], "a");
+    for what in ["show", "run-now"] {
+        let late = schedule(what).unwrap_err();
+        assert!(late.contains("not scheduled any more"), "{late}");
+    }
 }

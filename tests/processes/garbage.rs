@@ -36,19 +36,17 @@ fn what_is_not_a_frame_harms_nobody() {
     let cases: [(&str, Vec<u8>, &str); 5] = [
         ("text", b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), "not a chronon frame"),
         ("a flipped bit", flipped, "frame body checksum is wrong"),
-        ("another version", other_version, "frame of protocol version 9; this build speaks 1 to 3"),
+        ("another version", other_version, "frame of protocol version 9; this build speaks 1 to 4"),
         ("a kind without meaning", frame(77, b""), "a frame of kind 77, which has no place here"),
         ("a body of nonsense", frame(4, &[0xff; 64]), "malformed body"),
     ];
     for (name, bytes, words) in &cases {
         for (port, address) in [("requests", cluster.addresses()[0]), ("peers", cluster.peer_address(0))] {
-            strike(address, bytes);
-            let log = log_of(&cluster, 0);
-            let last = log.lines().last().unwrap_or_default();
+            let logged = strike(&cluster, address, bytes);
             // A peer that does not begin with a hello is told apart before its body is read, and whatever its version.
             let is_no_hello = ["another version", "a body of nonsense"].contains(name);
             let expected = if port == "peers" && is_no_hello { "kind 4" } else { words };
-            assert!(last.contains(expected), "{name} on the port for {port}: the log ends {last:?}");
+            assert!(logged.contains(expected), "{name} on the port for {port}: it logs {logged:?}");
         }
     }
     load::open_accounts(&mut load::client(cluster.addresses()));
@@ -73,17 +71,16 @@ fn a_peer_from_elsewhere_is_refused_by_name() {
     for (hello, words) in cases {
         let mut bytes = Vec::new();
         write_one(ProtocolVersion::LATEST, HELLO, &hello, &mut bytes);
-        strike(cluster.peer_address(0), &bytes);
-        let log = log_of(&cluster, 0);
-        let last = log.lines().last().unwrap_or_default();
-        assert!(last.contains(words), "{hello:?}: the log ends {last:?}");
+        let logged = strike(&cluster, cluster.peer_address(0), &bytes);
+        assert!(logged.contains(words), "{hello:?}: it logs {logged:?}");
     }
     load::open_accounts(&mut load::client(cluster.addresses()));
     assert_runs(&mut cluster, 0);
 }
 
-/// Sends bytes and waits until the node closes the connection, with or without a reset.
-fn strike(address: SocketAddr, bytes: &[u8]) {
+/// Sends bytes and waits until the node closes the connection, with or without a reset; what it has logged meanwhile.
+fn strike(cluster: &LocalCluster, address: SocketAddr, bytes: &[u8]) -> String {
+    let before = log_of(cluster, 0).len();
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     stream.write_all(bytes).unwrap();
@@ -91,6 +88,7 @@ fn strike(address: SocketAddr, bytes: &[u8]) {
     if let Err(error) = stream.read_to_end(&mut rest) {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the connection was not closed");
     }
+    log_of(cluster, 0).split_off(before)
 }
 
 fn crc_of_header(frame: &[u8]) -> [u8; 4] {

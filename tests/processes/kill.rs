@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::folder::Folder;
 use crate::load::{self, Load};
 use crate::nemesis::{Deeds, torment};
-use crate::support::{assert_replicas_converge, cluster_of_three};
+use crate::support::{assert_replicas_converge, cluster_of_three, wait_until};
 use chronon_core::bank::{BankAnswer, BankCommand};
 use chronon_core::types::Prng;
 use chronon_sim::checker::{History, Limits, Verdict, check};
@@ -29,12 +29,12 @@ fn nothing_is_lost_or_doubled_while_nodes_are_killed_and_paused() {
         .collect();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let deeds = torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + span());
+    let deeds =
+        torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + span(), |deeds| deeds.kills >= 4);
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     // After the last harm there must be progress again.
     let answered = shared.history.answered();
-    thread::sleep(Duration::from_secs(2));
-    assert!(shared.history.answered() > answered, "nothing is answered although all nodes run");
+    wait_until("answers, now that all nodes run", || shared.history.answered() > answered + 100);
     shared.stop.store(true, Ordering::Relaxed);
     for client in clients {
         client.join().unwrap();

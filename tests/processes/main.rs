@@ -1,6 +1,7 @@
 //! Real processes on a real disk: they are killed, paused, misused and fed with garbage, and must keep every promise.
 
 mod archive;
+mod bench;
 mod carrying;
 mod client_events;
 mod command_line;
@@ -16,6 +17,7 @@ mod lost_disk;
 mod membership;
 mod nemesis;
 mod rot;
+mod silent;
 mod standstill;
 mod support;
 mod tls;

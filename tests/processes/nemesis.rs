@@ -7,6 +7,8 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::types::Prng;
 use rustix::process::{Pid, Signal, kill_process};
 
+const OVERTIME_MAX: Duration = Duration::from_secs(60);
+
 /// What was done to the cluster.
 #[derive(Debug, Default)]
 pub struct Deeds {
@@ -16,10 +18,16 @@ pub struct Deeds {
     pub blackouts: usize,
 }
 
-/// Torments the cluster until `until`, then makes it whole again. A node that ended by itself fails the test.
-pub fn torment(cluster: &mut LocalCluster, random: &mut Prng, until: Instant) -> Deeds {
+/// Torments the cluster until `until`, and on until the test has seen `enough`, then makes it whole again.
+/// A node that ended by itself fails the test.
+pub fn torment(
+    cluster: &mut LocalCluster,
+    random: &mut Prng,
+    until: Instant,
+    enough: impl Fn(&Deeds) -> bool,
+) -> Deeds {
     let mut deeds = Deeds::default();
-    while Instant::now() < until {
+    while Instant::now() < until || (!enough(&deeds) && Instant::now() < until + OVERTIME_MAX) {
         thread::sleep(Duration::from_millis(random.between(200, 1500)));
         let victim = usize::try_from(random.below(3)).unwrap();
         match random.below(6) {
@@ -57,7 +65,7 @@ fn kill(cluster: &mut LocalCluster, victims: &[usize], deeds: &mut Deeds) {
     }
 }
 
-fn signal(cluster: &mut LocalCluster, victim: usize, signal: Signal) {
+pub fn signal(cluster: &mut LocalCluster, victim: usize, signal: Signal) {
     assert_runs(cluster, victim);
     let process = cluster.process(victim).unwrap();
     let process = Pid::from_raw(i32::try_from(process).unwrap()).unwrap();

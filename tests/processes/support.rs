@@ -73,3 +73,12 @@ pub fn program_after(folder: &Folder, line: &str) -> PathBuf {
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     program
 }
+
+/// Fails unless it comes to be so.
+pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !is_so() {
+        assert!(start.elapsed() < Duration::from_secs(30), "not within half a minute: {what}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}

@@ -16,6 +16,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
+use crate::support::wait_until;
 
 /// An authority, and files of what it signs.
 struct Authority<'a> {
@@ -136,15 +137,6 @@ fn ask(node: &Node, flags: &[&str]) -> Output {
     Command::new(CHRONON).args(verb).args(flags).output().unwrap()
 }
 
-/// Waits until something is so.
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < Duration::from_secs(30), "not within half a minute: {what}");
-        thread::sleep(Duration::from_millis(100));
-    }
-}
-
 fn refusal(output: &Output) -> String {
     assert!(!output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -229,8 +221,10 @@ fn who_is_refused_for_good_hears_why_and_does_not_wait() {
     for (reason, least, most) in
         [("no_certificate", 2.0, 20.0), ("bad_certificate", 4.0, 40.0), ("other", 0.0, 0.0)]
     {
-        let counted = node.metric(&format!("chronon_tls_handshakes_failed_total{{reason=\"{reason}\"}}"));
-        assert!((least..=most).contains(&counted), "{reason}: {counted}");
+        let counted = || node.metric(&format!("chronon_tls_handshakes_failed_total{{reason=\"{reason}\"}}"));
+        // The last client may be gone before it is counted.
+        wait_until(reason, || counted() >= least);
+        assert!(counted() <= most, "{reason}: {}", counted());
     }
 }
 

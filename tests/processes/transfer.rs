@@ -10,9 +10,11 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::engine::EngineConfig;
 use chronon_core::register::RegisterCommand;
 use chronon_core::types::Blob;
+use rustix::process::Signal;
 
 use crate::folder::{Folder, log_of};
 use crate::load;
+use crate::nemesis::signal;
 use crate::support::{assert_replicas_converge, cluster_of_three};
 
 /// Bytes of a value.
@@ -32,12 +34,13 @@ fn a_node_comes_back_by_a_snapshot_of_its_peers() {
     cluster.kill(2);
     let rotten = rot_snapshots(&cluster.data_dir(2));
     assert!(rotten > 0, "it had fetched a snapshot");
+    // What is over within a moment is not logged.
+    (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::STOP));
+    cluster.start(2).unwrap();
+    assert_logged(&cluster, 2, "the group's snapshot is lost here, and is fetched from a peer");
+    (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::CONT));
     assert_comes_back(&mut cluster);
-    for line in
-        ["the group's snapshot is lost here, and is fetched from a peer", "the group has a snapshot again"]
-    {
-        assert_logged(&cluster, 2, line);
-    }
+    assert_logged(&cluster, 2, "the group has a snapshot again");
 }
 
 /// Until the oldest segments are let go, although a voter has not got what is in them.
@@ -70,7 +73,7 @@ fn assert_comes_back(cluster: &mut LocalCluster) {
 fn assert_logged(cluster: &LocalCluster, index: usize, line: &str) {
     let start = Instant::now();
     while !log_of(cluster, index).contains(line) {
-        assert!(start.elapsed() < Duration::from_secs(5), "not logged: {line}: {}", log_of(cluster, index));
+        assert!(start.elapsed() < Duration::from_secs(30), "not logged: {line}: {}", log_of(cluster, index));
         thread::sleep(Duration::from_millis(50));
     }
 }

@@ -14,7 +14,7 @@ use chronon_core::post::{PostAnswer, PostCommand};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
 use crate::folder::Folder;
-use crate::nemesis::torment;
+use crate::nemesis::{Deeds, torment};
 use crate::support::{assert_delivered, assert_replicas_converge, cluster_of_three};
 
 const POST: GroupId = GroupId::new(2);
@@ -33,7 +33,9 @@ fn every_letter_takes_effect_once_while_nodes_are_killed_and_paused() {
         .collect();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let deeds = torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + Duration::from_secs(12));
+    let enough = |deeds: &Deeds| deeds.kills > 2 && receiver.seen.lock().unwrap().effects.len() >= 100;
+    let deeds =
+        torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + Duration::from_secs(12), enough);
     stop.store(true, Ordering::Relaxed);
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     let letters: BTreeMap<SideEffectId, Vec<u8>> =

@@ -14,7 +14,7 @@ use chronon_core::post::{PostAnswer, PostCommand};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
 use crate::folder::{CHRONON, Folder};
-use crate::nemesis::torment;
+use crate::nemesis::{Deeds, torment};
 use crate::support::{assert_delivered, assert_replicas_converge, cluster_of_three};
 
 const POST: GroupId = GroupId::new(2);
@@ -62,7 +62,9 @@ fn every_job_is_executed_once_while_nodes_are_killed_and_workers_forget() {
     };
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let deeds = torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + Duration::from_secs(8));
+    let enough = |_: &Deeds| sink.lock().unwrap().recorded >= 40;
+    let deeds =
+        torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + Duration::from_secs(8), enough);
     done.store(true, Ordering::Relaxed);
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     let jobs = posting.join().unwrap();

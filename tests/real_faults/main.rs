@@ -7,4 +7,5 @@ mod folder;
 mod injected;
 mod loop_disk;
 mod power_cut;
+mod read_only;
 mod series;

@@ -5,53 +5,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
-use bytes::Bytes;
 use chronon_core::consensus::{Limits, Timeouts, VsrMessage};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOutcome, EngineConfig, FileId, Identity, format};
-use chronon_core::kernel::{
-    ApplyContext, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
-};
+use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::{Answer, Effect, Input, Message, Node, NodeConfig, Reply, Request, Role, Route};
-use chronon_core::types::{
-    Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber, SessionId, Wall,
-};
+use chronon_core::types::{Blob, NodeId};
 
-use crate::system::{Load, NS_A_COMMAND, System, payload};
-
-/// The least that an application can be: it counts commands.
-#[derive(Clone, Copy)]
-struct Tally;
-
-impl ChrApplication for Tally {
-    const SCHEMA: Schema = Schema(1);
-    type State = u64;
-    type QueryRequest = ();
-    type QueryResponse = u64;
-    type Error = ();
-
-    fn genesis(&self, _group: &GroupInit) -> u64 {
-        0
-    }
-
-    fn apply(&self, state: &mut u64, _event: Event<'_>, _ctx: &mut ApplyContext<'_>) -> Result<Bytes, ()> {
-        *state += 1;
-        Ok(Bytes::new())
-    }
-
-    fn query(&self, state: &u64, _request: (), _ctx: &mut QueryContext) -> u64 {
-        *state
-    }
-
-    fn snapshot(&self, state: &u64, _from: Cursor, out: &mut Chunk) -> Option<Cursor> {
-        out.extend_from_slice(&state.to_le_bytes());
-        None
-    }
-
-    fn restore(&self, state: &mut u64, _from: Schema, chunk: &[u8]) -> Result<(), ()> {
-        *state = u64::from_le_bytes(chunk.try_into().map_err(|_| ())?);
-        Ok(())
-    }
-}
+use crate::system::{Load, NS_A_COMMAND, System};
+use crate::tally::{CLUSTER, Client, GROUP, Tally, at, founding};
 
 /// Three nodes, and a client for each command of a window.
 pub struct Chronon {
@@ -68,12 +29,6 @@ pub struct Chronon {
     messages: u64,
     /// What is looked at beside the clock; nothing while only that counts.
     probe: Option<Probe>,
-}
-
-struct Client {
-    id: ClientId,
-    session: SessionId,
-    number: RequestNumber,
 }
 
 /// What becomes of a command, and what that takes.
@@ -98,7 +53,6 @@ pub struct Probe {
 impl Chronon {
     /// A cluster that has a primary, and whose clients are registered.
     pub fn new(load: Load) -> Self {
-        let voters: Vec<NodeId> = (1..=3).map(NodeId::new).collect();
         let mut cluster = Self {
             load,
             nodes: Vec::new(),
@@ -113,13 +67,13 @@ impl Chronon {
             messages: 0,
             probe: None,
         };
-        for (seed, node) in (1..).zip(&voters) {
-            let (config, identity) = (node_config(*node, load), identity(*node, &voters));
+        for (seed, node) in (1..).zip(founding().voters) {
+            let identity = Identity { cluster: CLUSTER, node, groups: vec![founding()] };
             let mut disk = InstantDisk::default();
             for op in format(&identity).expect("the identity is right") {
                 disk.run(op);
             }
-            cluster.nodes.push(Node::new(config, Tally, [seed; 32]));
+            cluster.nodes.push(Node::new(node_config(node, load), Tally, [seed; 32]));
             cluster.disks.push(disk);
             cluster.inboxes.push(VecDeque::new());
         }
@@ -154,19 +108,11 @@ impl Chronon {
     }
 
     fn register(&mut self) {
-        // Ids that are far from each other, as random ones are.
-        let ids = (1..=self.load.window as u128).map(|index| ClientId::new(index << 64 | index));
-        let ids: Vec<ClientId> = ids.collect();
-        for id in &ids {
-            self.ask(Command::register(*id));
-        }
+        Client::ids(self.load).for_each(|id| self.ask(Command::register(id)));
         self.run();
-        for (id, reply) in ids.into_iter().zip(std::mem::take(&mut self.replies)) {
-            let Answer::Committed { outcome: Outcome::Registered { session }, .. } = reply.answer else {
-                panic!("not registered: {reply}");
-            };
-            assert_eq!(reply.client, id, "replies come in the order of the log");
-            self.clients.push(Client { id, session, number: RequestNumber::default() });
+        for reply in std::mem::take(&mut self.replies) {
+            let Answer::Committed { outcome, .. } = &reply.answer else { panic!("not committed: {reply}") };
+            self.clients.push(Client::registered(reply.client, outcome));
         }
         assert_eq!(self.clients.len(), self.load.window, "every registration is answered");
     }
@@ -175,11 +121,6 @@ impl Chronon {
         self.sent += 1;
         let (route, request) = (Route(self.sent), Request { group: GROUP, command });
         self.inboxes[self.primary].push_back(Input::Client { route, request });
-    }
-
-    fn now(&self) -> Now {
-        let wall = Wall::from_nanos(EPOCH_NS + self.now_ns);
-        Now { monotonic: Monotonic::from_nanos(self.now_ns), wall }
     }
 
     /// Lets inputs go round until there are none and nothing is due.
@@ -205,7 +146,7 @@ impl Chronon {
     }
 
     fn step(&mut self, index: usize, input: Input) {
-        let (now, mut effects) = (self.now(), std::mem::take(&mut self.effects));
+        let (now, mut effects) = (at(self.now_ns), std::mem::take(&mut self.effects));
         match &mut self.probe {
             None => self.nodes[index].step(now, input, &mut effects),
             Some(probe) => {
@@ -251,20 +192,14 @@ impl System for Chronon {
     fn round(&mut self) -> usize {
         self.now_ns += self.load.window as u64 * NS_A_COMMAND;
         for index in 0..self.clients.len() {
-            let body = Blob::from(payload(self.sent));
-            let client = &mut self.clients[index];
-            client.number = client.number.next();
-            let Client { id, session, number } = *client;
-            self.ask(Command { client: id, session, number, body });
+            let command = self.clients[index].next(self.sent);
+            self.ask(command);
         }
         self.run();
         let answered = self.replies.len();
         for (client, reply) in self.clients.iter().zip(self.replies.drain(..)) {
             let done = matches!(reply.answer, Answer::Committed { outcome: Outcome::Done(_), .. });
-            assert!(
-                done && (reply.client, reply.number) == (client.id, client.number),
-                "not the outcome: {reply}"
-            );
+            assert!(done && client.asked(reply.client, reply.number), "not the outcome: {reply}");
         }
         answered
     }
@@ -386,17 +321,8 @@ fn node_config(node: NodeId, load: Load) -> NodeConfig {
     }
 }
 
-fn identity(node: NodeId, voters: &[NodeId]) -> Identity {
-    let (kind, voters) = ("tally".to_owned(), voters.to_vec());
-    let init = GroupInit { cluster: CLUSTER, group: GROUP, kind, voters, sessions_max: 1024, archive: None };
-    Identity { cluster: CLUSTER, node, groups: vec![init] }
-}
-
 /// In a step that took longer the thread was most likely interrupted. Few are longer by themselves: those that cut the log.
 pub const STEP_NS_MAX: u64 = 100_000;
-const CLUSTER: ClusterId = ClusterId::new(7);
-const GROUP: GroupId = GroupId::new(0);
-const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
 const START_MS_MAX: u32 = 10_000;
 /// Of the 176 bytes of an entry's header, what its hash covers (`types/entry.rs`).
 const ENTRY_HEADER_HASHED_BYTES: usize = 144;

@@ -11,7 +11,7 @@
 //! it has nothing more to do and then the next one does, timers fire, and logs are cut now and then. Time is this
 //! thread's processor time. They do not do the same:
 //!
-//! | | Chronon | raft-rs | OmniPaxos |
+//! | | Chronon, whole nodes | raft-rs | OmniPaxos |
 //! |---|---|---|---|
 //! | client sessions, a retry gets the first outcome | yes | no | no |
 //! | hashes: payload, chain of headers, flush, outcomes | yes | no | no |
@@ -20,13 +20,16 @@
 //! | executes commands, replies to each | yes, on all three | hands them out | counts them |
 //! | an answer counted is | a reply with its outcome | an entry handed out by the leader | the leader's decided index |
 //!
-//! So what stands beside Chronon is what a system spends before it has done any of that. None of them encodes messages here.
+//! So what stands beside Chronon is what a system spends before it has done any of that. Its replicas alone (`replicas.rs`) lay nothing out
+//! for a disk either, and still hash, keep sessions and execute. None of them encodes messages here.
 
 mod chronon;
 mod meter;
 mod omni_paxos;
 mod raft_rs;
+mod replicas;
 mod system;
+mod tally;
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -37,6 +40,7 @@ use chronon_core::types::Hash;
 use meter::{allocated, processor_time};
 use omni_paxos::OmniPaxosCluster;
 use raft_rs::{RaftRs, Use};
+use replicas::Replicas;
 use system::{Load, System};
 
 #[global_allocator]
@@ -50,9 +54,12 @@ const LOADS: [Load; 3] = [
 
 type Make = fn(Load) -> Box<dyn System>;
 
-/// Ours first: the others are compared with it.
-const SYSTEMS: [(&str, Make); 5] = [
-    ("Chronon", |load| Box::new(Chronon::new(load))),
+const NODES: &str = "Chronon, whole nodes";
+const REPLICAS: &str = "Chronon, replicas alone";
+
+const SYSTEMS: [(&str, Make); 6] = [
+    (NODES, |load| Box::new(Chronon::new(load))),
+    (REPLICAS, |load| Box::new(Replicas::new(load))),
     ("raft-rs", |load| Box::new(RaftRs::new(load, Use::Default))),
     ("raft-rs, tuned", |load| Box::new(RaftRs::new(load, Use::Tuned))),
     ("raft-rs, tuned, one entry", |load| Box::new(RaftRs::new(load, Use::OneEntry))),
@@ -101,7 +108,7 @@ fn main() -> ExitCode {
         }
         print_figures(load, &systems, &figures);
     }
-    if "Chronon".starts_with(&only) {
+    if NODES.starts_with(&only) {
         LOADS.into_iter().for_each(print_shares);
     }
     ExitCode::SUCCESS
@@ -135,20 +142,32 @@ fn run(load: Load, system: &mut dyn System) {
 fn print_figures(load: Load, systems: &[(&str, Make)], figures: &[Vec<Figure>]) {
     println!("\n{}", load.name);
     println!(
-        "  {:26} {:>11} {:>11} {:>11} {:>8} {:>8} {:>9} {:>9} {:>14}",
-        "", "median/s", "min/s", "max/s", "ns each", "allocs", "bytes", "messages", "Chronon's is"
+        "  {:26} {:>11} {:>11} {:>11} {:>8} {:>8} {:>9} {:>9} {:>11} {:>14}",
+        "",
+        "median/s",
+        "min/s",
+        "max/s",
+        "ns each",
+        "allocs",
+        "bytes",
+        "messages",
+        "nodes to it",
+        "replicas to it"
     );
     let rates = |figures: &[Figure]| figures.iter().map(|figure| figure.per_second).collect::<Vec<_>>();
     for ((name, _), mine) in systems.iter().zip(figures) {
         let (low, middle, high) = spread(rates(mine));
-        // Of what was measured in the same turn.
-        let ratios = figures[0].iter().zip(mine).map(|(ours, it)| ours.per_second / it.per_second);
-        let (_, ratio, _) = spread(ratios.collect());
+        let ratio = |ours: &str| {
+            let ours = &figures[systems.iter().position(|(name, _)| *name == ours)?];
+            // Of what was measured in the same turn.
+            let ratios = ours.iter().zip(mine).map(|(ours, it)| ours.per_second / it.per_second);
+            Some(format!("{:.2}", spread(ratios.collect()).1))
+        };
+        let [nodes, replicas] = [NODES, REPLICAS].map(|ours| ratio(ours).unwrap_or_default());
         let Figure { allocations, allocated_bytes, messages, .. } = mine[0];
-        let ratio = if systems[0].0 == "Chronon" { format!("{ratio:.2} of it") } else { String::new() };
         println!(
             "  {name:26} {middle:>11.0} {low:>11.0} {high:>11.0} {:>8.0} {allocations:>8.1} {allocated_bytes:>9.0} {messages:>9.2} \
-             {ratio:>14}",
+             {nodes:>11} {replicas:>14}",
             1e9 / middle
         );
     }

@@ -7,7 +7,7 @@ use omnipaxos::storage::{Entry, NoSnapshot};
 use omnipaxos::{ClusterConfig, OmniPaxos, OmniPaxosConfig, ServerConfig};
 use omnipaxos_storage::memory_storage::MemoryStorage;
 
-use crate::system::{Load, NS_A_COMMAND, System, payload};
+use crate::system::{COMMANDS_KEPT, Load, NS_A_COMMAND, System, payload};
 
 /// A command, shared: a copy for each follower costs a count.
 #[derive(Clone, Debug)]
@@ -118,4 +118,3 @@ impl System for OmniPaxosCluster {
 /// A tick is an election timeout.
 const NS_A_TICK: u64 = 100_000_000;
 const ELECTION_TICKS: u32 = 20;
-const COMMANDS_KEPT: usize = 16_384;

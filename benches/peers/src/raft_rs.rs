@@ -8,7 +8,7 @@ use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
 use slog::{Discard, Logger, o};
 
-use crate::system::{Load, NS_A_COMMAND, System, payload};
+use crate::system::{COMMANDS_KEPT, Load, NS_A_COMMAND, System, payload};
 
 /// How raft-rs is used.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -182,4 +182,3 @@ impl System for RaftRs {
 
 /// Two of them are a heartbeat's span.
 const NS_A_TICK: u64 = 50_000_000;
-const COMMANDS_KEPT: usize = 16_384;

@@ -26,6 +26,9 @@ pub trait System {
 /// run does the same.
 pub const NS_A_COMMAND: u64 = 5_000;
 
+/// A log that is in memory alone is cut after so many commands.
+pub const COMMANDS_KEPT: usize = 16_384;
+
 /// Bytes of a command.
 pub const PAYLOAD_BYTES: usize = 256;
 

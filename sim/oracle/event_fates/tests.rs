@@ -240,6 +240,7 @@ impl<'a> Seen<'a> {
             members: self.members,
         };
         PartitionView {
+            ids_since: None,
             config: TopicConfig::default(),
             next_offset: self.events.len() as u64,
             next_seq: self.next_seq,

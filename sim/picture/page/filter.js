@@ -26,7 +26,7 @@ const FAMILIES = [
   { name: "work", title: "Side effects and operators", shown: false, kinds: ["side-effect-done", "work", "order"] },
   { name: "disk", title: "Answers of the disk", shown: false, kinds: ["disk", "disk-read", "disk-write", "disk-barrier", "disk-file"] },
   { name: "timeout", title: "Timeouts", shown: false, kinds: ["timeout"] },
-  { name: "heartbeat", title: "Heartbeats", shown: false, kinds: ["heartbeat"] },
+  { name: "heartbeat", title: "Heartbeats", shown: false, kinds: ["heartbeat", "digests"] },
 ];
 
 /** What may become of an op at a replica. */

@@ -1,6 +1,7 @@
 //! `chronon bench`: what this machine and this build give, beside what the disk alone gives in the same run.
 
 mod closed_loop;
+mod effects;
 mod failover;
 mod flush_rate;
 mod journal;
@@ -39,6 +40,8 @@ pub(super) enum BenchVerb {
     Failover(failover::FailoverArgs),
     /// Three processes on this machine: events a second that a quorum has on disk before each answer, and deliveries a second.
     Publish(publish::PublishArgs),
+    /// Three processes on this machine: events a second from their publisher to the receiver of an endpoint, beside plain posts to it.
+    Effects(effects::EffectsArgs),
     /// How long a command waits while a snapshot of a large state is written.
     Snapshot(snapshot::SnapshotArgs),
     /// Events that are due later: what many of them cost a replica, and how late three processes on this machine are with them.
@@ -80,6 +83,7 @@ pub(super) fn run(verb: &BenchVerb) -> anyhow::Result<Answer> {
         BenchVerb::Journal(args) => journal::run(args),
         BenchVerb::Failover(args) => failover::run(args),
         BenchVerb::Publish(args) => publish::run(args),
+        BenchVerb::Effects(args) => effects::run(args),
         BenchVerb::Snapshot(args) => snapshot::run(args),
         BenchVerb::Timers(args) => timers::run(args),
     }

@@ -19,6 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use super::closed_loop::Figure;
+use super::flush_rate::shared_wait_p99_ms;
 use super::member::Member;
 use super::paced::Publisher;
 use super::surroundings::{Surroundings, Watch};
@@ -70,6 +71,7 @@ pub(in crate::cli) fn run(args: &PublishArgs) -> anyhow::Result<Answer> {
     let folder = Folder::create(&args.dir)?;
     let watch = Watch::begin(&folder.0)?;
     let flush = watch.flush();
+    let shared_ms = shared_wait_p99_ms(&folder.0, 3)?;
     let program = std::env::current_exe().context("cannot find this program")?;
     let mut cluster = LocalCluster::at(&program, &folder.0, 3)?.for_events();
     cluster.format_all()?;
@@ -91,7 +93,7 @@ pub(in crate::cli) fn run(args: &PublishArgs) -> anyhow::Result<Answer> {
     drop(cluster);
     let machine = watch.end(&folder.0)?;
     let rows: Vec<Row> = yardstick.into_iter().chain(rows).collect();
-    Ok(shown(&rows, tenth.p99_ms / flush.p99_ms(), machine))
+    Ok(shown(&rows, tenth.p99_ms / flush.p99_ms(), shared_ms, machine))
 }
 
 async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measured> {
@@ -273,8 +275,8 @@ fn event(number: u64) -> pb::Event {
     }
 }
 
-/// `to_flush` is the p99 at a tenth of the peak, in those of a flush alone.
-fn shown(rows: &[Row], to_flush: f64, machine: Surroundings) -> Answer {
+/// `to_flush` is the p99 at a tenth of the peak, in those of a flush alone; `shared_ms` that of three bare writers.
+fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: Surroundings) -> Answer {
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_header(["", "events/s", "p50 ms", "p99 ms", "max ms"]);
@@ -285,11 +287,15 @@ fn shown(rows: &[Row], to_flush: f64, machine: Surroundings) -> Answer {
     }
     let text = format!(
         "Three processes, events of {PAYLOAD_BYTES} bytes, on the disks of a quorum before each answer.\n{table}\n\
-         p99 at a tenth of the peak is {to_flush:.1} times that of a flush alone.\n{machine}"
+         p99 at a tenth of the peak is {to_flush:.1} times that of a flush alone.\n\
+         Where three threads do nothing but flush, p99 of the wait for one of them is {shared_ms:.2} ms.\n{machine}"
     );
     let rows: Vec<serde_json::Value> =
         rows.iter().map(|Row { what, figure }| json!({ "what": what, "figure": figure })).collect();
-    Answer { text, json: json!({ "rows": rows, "p99_at_a_tenth_to_flush": to_flush, "machine": machine }) }
+    let json = json!({
+        "rows": rows, "p99_at_a_tenth_to_flush": to_flush, "three_writers_wait_p99_ms": shared_ms, "machine": machine,
+    });
+    Answer { text, json }
 }
 
 const TOPIC: &str = "bench";

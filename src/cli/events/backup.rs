@@ -8,9 +8,8 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufReader, BufWriter, IsTerminal as _, Read, Write};
+use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use chronon_core::types::Hasher;
@@ -20,6 +19,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::progress::Progress;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::cli::Answer;
 use crate::gateway::proto::ext::backup_record::What;
@@ -83,7 +83,7 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
                 file.end().with_context(cannot)?;
                 return Ok((count, events.count()));
             }
-            progress.tell(events.count());
+            progress.tell(format_args!("{} events", events.count()));
         }
         bail!("the cluster broke off after {count} records")
     })
@@ -117,7 +117,7 @@ pub(in crate::cli) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
                     }
                     events += 1;
                 }
-                progress.tell(events);
+                progress.tell(format_args!("{events} events"));
                 let record = match record.what {
                     Some(What::End(end)) => {
                         let records = end.records.saturating_add_signed(added);
@@ -245,24 +245,6 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
         next(&mut record)?;
         let record = BackupRecord::decode(&record[..]);
         take(record.context("it is not as it was written: a record cannot be read")?)?;
-    }
-}
-
-/// Tells a terminal how far it has come.
-struct Progress(Instant);
-
-impl Default for Progress {
-    fn default() -> Self {
-        Self(Instant::now())
-    }
-}
-
-impl Progress {
-    fn tell(&mut self, events: u64) {
-        if self.0.elapsed() >= Duration::from_secs(1) && std::io::stderr().is_terminal() {
-            self.0 = Instant::now();
-            eprintln!("{events} events ...");
-        }
     }
 }
 

@@ -4,7 +4,8 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, time};
+use super::redrive::{RedriveArgs, redrive};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::cli::Answer;
 use crate::client::events::Events;
 use crate::gateway::proto::cronos_db as pb;
@@ -30,8 +31,15 @@ enum DlqVerb {
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
-    /// Deliver them again, all that are dead now or those that are named as PARTITION:SEQUENCE.
-    Redrive { topic: String, group: String, letters: Vec<String> },
+    /// One of them, with its meta and payload.
+    Show {
+        topic: String,
+        group: String,
+        /// As PARTITION:SEQUENCE.
+        letter: String,
+    },
+    /// Deliver them again: all that are dead now, those that match, or those that are named.
+    Redrive(RedriveArgs),
     /// Forget them, those that are named as PARTITION:SEQUENCE.
     Discard {
         topic: String,
@@ -44,36 +52,24 @@ enum DlqVerb {
 pub(in crate::cli) fn dlq(args: &DlqArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
-        let request = |topic: &String, group: &String, letters: &[String]| {
-            let letters = letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?;
-            Ok::<_, anyhow::Error>(ext::ReviveRequest {
-                topic: topic.clone(),
-                consumer_group: group.clone(),
-                letters,
-            })
-        };
         match &args.verb {
             DlqVerb::List { topic, group, limit } => {
                 let letters = list(&events, (topic, group), limit.unwrap_or(usize::MAX)).await?;
                 let text = letters.iter().map(line).collect::<Vec<String>>().join("\n");
                 Ok(Answer { text, json: letters.iter().map(row).collect() })
             }
-            DlqVerb::Redrive { topic, group, letters } => {
-                let revived = {
-                    let request = request(topic, group, letters)?;
-                    events
-                        .call(request, |channel, request| async move {
-                            DeadLetterServiceClient::new(channel).redrive(request).await
-                        })
-                        .await?
-                };
-                check_found(letters, revived.count)?;
-                let text = format!("{} are delivered again", revived.count);
-                Ok(Answer { text, json: json!({ "redriven": revived.count }) })
-            }
+            DlqVerb::Show { topic, group, letter } => show(&events, (topic, group), letter).await,
+            DlqVerb::Redrive(wanted) => redrive(&events, wanted).await,
             DlqVerb::Discard { topic, group, letters } => {
                 let revived = {
-                    let request = request(topic, group, letters)?;
+                    let request = ext::ReviveRequest {
+                        topic: topic.clone(),
+                        consumer_group: group.clone(),
+                        letters: letters
+                            .iter()
+                            .map(|letter| letter_name(letter))
+                            .collect::<anyhow::Result<_>>()?,
+                    };
                     events
                         .call(request, |channel, request| async move {
                             DeadLetterServiceClient::new(channel).discard(request).await
@@ -102,6 +98,17 @@ async fn list(
         Ok((answer.letters, answer.next_page))
     })
     .await
+}
+
+async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> anyhow::Result<Answer> {
+    let get = |channel, request| async move {
+        DeadLetterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).get(request).await
+    };
+    let (topic, consumer_group) = (topic.to_owned(), group.to_owned());
+    let request = ext::GetDeadRequest { topic, consumer_group, letter: Some(letter_name(letter)?) };
+    let letter = events.call(request, get).await?;
+    let (_, event) = name(&letter);
+    Ok(Answer { text: format!("{}\n{}", line(&letter), contents(&event)), json: row(&letter) })
 }
 
 /// How it is named to other verbs, and its event.

@@ -97,6 +97,7 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     rate_per_s: *rate,
                     breaker_failures: *breaker,
                     breaker: None,
+                    forbidden: false,
                 };
                 let request = ext::SetEndpointRequest { endpoint: Some(endpoint), secrets: secrets.clone() };
                 let set = events
@@ -104,6 +105,7 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                         EffectServiceClient::new(channel).set_endpoint(request).await
                     })
                     .await?;
+                warn_if_forbidden(&set);
                 Ok(Answer {
                     text: format!("events of {topic} are posted to {} as endpoint {name}", set.target),
                     json: row(&set),
@@ -132,6 +134,7 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     "topic", "endpoint", "target", "at once", "a second", "attempts", "breaker",
                 ]);
                 for endpoint in &endpoints {
+                    warn_if_forbidden(endpoint);
                     let (concurrency, attempts) =
                         (endpoint.concurrency.to_string(), endpoint.attempts_max.to_string());
                     let rate = match endpoint.rate_per_s() {
@@ -149,9 +152,17 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     })
 }
 
+fn warn_if_forbidden(ext::Endpoint { forbidden, name, target, .. }: &ext::Endpoint) {
+    if *forbidden {
+        eprintln!(
+            "warning: posts of endpoint {name} fail until the nodes may post to {target}: add it to their key `webhooks` (`serve --webhooks`)"
+        );
+    }
+}
+
 fn row(endpoint: &ext::Endpoint) -> Value {
     json!({
-        "topic": endpoint.topic, "name": endpoint.name, "target": endpoint.target,
+        "topic": endpoint.topic, "name": endpoint.name, "target": endpoint.target, "forbidden": endpoint.forbidden,
         "concurrency": endpoint.concurrency, "timeout_ms": endpoint.timeout_ms, "ordered": endpoint.ordered,
         "attempts_max": endpoint.attempts_max, "backoff_ms": endpoint.backoff_ms,
         "rate_per_s": endpoint.rate_per_s, "breaker_failures": endpoint.breaker_failures,

@@ -204,7 +204,7 @@ impl NameArgs {
         EventId::from(self.id.as_str()).with_partition_key(&self.partition_key)
     }
 
-    fn request(&self) -> ext::GetEventRequest {
+    pub(super) fn request(&self) -> ext::GetEventRequest {
         ext::GetEventRequest {
             topic: self.topic.clone(),
             message_id: self.id.clone(),

@@ -6,8 +6,10 @@ mod dlq;
 pub(super) mod effect;
 mod endpoint;
 mod event;
+mod progress;
 mod publish;
 mod recurring;
+mod redrive;
 mod replay;
 mod schedule;
 mod subscribe;
@@ -23,6 +25,7 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::client::events::{Events, EventsError};
+use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::tls;
 
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
@@ -130,7 +133,15 @@ fn text(payload: &[u8]) -> String {
     }
 }
 
-/// The same for a program: text at `payload`, anything else at `payload_base64`.
+/// What was published, for a person: a line for each pair of its meta, and its payload.
+fn contents(event: &pb::Event) -> String {
+    let mut lines: Vec<String> = event.meta.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    lines.sort();
+    lines.push(text(&event.payload));
+    lines.join("\n")
+}
+
+/// A payload for a program: text at `payload`, anything else at `payload_base64`.
 fn put_payload(payload: &[u8], row: &mut Value) {
     match std::str::from_utf8(payload) {
         Ok(text) => row["payload"] = text.into(),

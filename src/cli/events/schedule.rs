@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::event::NameArgs;
 use super::recurring::{self, RecurringVerb};
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::cli::Answer;
 use crate::client::events::{Changed, Due, Events};
 use crate::gateway::proto::cronos_db as pb;
@@ -32,6 +32,8 @@ enum ScheduleVerb {
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
+    /// An event that is not due yet, with its meta and payload.
+    Show(NameArgs),
     /// Take an event back.
     Cancel(NameArgs),
     /// Have an event be due at another time.
@@ -45,6 +47,8 @@ enum ScheduleVerb {
         #[arg(long, value_name = "RFC3339", value_parser = humantime::parse_rfc3339_weak)]
         at: Option<SystemTime>,
     },
+    /// Have an event that is not due yet be due now.
+    RunNow(NameArgs),
     #[command(flatten)]
     Recurring(RecurringVerb),
 }
@@ -60,6 +64,7 @@ pub(in crate::cli) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
                 let row = |event: &pb::Event| json!({ "id": event.message_id, "due": event.schedule_ts });
                 Ok(Answer { text, json: events.iter().map(row).collect() })
             }
+            ScheduleVerb::Show(name) => show(&events, name).await,
             ScheduleVerb::Cancel(name) => {
                 let changed = events.cancel(&name.topic, name.event()).await?;
                 Ok(answer(format!("{} is cancelled", name.id), changed))
@@ -71,6 +76,10 @@ pub(in crate::cli) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
                 };
                 let changed = events.reschedule(&name.topic, name.event(), due).await?;
                 Ok(answer(format!("{} is due {}", name.id, time(changed.due_ms)), changed))
+            }
+            ScheduleVerb::RunNow(name) => {
+                let changed = events.run_now(&name.topic, name.event()).await?;
+                Ok(answer(format!("{} is due now", name.id), changed))
             }
             ScheduleVerb::Recurring(verb) => recurring::run(&args.server, verb).await,
         }
@@ -90,6 +99,19 @@ async fn list(events: &Events, topic: &str, limit: usize) -> anyhow::Result<Vec<
         Ok((answer.events, answer.next_page))
     })
     .await
+}
+
+async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
+    let get = |channel, request| async move {
+        ScheduleServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).get(request).await
+    };
+    let event = events.call(name.request(), get).await?;
+    let mut json = json!({
+        "id": event.message_id, "due": event.schedule_ts, "partition": event.partition_id, "offset": event.offset,
+        "meta": event.meta,
+    });
+    put_payload(&event.payload, &mut json);
+    Ok(Answer { text: format!("{} is due {}\n{}", name.id, time(event.schedule_ts), contents(&event)), json })
 }
 
 fn answer(text: String, changed: Changed) -> Answer {

@@ -144,6 +144,18 @@ impl Events {
         Changed::of(self.call(request, ask).await?)
     }
 
+    /// Has an event that is not due yet be due now, by the cluster's clock.
+    ///
+    /// # Errors
+    /// As for [`Events::cancel`].
+    pub async fn run_now(&self, topic: &str, event: impl Into<EventId>) -> Result<Changed, EventsError> {
+        let EventId { message_id, partition_key } = event.into();
+        let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
+        let ask =
+            |channel, request| async move { ScheduleServiceClient::new(channel).run_now(request).await };
+        Changed::of(self.call(request, ask).await?)
+    }
+
     /// Where an event stands; none when it is not remembered.
     ///
     /// # Errors

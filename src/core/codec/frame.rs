@@ -31,13 +31,15 @@ pub enum ProtocolVersion {
     V2,
     /// Nodes tell each other where they listen for requests.
     V3,
+    /// Replicas compare their digests.
+    V4,
 }
 
 impl ProtocolVersion {
     /// All of them, oldest first.
-    pub const ALL: [Self; 3] = [Self::V1, Self::V2, Self::V3];
+    pub const ALL: [Self; 4] = [Self::V1, Self::V2, Self::V3, Self::V4];
     /// What this build speaks to its like.
-    pub const LATEST: Self = Self::V3;
+    pub const LATEST: Self = Self::V4;
 
     /// The one with this number, if this build speaks it.
     pub fn of(number: u16) -> Option<Self> {
@@ -55,6 +57,7 @@ impl ProtocolVersion {
             Self::V1 => 1,
             Self::V2 => 2,
             Self::V3 => 3,
+            Self::V4 => 4,
         }
     }
 }

@@ -84,12 +84,12 @@ proptest! {
 
     #[test]
     fn any_header_with_a_right_checksum_is_believed_only_within_the_limits(
-        version in 0..5_u16,
+        version in 0..6_u16,
         length in prop_oneof![0..8_u32, any::<u32>()],
         checksum in any::<u32>(),
     ) {
         let spoken = ProtocolVersion::of(version);
-        prop_assert_eq!(spoken.map(ProtocolVersion::number), [1, 2, 3].contains(&version).then_some(version));
+        prop_assert_eq!(spoken.map(ProtocolVersion::number), (1..=4).contains(&version).then_some(version));
         let Some(spoken) = spoken else {
             prop_assert_eq!(read(&sealed_header(version, length, checksum)), Err(FrameError::Version { found: version }));
             return Ok(());

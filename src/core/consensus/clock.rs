@@ -72,11 +72,13 @@ impl ClusterClock {
         quorum: u32,
         trust: Trust,
     ) -> Option<Interval> {
-        let mut heard = [None; VOTERS_MAX];
-        for (heard, voter) in heard.iter_mut().zip(voters) {
-            *heard = self.source(now, *voter, me, trust);
+        let unheard = Interval { from: Timestamp::default(), to: Timestamp::default() };
+        let (mut heard, mut clocks) = ([unheard; VOTERS_MAX], 0);
+        for source in voters.iter().take(VOTERS_MAX).filter_map(|voter| self.source(now, *voter, me, trust)) {
+            heard[clocks] = source;
+            clocks += 1;
         }
-        let sources = || heard.iter().flatten();
+        let sources = || heard[..clocks].iter();
         let mut best: Option<(u32, Interval)> = None;
         for Interval { from, .. } in sources().copied() {
             let agreeing = || sources().filter(|other| other.from <= from && from <= other.to);

@@ -25,6 +25,8 @@
 //! ..   previous directory      the directory of the flush before, so that its loss has a name
 //! body
 //! ..   the records' bytes; zeros up to the next multiple of 4096 of the flush, and there the second copies of hard states
+//! padding
+//! ..   body checksum           u32  CRC32C of the body, begun with the head's: of a long body, where the block has room for it
 //! ..   zeros up to the next multiple of 4096
 //!
 //! line of a directory
@@ -39,8 +41,9 @@
 //! ```
 //!
 //! The hash tells a flush from every other one that may lie in its place: it covers who it is and what it follows, one block
-//! of blake3, and the rest of the head by a checksum. The head names every record of the body by its hash, so the body has no
-//! checksum of its own: a payload was hashed when its entry was made, and nothing goes over it again on its way to the disk.
+//! of blake3, and the rest of the head by a checksum. The head names every record of the body by its hash. The body's checksum
+//! only spares a start from hashing payloads once more, which takes longer than to read them: where it is wrong or not there, the
+//! hashes decide.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -63,6 +66,11 @@ const HASH_BYTES: usize = 32;
 /// What the hash covers, and the checksum at its end.
 const HASHED: Range<usize> = 48..112;
 const CHECKSUM: Range<usize> = 108..112;
+/// A shorter body is hashed sooner than its block is read.
+const SUMMED_BYTES_MIN: usize = 512;
+/// The checksum goes through three runs of 8 KiB side by side.
+const SUMMED_AT_ONCE: usize = 24 << 10;
+const ZEROS: &[u8] = &[0; BLOCK_BYTES];
 const MAGIC: [u8; 8] = *b"CHRNFLSH";
 
 /// One line of a directory: what a record is, and where its bytes are.
@@ -166,18 +174,31 @@ pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFl
 
     let mut writer = ByteWriter::aligned_in(buffer, flush_bytes, BLOCK_BYTES);
     put_head(plan, [flush_bytes, head_bytes, body_bytes], &directory, &mut writer);
-    for (offset, _, record) in placed() {
-        writer.zeros(head_bytes + offset - writer.as_slice().len());
-        writer.put(record.body());
-    }
-    writer.pad_to(BLOCK_BYTES);
-
     let head = &mut writer.as_mut_slice()[..head_bytes];
     let checksum = crc32c::crc32c(&head[HASHED.end..]);
     head[CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
     let hash = Hash::of(&head[HASHED]);
     head[16..HASHED.start].copy_from_slice(hash.as_bytes());
+
+    let has_room = flush_bytes - head_bytes - body_bytes >= CHECKSUM.len();
+    let mut sum = (has_room && body_bytes >= SUMMED_BYTES_MIN).then_some(checksum);
+    for (offset, _, record) in placed() {
+        put_summed(&ZEROS[..head_bytes + offset - writer.as_slice().len()], &mut sum, &mut writer);
+        put_summed(record.body(), &mut sum, &mut writer);
+    }
+    if let Some(sum) = sum {
+        writer.u32(sum);
+    }
+    writer.pad_to(BLOCK_BYTES);
     BuiltFlush { bytes: writer.into_bytes(), hash, directory }
+}
+
+/// Copies each piece while it lies in the nearest cache from being summed.
+fn put_summed(bytes: &[u8], sum: &mut Option<u32>, writer: &mut ByteWriter) {
+    for piece in bytes.chunks(SUMMED_AT_ONCE) {
+        *sum = sum.map(|sum| crc32c::crc32c_append(sum, piece));
+        writer.put(piece);
+    }
 }
 
 /// Every copy of a record with its offset in the body: first copies, then, in blocks of their own, the second ones of hard
@@ -242,6 +263,8 @@ pub(in crate::engine) struct FlushHead {
     /// Lines of the directory before, and where they begin.
     previous_directory: (usize, usize),
     body_at: usize,
+    body_bytes: usize,
+    checksum: u32,
 }
 
 /// No head of this generation begins here.
@@ -302,6 +325,8 @@ pub(in crate::engine) fn read_head(bytes: &[u8], generation: u64, at: u64) -> Re
         directory,
         previous_directory: (head_bytes - reader.rest().len(), previous_records),
         body_at: head_bytes,
+        body_bytes,
+        checksum: head_checksum,
     })
 }
 
@@ -366,15 +391,35 @@ impl FlushHead {
     pub(in crate::engine) fn body(&self, bytes: &Bytes) -> Body {
         Body::read(&self.directory, bytes, self.body_at)
     }
+
+    /// The same, if its checksum is there and right; no payload is hashed.
+    pub(in crate::engine) fn summed_body(&self, bytes: &Bytes) -> Option<Body> {
+        let (body, padding) = bytes.get(self.body_at..self.flush_bytes)?.split_at_checked(self.body_bytes)?;
+        let checksum = padding.first_chunk().filter(|_| self.body_bytes >= SUMMED_BYTES_MIN)?;
+        if crc32c::crc32c_append(self.checksum, body) != u32::from_le_bytes(*checksum) {
+            return None;
+        }
+        let body = bytes.slice_ref(body);
+        Some(Body::of(&self.directory, |line| match (&line.named, line.bytes(&body, 0)) {
+            (Named::Entry(header), payload) if length(payload.len()) == header.payload_bytes() => {
+                Found::Whole(Record::Entry(Entry::trusted(*header, payload)))
+            }
+            _ => line.find(&body, 0),
+        }))
+    }
 }
 
 impl Body {
     /// Reads what `directory` names; `bytes` begin with the flush, whose body begins at `body_at`.
     pub(in crate::engine) fn read(directory: &[DirectoryLine], bytes: &Bytes, body_at: usize) -> Self {
+        Self::of(directory, |line| line.find(bytes, body_at))
+    }
+
+    fn of(directory: &[DirectoryLine], find: impl Fn(&DirectoryLine) -> Found) -> Self {
         let mut records: Vec<(Ordinal, Found)> = Vec::with_capacity(directory.len());
         let mut is_whole = true;
         for line in directory {
-            let found = line.find(bytes, body_at);
+            let found = find(line);
             is_whole &= found.is_whole();
             // The directory lists first copies before second ones.
             let is_copied = line.kind() == RecordKind::HardState;
@@ -435,9 +480,7 @@ impl DirectoryLine {
     }
 
     fn find(&self, flush: &Bytes, body_at: usize) -> Found {
-        let from = body_at.saturating_add(usize_of(u64::from(self.offset)));
-        let to = from.saturating_add(usize_of(u64::from(self.length)));
-        let bytes = if to <= flush.len() { flush.slice(from..to) } else { Bytes::new() };
+        let bytes = self.bytes(flush, body_at);
         match &self.named {
             Named::Entry(header) => match Entry::verified(*header, bytes) {
                 Ok(entry) => Found::Whole(Record::Entry(entry)),
@@ -452,6 +495,13 @@ impl DirectoryLine {
             }
             Named::HardState { group, .. } => Found::LostPromise(*group),
         }
+    }
+
+    /// What lies where it says; nothing when that is beyond the end.
+    fn bytes(&self, flush: &Bytes, body_at: usize) -> Bytes {
+        let from = body_at.saturating_add(usize_of(u64::from(self.offset)));
+        let to = from.saturating_add(usize_of(u64::from(self.length)));
+        if to <= flush.len() { flush.slice(from..to) } else { Bytes::new() }
     }
 }
 

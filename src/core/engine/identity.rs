@@ -8,7 +8,6 @@ use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::flush::COMMIT_BYTES;
 use crate::engine::footer::footer_bytes;
 use crate::engine::snapshot_file::CHUNK_BYTES_MAX;
-use crate::engine::verifier::Verifier;
 use crate::types::{ClusterId, GroupInit, GroupInitError, Nanos, NodeId, u64_of};
 
 /// Bounds and paces of the engine.
@@ -34,8 +33,6 @@ pub struct EngineConfig {
     pub scrub_every: Nanos,
     /// Bytes that it reads in a second at most.
     pub scrub_bytes_per_second: u64,
-    /// Who looks at what a start has read.
-    pub verifier: Verifier,
 }
 
 impl Default for EngineConfig {
@@ -50,7 +47,6 @@ impl Default for EngineConfig {
             idle_mark_after: Nanos::from_millis(20),
             scrub_every: Nanos::from_millis(3_600_000),
             scrub_bytes_per_second: 4 << 20,
-            verifier: Verifier::default(),
         }
     }
 }

@@ -11,11 +11,10 @@ use crate::engine::boots::Witnessed;
 use crate::engine::disk::FileId;
 use crate::engine::findings::{Finding, InspectedFlush, ReadFile};
 use crate::engine::identity::Identity;
-use crate::engine::log_reader::LogReader;
+use crate::engine::log_reader::{LogReader, Scrutiny};
 use crate::engine::manifest::{Manifest, places};
 use crate::engine::recovered_log::RecoveredLog;
 use crate::engine::segment_reads::Span;
-use crate::engine::verifier::Verifier;
 use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, usize_of};
 
 /// A data directory from outside.
@@ -100,7 +99,7 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
     let snapshots = snapshots.collect();
     let chunks = body.archives.iter().flat_map(|meta| inspect_archive(meta, &mut read)).collect();
     let mut reader =
-        LogReader::new(body.identity.groups.len(), body.first_flush, body.last_flush, Verifier::default());
+        LogReader::new(body.identity.groups.len(), body.first_flush, body.last_flush, Scrutiny::Hashes);
     let mut segments = Vec::new();
     for meta in &body.segments {
         let ReadFile { bytes, unreadable } = read(FileId::Segment(meta.slot)).unwrap_or_default();

@@ -279,7 +279,7 @@ impl Journal {
         if !self.in_flight.is_empty() {
             out.marks.hit(Mark::FlushesOverlap);
         }
-        let records = writer.take(measure.records);
+        let records: Vec<_> = writer.take(measure.records).collect();
         let plan = FlushPlan {
             generation: self.segment.meta.generation,
             at: self.segment.at,

@@ -30,7 +30,6 @@ use crate::engine::manifest::SegmentMeta;
 use crate::engine::recovered_log::{RecoveredLog, fold};
 use crate::engine::retention::{FlushPlace, SegmentContents};
 use crate::engine::segment_reads::{ReadSpan, Span};
-use crate::engine::verifier::{ReadFlush, Verifier};
 use crate::types::{CommitIndex, GroupId, Hash, Mark, Marks, Ordinal, u64_of, usize_of};
 
 /// Takes the segments, oldest first, and puts together what they hold.
@@ -41,10 +40,19 @@ pub(in crate::engine) struct LogReader {
     first: u64,
     /// Every flush up to this one was read at the start before, and may have been acknowledged.
     recorded: u64,
-    verifier: Verifier,
+    scrutiny: Scrutiny,
     segments: Vec<Segment>,
     /// In the order of segments and places.
     flushes: Vec<Placed>,
+}
+
+/// What vouches for the payloads of a flush that was acknowledged.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(in crate::engine) enum Scrutiny {
+    /// The checksum of its body, where it has one that is right.
+    Checksums,
+    /// The hash of each.
+    Hashes,
 }
 
 #[derive(Clone, Debug)]
@@ -72,6 +80,8 @@ struct Placed {
     at: usize,
     head: FlushHead,
     body: Body,
+    /// Its payloads were not hashed.
+    is_summed: bool,
 }
 
 impl Placed {
@@ -120,8 +130,8 @@ pub(in crate::engine) struct JournalLog {
 }
 
 impl LogReader {
-    pub(in crate::engine) fn new(groups: usize, first: u64, recorded: u64, verifier: Verifier) -> Self {
-        Self { groups, first, recorded, verifier, segments: Vec::new(), flushes: Vec::new() }
+    pub(in crate::engine) fn new(groups: usize, first: u64, recorded: u64, scrutiny: Scrutiny) -> Self {
+        Self { groups, first, recorded, scrutiny, segments: Vec::new(), flushes: Vec::new() }
     }
 
     /// Takes the next segment, all of it: looks for the flushes in it, and verifies them while the next segment is being
@@ -130,24 +140,22 @@ impl LogReader {
         let footers = 2 * footer_bytes(self.groups);
         let from = usize_of(meta.from);
         let limit = if meta.end.is_some() { bytes.len() } else { bytes.len().saturating_sub(footers) };
-        let (mut at, mut flushes) = (0, Vec::new());
+        let (mut at, segment) = (0, self.segments.len());
         // Searched whole: whatever is in it may tell that something before it was acknowledged.
         while at < limit {
             match read_head(&bytes[at..limit], meta.generation, u64_of(from + at)) {
                 Ok(head) if head.flush_bytes <= limit - at => {
                     let end = at + head.flush_bytes;
-                    flushes.push(ReadFlush::new(at, head, bytes.slice(at..end)));
+                    let flush = bytes.slice(at..end);
+                    let summed =
+                        if self.scrutiny == Scrutiny::Checksums { head.summed_body(&flush) } else { None };
+                    let (is_summed, body) = (summed.is_some(), summed.unwrap_or_else(|| head.body(&flush)));
+                    self.flushes.push(Placed { segment, at, head, body, is_summed });
                     at = end;
                 }
                 _ => at += BLOCK_BYTES,
             }
         }
-        (self.verifier.0)(&mut flushes);
-        let segment = self.segments.len();
-        self.flushes.extend(flushes.into_iter().map(|flush| {
-            let (at, head, body) = flush.verified();
-            Placed { segment, at, head, body }
-        }));
         let unreadable = unreadable.iter().filter_map(|at| at.checked_sub(from)).collect();
         self.segments.push(Segment { meta: *meta, bytes, limit, unreadable });
     }
@@ -206,7 +214,7 @@ impl LogReader {
 
     /// The same reader, had it read these spans as they are given.
     pub(in crate::engine) fn with(&self, spans: &[ReadSpan]) -> Self {
-        let mut reader = Self::new(self.groups, self.first, self.recorded, self.verifier);
+        let mut reader = Self::new(self.groups, self.first, self.recorded, self.scrutiny);
         for Segment { meta, bytes, unreadable, .. } in &self.segments {
             let from = usize_of(meta.from);
             let mut patched = BytesMut::from(bytes.clone());
@@ -305,7 +313,7 @@ impl LogReader {
         barrier: u64,
         marks: &mut dyn Marks,
     ) -> Result<bool, String> {
-        let Placed { segment, at, head, body } = flush;
+        let Placed { segment, at, head, body, is_summed } = flush;
         let bytes = self.segments[*segment].bytes.slice(*at..self.segments[*segment].limit);
         if head.number > chain.expected {
             if chain.expected > barrier {
@@ -323,6 +331,13 @@ impl LogReader {
             let (slot, at) = (self.segments[*segment].meta.slot, self.segments[*segment].in_file(*at));
             let what = format!("flush {} at offset {at} does not continue the one before it", head.number);
             return if acknowledged { Err(format!("journal segment {slot}: {what}")) } else { Ok(false) };
+        }
+        if *is_summed {
+            marks.hit(Mark::FlushBodySummed);
+            // Clients choose payloads, and could choose one that has the same checksum when it is torn.
+            if !acknowledged && !head.body(&bytes).is_whole {
+                return Ok(false);
+            }
         }
         if !body.is_whole {
             if !acknowledged {

@@ -13,8 +13,8 @@ pub struct LogWriter {
     staged: VecDeque<Staged>,
     next: Ordinal,
     durable: Ordinal,
-    commits: BTreeMap<GroupId, CommitIndex>,
-    commits_changed: BTreeMap<GroupId, CommitIndex>,
+    /// With whether a flush is still to tell of it.
+    commits: BTreeMap<GroupId, (CommitIndex, bool)>,
 }
 
 #[derive(Clone, Debug)]
@@ -27,14 +27,8 @@ struct Staged {
 
 impl LogWriter {
     /// A writer whose first record gets the ordinal after `last`; everything up to `last` is durable.
-    pub(crate) fn after(last: Ordinal) -> Self {
-        Self {
-            staged: VecDeque::new(),
-            next: last.next(),
-            durable: last,
-            commits: BTreeMap::new(),
-            commits_changed: BTreeMap::new(),
-        }
+    pub fn after(last: Ordinal) -> Self {
+        Self { staged: VecDeque::new(), next: last.next(), durable: last, commits: BTreeMap::new() }
     }
 
     /// Takes a record; it is durable once [`LogWriter::durable`] reaches the ordinal returned.
@@ -72,8 +66,7 @@ impl LogWriter {
     /// Lets the next flush tell that `group` has committed up to `commit`. It is a hint for recovery and never
     /// causes a flush.
     pub fn note_commit(&mut self, group: GroupId, commit: CommitIndex) {
-        self.commits.insert(group, commit);
-        self.commits_changed.insert(group, commit);
+        self.commits.insert(group, (commit, true));
     }
 
     fn stage(&mut self, record: Record, joined: bool) -> Ordinal {
@@ -84,7 +77,7 @@ impl LogWriter {
     }
 
     /// Records that no flush has taken yet.
-    pub(in crate::engine) fn staged(&self) -> usize {
+    pub fn staged(&self) -> usize {
         self.staged.len()
     }
 
@@ -92,7 +85,11 @@ impl LogWriter {
         self.staged.is_empty()
     }
 
-    pub(crate) fn mark_durable(&mut self, through: Ordinal) {
+    /// For whoever stores records: those up to this one are durable.
+    ///
+    /// # Panics
+    /// When that is less than was durable before, or more than was appended.
+    pub fn mark_durable(&mut self, through: Ordinal) {
         assert!(
             through >= self.durable && through < self.next,
             "durability only grows, and only over what was taken"
@@ -102,9 +99,12 @@ impl LogWriter {
 
     /// The commits that the next flush tells: those that changed, or all of them on a fresh segment.
     pub(in crate::engine) fn take_commits(&mut self, all: bool) -> Vec<(GroupId, CommitIndex)> {
-        let changed = core::mem::take(&mut self.commits_changed);
-        let commits = if all { &self.commits } else { &changed };
-        commits.iter().map(|(group, commit)| (*group, *commit)).collect()
+        let commits = self.commits.iter_mut();
+        commits
+            .filter_map(|(group, (commit, is_new))| {
+                (core::mem::take(is_new) || all).then_some((*group, *commit))
+            })
+            .collect()
     }
 
     pub(in crate::engine) fn commits_known(&self) -> usize {
@@ -137,8 +137,12 @@ impl LogWriter {
         best
     }
 
-    pub(crate) fn take(&mut self, records: usize) -> Vec<(Ordinal, Record)> {
-        self.staged.drain(..records).map(|staged| (staged.ordinal, staged.record)).collect()
+    /// For whoever stores records: so many of the oldest that are staged.
+    ///
+    /// # Panics
+    /// When fewer are.
+    pub fn take(&mut self, records: usize) -> impl Iterator<Item = (Ordinal, Record)> {
+        self.staged.drain(..records).map(|staged| (staged.ordinal, staged.record))
     }
 }
 

@@ -49,7 +49,6 @@ mod snapshot_store;
 mod space;
 #[cfg(test)]
 mod tests;
-mod verifier;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -73,7 +72,6 @@ pub use retention::Pins;
 use running::Running;
 pub use snapshot_body::SnapshotBody;
 pub use snapshot_file::SnapshotName;
-pub use verifier::{ReadFlush, Verifier};
 
 use bytes::Bytes;
 

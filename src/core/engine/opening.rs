@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use crate::engine::disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::engine::incoming_snapshot::IncomingSnapshot;
 use crate::engine::journal::Journal;
-use crate::engine::log_reader::{LogReader, ReadLog};
+use crate::engine::log_reader::{LogReader, ReadLog, Scrutiny};
 use crate::engine::log_writer::LogWriter;
 use crate::engine::manifest::{Manifest, ManifestBody, SegmentMeta};
 use crate::engine::manifest_reads::ManifestReads;
@@ -183,7 +183,7 @@ impl Opening {
             return Ok(());
         };
         let ManifestBody { first_flush, last_flush, ref segments, ref identity, .. } = manifest.body;
-        let reader = LogReader::new(identity.groups.len(), first_flush, last_flush, self.config.verifier);
+        let reader = LogReader::new(identity.groups.len(), first_flush, last_flush, Scrutiny::Checksums);
         let reads = SegmentReads::new(segments.iter().map(Span::whole));
         let journal = ReadingJournal::Once(reader);
         self.read_on(ReadingSegments { manifest, snapshots, reads, journal }, ids, out)

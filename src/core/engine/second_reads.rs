@@ -24,10 +24,10 @@ pub(in crate::engine) struct SecondReads {
     assembled: Option<Assembled>,
     /// Blocks of segments, by generation and offset, that were read often enough.
     confirmed: BTreeSet<(u64, u64)>,
-    /// Segments of which something read a second time differs from the first, and their spans twice more.
+    /// Segments of which something read a second time differs from the first.
     distrusted: Vec<Span>,
-    /// What the reads on their way have given.
-    taken: Vec<ReadSpan>,
+    /// While these are read twice more, what has come of them.
+    twice_more: Option<Vec<ReadSpan>>,
 }
 
 /// What is to be done next.
@@ -42,23 +42,24 @@ pub(in crate::engine) enum Next {
 impl SecondReads {
     pub(in crate::engine) fn new(reader: LogReader, flush_bytes: usize) -> Self {
         let (assembled, confirmed) = (None, BTreeSet::new());
-        Self { reader, flush_bytes, assembled, confirmed, distrusted: Vec::new(), taken: Vec::new() }
+        Self { reader, flush_bytes, assembled, confirmed, distrusted: Vec::new(), twice_more: None }
     }
 
     /// Takes a span that was read.
     pub(in crate::engine) fn take(&mut self, read: ReadSpan) {
-        self.taken.push(read);
+        match &mut self.twice_more {
+            Some(taken) => taken.push(read),
+            None => self.compare(&read),
+        }
     }
 
     /// All that was asked for has been taken.
     pub(in crate::engine) fn next(&mut self, marks: &mut dyn Marks) -> Next {
-        let taken = core::mem::take(&mut self.taken);
-        if self.distrusted.is_empty() {
-            self.compare(taken);
-        } else {
+        if let Some(taken) = self.twice_more.take() {
             self.settle(&taken, marks);
         }
         if !self.distrusted.is_empty() {
+            self.twice_more = Some(Vec::new());
             return Next::Read(self.distrusted.iter().flat_map(|span| [*span; 2]).collect());
         }
         let assembled = self.assembled.get_or_insert_with(|| self.reader.assemble(marks));
@@ -66,7 +67,7 @@ impl SecondReads {
         let mut doubtful = self.reader.doubtful(assembled, self.flush_bytes);
         doubtful.retain(|span| !is_confirmed(span));
         if !doubtful.is_empty() {
-            return Next::Read(doubtful);
+            return Next::Read(doubtful.into_iter().flat_map(pieces).collect());
         }
         let assembled = self.assembled.take();
         Next::Over(assembled.map_or_else(|| self.reader.assemble(marks).read, |assembled| assembled.read))
@@ -74,15 +75,13 @@ impl SecondReads {
 
     /// Distrusts a segment of which something is not as it was the first time: whatever the first read told of it may be
     /// wrong, and so may be what it did not tell.
-    fn compare(&mut self, seconds: Vec<ReadSpan>) {
-        for second in seconds {
-            let first = self.reader.held(&second.span);
-            let whole = Span::whole(&second.span.meta);
-            if (&first.bytes, &first.unreadable) == (&second.bytes, &second.unreadable) {
-                self.confirmed.extend(blocks(&second.span));
-            } else if !self.distrusted.contains(&whole) {
-                self.distrusted.push(whole);
-            }
+    fn compare(&mut self, second: &ReadSpan) {
+        let first = self.reader.held(&second.span);
+        let whole = Span::whole(&second.span.meta);
+        if (&first.bytes, &first.unreadable) == (&second.bytes, &second.unreadable) {
+            self.confirmed.extend(blocks(&second.span));
+        } else if !self.distrusted.contains(&whole) {
+            self.distrusted.push(whole);
         }
     }
 
@@ -100,6 +99,13 @@ impl SecondReads {
         self.reader = self.reader.with(&agreed);
         self.assembled = None;
     }
+}
+
+/// One is compared while the next is read, and its memory serves a later one.
+fn pieces(span: Span) -> impl Iterator<Item = Span> {
+    const PIECE_BYTES: u64 = 2 << 20;
+    let begins = (span.from..span.to).step_by(usize_of(PIECE_BYTES));
+    begins.map(move |from| Span { from, to: span.to.min(from + PIECE_BYTES), ..span })
 }
 
 /// The blocks of a span.
@@ -131,4 +137,19 @@ fn majority(reads: [&ReadSpan; 3]) -> ReadSpan {
 fn block_of(read: &ReadSpan, at: u64) -> Option<Bytes> {
     let from = usize_of(at - read.span.from);
     (!read.unreadable.contains(&usize_of(at))).then(|| read.bytes.slice(from..from + BLOCK_BYTES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Span, blocks, pieces};
+    use crate::engine::manifest::SegmentMeta;
+
+    #[test]
+    fn the_pieces_of_a_long_span_have_each_of_its_blocks_once() {
+        let meta = SegmentMeta { slot: 1, bytes: 32 << 20, generation: 7, from: 0, end: None };
+        let span = Span { meta, from: 4096, to: 5 << 20 };
+        let pieces: alloc::vec::Vec<Span> = pieces(span).collect();
+        assert_eq!(pieces.len(), 3);
+        assert!(pieces.iter().flat_map(blocks).eq(blocks(&span)));
+    }
 }

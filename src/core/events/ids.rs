@@ -236,9 +236,18 @@ impl Ids {
         self.names.behind(after.as_ref()).map(|(name, named)| (*name, *named))
     }
 
+    /// When the name was accepted that the next one pushes out, if that does.
+    pub(in crate::events) fn crowded_since(&self, config: &TopicConfig) -> Option<Timestamp> {
+        let is_crowded = self.len() >= config.dedup_ids_max && !config.strict;
+        self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
+    }
+
+    fn oldest(&self) -> Option<&Named> {
+        self.ended.first().and_then(|(_, name)| self.names.get(name))
+    }
+
     fn is_oldest_over(&self, now: Timestamp, window: Nanos) -> bool {
-        let oldest = self.ended.first().and_then(|(_, name)| self.names.get(name));
-        oldest.is_some_and(|named| named.is_over(now, window))
+        self.oldest().is_some_and(|named| named.is_over(now, window))
     }
 
     fn name_of(&self, tag: NameTag, offset: u64) -> Option<NameHash> {

@@ -54,6 +54,8 @@ mod tests_recurring;
 #[cfg(test)]
 mod tests_references;
 #[cfg(test)]
+mod tests_retention;
+#[cfg(test)]
 mod tests_schedule;
 mod timers;
 mod topic;
@@ -81,6 +83,7 @@ pub use command::{
 pub use error::{EventsError, Refusal, check_name};
 use group::Moment;
 pub use ids::EventState;
+use ids::FORESEEN_MAX;
 pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
 pub use name::{EventName, NameHash};
@@ -414,9 +417,12 @@ impl EventsState {
         check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
         let names: Vec<NameHash> = events.iter().map(EventInPlace::name).collect();
-        partition.ids.foresee(&names, moment.now, &partition.config);
         let mut results = Vec::with_capacity(events.len());
-        for ((item, event), name) in (0..).zip(events).zip(names) {
+        for ((item, event), &name) in (0..).zip(events).zip(&names) {
+            if results.len().is_multiple_of(FORESEEN_MAX) {
+                let next = results.len()..events.len().min(results.len() + FORESEEN_MAX);
+                partition.foresee(&events[next.clone()], &names[next], moment);
+            }
             let stored = Stored { op: moment.op, index, item };
             results.push(partition.publish((event, name), stored, moment, agenda));
         }

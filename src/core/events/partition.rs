@@ -72,6 +72,16 @@ impl Partition {
         }
     }
 
+    /// These events, of these names, are to be published one after the other.
+    pub(in crate::events) fn foresee(&self, events: &[EventInPlace<'_>], names: &[NameHash], moment: Moment) {
+        self.ids.foresee(names, moment.now, &self.config);
+        let slots = events
+            .iter()
+            .zip(self.next_offset..)
+            .map(|(event, offset)| Slot { due_ms: due_ms(event.due, moment), offset });
+        self.schedule.foresee(slots.filter(|slot| at_ms(slot.due_ms) > moment.now));
+    }
+
     /// Accepts an event, or says why not.
     pub(in crate::events) fn publish(
         &mut self,

@@ -4,6 +4,8 @@
 //! becomes ready in the order in which it was accepted, and a state is the same whatever came and went before it. There is no second
 //! index: who wants an event back knows its [`Slot`] from its name.
 
+use alloc::vec::Vec;
+
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{Numbered, RadixMap};
 use crate::events::command::Stored;
@@ -111,6 +113,11 @@ impl Schedule {
     /// When the next event is due.
     pub(in crate::events) fn next(&self) -> Option<Timestamp> {
         self.0.first().map(|(slot, _)| slot.due())
+    }
+
+    /// Events are to be accepted for these slots, one after the other.
+    pub(in crate::events) fn foresee(&self, slots: impl Iterator<Item = Slot>) {
+        self.0.foresee(&slots.collect::<Vec<_>>());
     }
 
     /// Takes an event; gives it back at once when its time has come already.

@@ -5,7 +5,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::command::EventsCommand as Command;
-use super::tests::{Lone, MS, event, kept, nack, options, settlement};
+use super::tests::{Lone, MS, event, nack, options, settlement};
+use super::tests_retention::kept;
 use super::{
     DeadLetter, Disposition, Due, Ending, EventsAnswer, EventsError, EventsQuery, EventsView, GroupChange,
     GroupOptions, GroupView, KeptFrom, MemberId, Mode, NameHash, PastEnd, PastName, Published, RestoredEvent,

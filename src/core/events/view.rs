@@ -255,6 +255,8 @@ pub struct PartitionView {
     pub first_seq: u64,
     /// Message ids that are remembered.
     pub ids: u64,
+    /// When the id was accepted that goes next, if there are so many that each new one pushes an old one out.
+    pub ids_since: Option<Timestamp>,
     /// The consumer groups.
     pub groups: Vec<GroupView>,
 }

@@ -190,6 +190,7 @@ impl Partition {
             kept_bytes: self.backlog.bytes(),
             first_seq: self.backlog.first_seq(),
             ids: self.ids.len(),
+            ids_since: self.ids.crowded_since(&self.config),
             groups: self.present().map(|(_, group)| self.group_seen(group)).collect(),
         }
     }

@@ -39,6 +39,30 @@ impl Command {
 
     /// Whether it opens a session.
     pub fn is_registration(&self) -> bool {
+        self.in_place().is_registration()
+    }
+
+    pub(in crate::kernel) fn in_place(&self) -> CommandInPlace<'_> {
+        CommandInPlace {
+            client: self.client,
+            session: self.session,
+            number: self.number,
+            body: self.body.as_slice(),
+        }
+    }
+}
+
+/// A command that is looked at where it lies: to share its body would cost about as much as to execute a short one.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::kernel) struct CommandInPlace<'a> {
+    pub client: ClientId,
+    pub session: SessionId,
+    pub number: RequestNumber,
+    pub body: &'a [u8],
+}
+
+impl CommandInPlace<'_> {
+    pub(in crate::kernel) fn is_registration(&self) -> bool {
         self.number == RequestNumber::default()
     }
 }
@@ -111,20 +135,29 @@ impl Batch {
 /// # Errors
 /// [`Truncated`] when the payload is not a batch. The payload's hash was verified, so whoever proposed it was wrong.
 pub fn commands(payload: &Bytes) -> impl Iterator<Item = Result<Command, Truncated>> {
+    commands_in_place(payload).map(|command| {
+        let CommandInPlace { client, session, number, body } = command?;
+        Ok(Command { client, session, number, body: Blob(payload.slice_ref(body)) })
+    })
+}
+
+/// The same, where they lie.
+pub(in crate::kernel) fn commands_in_place(
+    payload: &[u8],
+) -> impl Iterator<Item = Result<CommandInPlace<'_>, Truncated>> {
     let mut reader = ByteReader::new(payload);
     core::iter::from_fn(move || {
         if reader.rest().is_empty() {
             return None;
         }
-        Some(read(payload, &mut reader).inspect_err(|_| reader = ByteReader::new(&[])))
+        Some(read(&mut reader).inspect_err(|_| reader = ByteReader::new(&[])))
     })
 }
 
-fn read(payload: &Bytes, reader: &mut ByteReader<'_>) -> Result<Command, Truncated> {
+fn read<'a>(reader: &mut ByteReader<'a>) -> Result<CommandInPlace<'a>, Truncated> {
     let client = ClientId::new(reader.u128()?);
     let session = SessionId::new(reader.u64()?);
     let number = RequestNumber::new(reader.u64()?);
     let length = usize_of(u64::from(reader.u32()?));
-    let body = Blob(payload.slice_ref(reader.take(length)?));
-    Ok(Command { client, session, number, body })
+    Ok(CommandInPlace { client, session, number, body: reader.take(length)? })
 }

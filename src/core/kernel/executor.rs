@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::kernel::application::{ApplyContext, ChrApplication, Emitted, Event, QueryContext, Schema};
-use crate::kernel::command::{Command, Outcome, commands};
+use crate::kernel::command::{Command, Outcome, commands_in_place};
 use crate::kernel::halt::{EventPlace, Guard, Halt};
 use crate::kernel::outbox::Outbox;
 use crate::kernel::sessions::{Admission, SESSION_BYTES_MAX, SessionMap};
@@ -238,7 +238,7 @@ impl<A: ChrApplication> Executor<A> {
 
     /// The answer to a command that was executed before and is its session's last.
     pub fn answered(&self, command: &Command) -> Option<(Op, Outcome)> {
-        match self.sessions.admit(command) {
+        match self.sessions.admit(&command.in_place()) {
             Admission::Answered(op, outcome) => Some((op, outcome)),
             Admission::Execute | Admission::Refused(_) => None,
         }
@@ -333,7 +333,7 @@ impl<A: ChrApplication> Executor<A> {
         executed: &mut Vec<Executed>,
         marks: &mut dyn Marks,
     ) -> Result<(), Halt> {
-        for (index, command) in (0_u32..).zip(commands(payload)) {
+        for (index, command) in (0_u32..).zip(commands_in_place(payload)) {
             let command = match command {
                 Ok(command) => command,
                 Err(error) => panic!("group {} op {op} is not a batch of commands: {error}", self.init.group),
@@ -356,8 +356,7 @@ impl<A: ChrApplication> Executor<A> {
                     (op, self.sessions.register(command.client, op, index))
                 }
                 Admission::Execute => {
-                    let outcome =
-                        self.execute(Event::Command(command.body.as_slice()), op, index, timestamp)?;
+                    let outcome = self.execute(Event::Command(command.body), op, index, timestamp)?;
                     if matches!(outcome, Outcome::Refused(_)) {
                         marks.hit(Mark::CommandRefused);
                     }

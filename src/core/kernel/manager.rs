@@ -258,9 +258,9 @@ impl SideEffectManager {
         Ok(())
     }
 
-    /// Whether side effects are granted and ended here, as of the last look.
-    pub fn has_authority(&self) -> bool {
-        self.token.is_some()
+    /// Under which side effects are granted and ended here, as of the last look; `None` when they are not.
+    pub fn token(&self) -> Option<FencingToken> {
+        self.token
     }
 
     fn check_token(&self, token: FencingToken) -> Result<(), String> {

@@ -7,7 +7,7 @@ use core::ops::Bound;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
 use crate::collections::PersistentMap;
-use crate::kernel::command::{Command, Outcome};
+use crate::kernel::command::{CommandInPlace, Outcome};
 use crate::types::{ClientId, Op, RequestNumber, SessionId, u64_of};
 
 /// Bytes of the outcomes that the sessions of a group keep, at most; of many of the longest answers, see
@@ -93,7 +93,7 @@ impl SessionMap {
         Ok(())
     }
 
-    pub(in crate::kernel) fn admit(&self, command: &Command) -> Admission {
+    pub(in crate::kernel) fn admit(&self, command: &CommandInPlace<'_>) -> Admission {
         let session = self.sessions.get(&command.client);
         let registers = command.is_registration();
         match session {
@@ -141,7 +141,13 @@ impl SessionMap {
     }
 
     /// Keeps the outcome of the command that was just executed; where that takes too many bytes, other sessions go.
-    pub(in crate::kernel) fn record(&mut self, command: &Command, op: Op, index: u32, outcome: Outcome) {
+    pub(in crate::kernel) fn record(
+        &mut self,
+        command: &CommandInPlace<'_>,
+        op: Op,
+        index: u32,
+        outcome: Outcome,
+    ) {
         let Some(session) = self.sessions.get_mut(&command.client) else { return };
         self.bytes = self.bytes - session.outcome.bytes() + outcome.bytes();
         (session.last, session.op, session.outcome, session.used) =
@@ -174,7 +180,7 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::{Admission, SessionMap};
-    use crate::kernel::command::{Command, Outcome};
+    use crate::kernel::command::{CommandInPlace, Outcome};
     use crate::types::{Blob, ClientId, Op, RequestNumber, SessionId};
 
     /// Sessions of clients 1 to `count`, opened by that op each.
@@ -186,12 +192,12 @@ mod tests {
         sessions
     }
 
-    fn command(client: u64, number: u64) -> Command {
-        Command {
+    fn command(client: u64, number: u64) -> CommandInPlace<'static> {
+        CommandInPlace {
             client: ClientId::new(u128::from(client)),
             session: SessionId::new(client),
             number: RequestNumber::new(number),
-            body: Blob::default(),
+            body: &[],
         }
     }
 
@@ -224,7 +230,7 @@ mod tests {
         assert_eq!(open(&sessions), [3], "the last one is kept, whatever it takes");
         answer(&mut sessions, (3, 3), 15, 0);
         sessions.register(ClientId::new(5), Op::new(16), 0);
-        let session = Command { session: SessionId::new(16), ..command(5, 1) };
+        let session = CommandInPlace { session: SessionId::new(16), ..command(5, 1) };
         sessions.record(&session, Op::new(17), 0, Outcome::Refused(Blob::from(vec![7; 100])));
         assert_eq!((sessions.len(), sessions.bytes), (2, 100), "what is kept no more is not counted");
     }

@@ -4,15 +4,18 @@
 //! one rotted. One at a time a node, piece by piece; peers are asked in turn, and what comes is verified as a whole.
 
 use alloc::vec::Vec;
+use core::iter::successors;
 
 use bytes::Bytes;
 
 use super::chunk_fetch::{ChunkFetch, ChunkGone, RequestChunk};
+use super::peers_in_turn::PeersInTurn;
+use super::status::ArchiveRot;
 use super::{Effects, Group, Life, Message, Node};
 use crate::engine::{At, BLOCK_BYTES, ChunkPiece, DiskOut, Engine, Found, Sought};
 use crate::kernel::ChrApplication;
 use crate::node::door::{Effect, Route};
-use crate::types::{GroupId, Mark, Marks, NodeId, Op, u64_of};
+use crate::types::{GroupId, Mark, Marks, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Seals the next chunk of a group of which enough was applied; one at a time.
@@ -45,12 +48,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let is_rotten = self.engine.is_chunk_rotten(fetch.group, fetch.number);
             let is_here = !is_rotten && fetch.number < self.engine.next_chunk(fetch.group);
             if is_here || (fetch.is_in_vain() && !fetch.is_whole()) {
-                let chunk = (fetch.group, fetch.number);
-                if fetch.repairs && fetch.gone.is_some() {
+                let chunk = (fetch.group, fetch.begun_with);
+                if fetch.repairs && !fetch.gone.is_empty() {
                     if let Some(group) = running.groups.iter().find(|group| group.id() == chunk.0) {
                         group.tell_references(&mut self.engine);
                     }
                     self.engine.let_go_of_rotten_chunk(chunk, &mut self.marks);
+                }
+                if !is_here {
+                    let rest = Nanos::from_nanos(self.config.timeouts.resend.as_nanos() * REST_IN_RESENDS);
+                    running.resting_chunks.insert(chunk, self.now.monotonic.after(rest));
                 }
                 running.fetch = None;
             } else if fetch.is_whole() {
@@ -66,13 +73,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.begin_fetch(effects);
     }
 
-    /// What no peer may have sealed yet is asked for entry by entry.
+    /// What no peer may have sealed yet is asked for entry by entry; what has rotted is noted for operators.
     pub(super) fn fill_gaps(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &self.life else { return };
         let archiving = running.groups.iter().filter(|group| group.replica.init().archive.is_some());
         for id in archiving.map(Group::id).collect::<Vec<_>>() {
             let sealed = self.engine.sealed(id);
-            self.with_group(id, effects, |group, turn| group.replica.ask_below(turn, sealed));
+            let chunk = self.engine.rotten_chunk_behind((id, 0)).filter(|(group, _)| *group == id);
+            self.with_group(id, effects, |group, turn| {
+                group.replica.ask_below(turn, sealed);
+                let entry = || group.replica.rotted_above(sealed).map(ArchiveRot::Entry);
+                group.archive_rot = chunk.map(|(_, number)| ArchiveRot::Chunk(number)).or_else(entry);
+            });
         }
     }
 
@@ -82,13 +94,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if running.keeps_fetched {
             return;
         }
-        let rotten = self.engine.rotten_chunk_behind(running.last_rotten);
-        let lacking: Vec<GroupId> =
-            running.groups.iter().filter(|group| group.chunk.is_lacking()).map(Group::id).collect();
+        running.resting_chunks.retain(|_, until| self.now.monotonic < *until);
+        let is_due = |chunk: &(GroupId, u64)| !running.resting_chunks.contains_key(chunk);
+        let behind = |chunk: &(GroupId, u64)| self.engine.rotten_chunk_behind(*chunk);
+        let rotten = successors(behind(&running.last_rotten), behind)
+            .take(running.resting_chunks.len() + 1)
+            .find(is_due);
+        let lacking = running.groups.iter().filter(|group| group.chunk.is_lacking()).map(Group::id);
+        let lacking: Vec<_> =
+            lacking.map(|group| (group, self.engine.next_chunk(group))).filter(is_due).collect();
         // They take turns, all of them: of some there may be nobody who has them.
         running.fetches = running.fetches.wrapping_add(1);
-        let next = lacking.get(running.fetches / 2 % lacking.len().max(1));
-        let next = next.map(|group| (*group, self.engine.next_chunk(*group)));
+        let next = lacking.get(running.fetches / 2 % lacking.len().max(1)).copied();
         let wanted = if running.fetches.is_multiple_of(2) { next.or(rotten) } else { rotten.or(next) };
         let Some((group, number)) = wanted else { return };
         running.last_rotten =
@@ -100,6 +117,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.marks.hit(Mark::ChunkFetchBegun);
         // Behind the newest one nothing can be sealed before it is whole again, or a later one takes its place.
         let repairs = rotten == Some((group, number)) && number + 1 < self.engine.next_chunk(group);
+        let peers = PeersInTurn::new(peers, running.chunk_senders.get(&group).copied());
         running.fetch = Some(ChunkFetch::new((group, number), repairs, peers));
         self.ask_for_piece(effects);
     }
@@ -141,8 +159,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return;
         }
         self.marks.hit(Mark::ChunkGoneAtPeer);
-        fetch.gone = Some(fetch.gone.map_or(gone.first, |first| first.min(gone.first)));
-        fetch.give_up_on_peer();
+        fetch.gone_at(from, gone.first);
         self.ask_for_piece(effects);
     }
 
@@ -161,10 +178,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         if fetch.length.is_none_or(|length| length < u64_of(fetch.file.len())) {
             self.marks.hit(Mark::PieceRefused);
-            fetch.begin_anew();
-            fetch.give_up_on_peer();
+            fetch.refuse();
         }
         if fetch.is_whole() {
+            running.chunk_senders.insert(fetch.group, from);
             self.take_whole_chunk(effects);
         } else {
             self.ask_for_piece(effects);
@@ -186,8 +203,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             group.tell_references(&mut self.engine);
         }
         if !self.engine.take_chunk_file(fetch.group, &file, fetch.skips, out) {
-            fetch.begin_anew();
-            fetch.give_up_on_peer();
+            fetch.refuse();
             running.fetch = Some(fetch);
             return self.ask_for_piece(effects);
         }
@@ -238,5 +254,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 }
 
+/// So long a chunk rests that nobody could give: several times what it took to find that out.
+const REST_IN_RESENDS: u64 = 16;
 /// Nobody gets more bytes along with the entry that is sought.
 const LOOK_UP_ROOM_MAX: u32 = 1 << 20;

@@ -10,6 +10,7 @@ use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Command, EventPlace, Halt, Held, Outcome, Schema, SideEffectId,
 };
 use crate::node::chunk_fetch::{ChunkGone, RequestChunk};
+use crate::node::digests::Digests;
 use crate::node::heartbeat::Heartbeat;
 use crate::node::transfer::RequestSnapshot;
 use crate::types::{Blob, ClientId, GroupId, MembershipChange, Nanos, NodeId, Op, RequestNumber, View};
@@ -196,6 +197,8 @@ pub enum Message {
     ChunkPiece(ChunkPiece),
     /// There is no such chunk any more.
     ChunkGone(ChunkGone),
+    /// What came of a log on the sender.
+    Digests(Digests),
 }
 
 notation_enum!(Message {
@@ -206,6 +209,7 @@ notation_enum!(Message {
     "request-chunk" => RequestChunk(request),
     "chunk-piece" => ChunkPiece(piece),
     "chunk-gone" => ChunkGone(gone),
+    "digests" => Digests(digests),
 });
 
 /// A client's request.
@@ -539,12 +543,20 @@ pub enum HaltReason {
         /// What is wrong with it.
         what: String,
     },
+    /// The same log came to other outcomes here than on a majority of the voters.
+    Diverged {
+        /// Whose log.
+        group: GroupId,
+        /// At this op or before it.
+        op: Op,
+    },
 }
 
 notation_enum!(HaltReason {
     "disk" => Disk { what },
     "config" => Config { what },
     "storage" => Storage { what },
+    "diverged" => Diverged { group, op },
 });
 
 /// The effects of steps, in order. A driver reuses the buffer.

@@ -4,7 +4,7 @@ mod orders;
 mod standstill;
 mod work;
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque, btree_map};
 use alloc::vec::Vec;
 
 use crate::consensus::vsr::{Beat, VsrNode};
@@ -15,11 +15,12 @@ use crate::kernel::{
     SideEffectManager, VsrAuthority,
 };
 use crate::node::chunk_cursor::ChunkCursor;
+use crate::node::digests::{Checkpoint, Comparison};
 use crate::node::door::{Answer, Effect, Effects, Reply, Request, Route};
 use crate::node::heartbeat::GroupBeat;
 use crate::node::queries::Queries;
 use crate::node::state_reads::StateReads;
-use crate::node::status::{GroupStatus, Role};
+use crate::node::status::{ArchiveRot, GroupStatus, Role};
 use crate::types::{
     ClientId, CommitIndex, EntryHeader, EntryKind, Epoch, GroupId, Hash, Mark, Marks, Monotonic, Nanos,
     NodeId, Op, Quorums, RequestNumber, Timestamp, u64_of, usize_of,
@@ -53,6 +54,9 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     /// So far the log's time was ahead of theirs.
     ahead: Nanos,
     pub chunk: ChunkCursor,
+    pub comparison: Comparison,
+    /// As of the last heartbeat.
+    pub archive_rot: Option<ArchiveRot>,
     pub queries: Queries<A>,
     pub side_effects: SideEffectManager,
     /// A buffer of attempts that begin.
@@ -63,6 +67,8 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     halted: Option<Halt>,
     /// Reads the state again that a panic spoilt.
     pub state_reads: Option<StateReads>,
+    /// It stands still, and its snapshot up to this op has rotted: only a peer has a state for it.
+    pub lost_snapshot: Option<Op>,
     /// What the log skips is known up to here.
     looked_to: Op,
     /// Operators that wait for what they ordered, by its entry.
@@ -81,6 +87,7 @@ impl<A: ChrApplication> Group<A> {
         Self {
             replica,
             arriving: Some(beats),
+            comparison: Comparison::new(checkpoint(&executor)),
             executor,
             queue: VecDeque::new(),
             waiting: BTreeMap::new(),
@@ -92,6 +99,7 @@ impl<A: ChrApplication> Group<A> {
             is_outvoted: false,
             ahead: Nanos::default(),
             chunk: ChunkCursor::default(),
+            archive_rot: None,
             queries: Queries::default(),
             side_effects: SideEffectManager::default(),
             attempts: Vec::new(),
@@ -99,6 +107,7 @@ impl<A: ChrApplication> Group<A> {
             executed: Vec::new(),
             halted: None,
             state_reads: None,
+            lost_snapshot: None,
             looked_to: Op::GENESIS,
             ordered: Vec::new(),
             met: Epoch::default(),
@@ -117,6 +126,11 @@ impl<A: ChrApplication> Group<A> {
     /// Whether the group takes no part yet.
     pub(in crate::node) fn is_arriving(&self) -> bool {
         self.arriving.is_some()
+    }
+
+    /// Whether it holds its outcomes against those of the voters. One that stands still says what is wrong with it already.
+    pub(in crate::node) fn compares_digests(&self) -> bool {
+        self.halted.is_none() && !self.is_arriving() && !self.replica.is_outside()
     }
 
     /// The group takes part from here on.
@@ -150,6 +164,7 @@ impl<A: ChrApplication> Group<A> {
         // Until a quorum knows this start it has heard too few clocks.
         if !self.is_arriving() {
             self.replica.judge_own_use(turn, !lacks_clock, disk_owes_since);
+            self.replica.judge_own_state(turn, self.lost_snapshot.is_some() && self.may_go_on());
         }
     }
 
@@ -260,22 +275,22 @@ impl<A: ChrApplication> Group<A> {
             return Some(Answer::Committed { op, outcome });
         }
         let is_waited_for =
-            self.waiting.get(&command.client).is_some_and(|(number, _)| *number == command.number);
-        if is_full && !is_waited_for && !self.executor.relieves(command) {
+            || self.waiting.get(&command.client).is_some_and(|(number, _)| *number == command.number);
+        if is_full && !is_waited_for() && !self.executor.relieves(command) {
             marks.hit(Mark::RefusedFull);
             return Some(Answer::Full);
         }
         // At the first heartbeat of a node the clocks of the others are still on their way: requests wait for them.
-        if self.beats_without_clock > 1 && !is_waited_for {
+        if self.beats_without_clock > 1 && !is_waited_for() {
             marks.hit(Mark::RefusedWithoutClock);
             return Some(Answer::NoTime);
         }
-        if self.keeps_too_much && !is_waited_for {
+        if self.keeps_too_much && !is_waited_for() {
             marks.hit(Mark::RefusedOverQuota);
             return Some(Answer::Busy);
         }
         let is_full = self.executor.outbox().is_full(limits.outbox_max, limits.outbox_bytes_max);
-        if is_full && !is_waited_for {
+        if is_full && !is_waited_for() {
             marks.hit(Mark::OutboxFull);
             return Some(Answer::Busy);
         }
@@ -387,6 +402,7 @@ impl<A: ChrApplication> Group<A> {
                 break;
             }
             self.replica.mark_applied();
+            self.comparison.applied(entry.header().timestamp(), checkpoint(&self.executor));
             let mut executed = core::mem::take(&mut self.executed);
             for done in executed.drain(..) {
                 self.answer(done, effects);
@@ -415,8 +431,15 @@ impl<A: ChrApplication> Group<A> {
         effects: &mut Effects,
         marks: &mut dyn Marks,
     ) {
-        let may_act = !is_mute && !self.is_arriving() && self.halted.is_none();
-        let token = VsrAuthority::token(&self.replica).filter(|_| may_act);
+        let may_act = !is_mute && !self.is_arriving();
+        let mut token = VsrAuthority::token(&self.replica).filter(|_| may_act);
+        if self.halted.is_some() {
+            // It will go on under the same token: a lease that it forgot now would be granted a second time.
+            if token == self.side_effects.token() {
+                return;
+            }
+            token = None;
+        }
         let of = (self.executor.init(), self.executor.outbox());
         self.side_effects.attend(when, token, of, &mut self.attempts, marks);
         let group = self.id();
@@ -434,15 +457,16 @@ impl<A: ChrApplication> Group<A> {
     /// Takes a state that goes on where the replica is.
     pub(in crate::node) fn take_executor(&mut self, mut executor: Executor<A>) {
         self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
+        self.comparison = Comparison::new(checkpoint(&executor));
         (self.executor, self.halted, self.state_reads) = (executor, None, None);
     }
 
     fn answer(&mut self, done: Executed, effects: &mut Effects) {
         let Executed { client, number, op, outcome } = done;
-        if let Some((waits_for, route)) = self.waiting.get(&client).copied()
-            && waits_for == number
+        if let btree_map::Entry::Occupied(waiting) = self.waiting.entry(client)
+            && waiting.get().0 == number
         {
-            self.waiting.remove(&client);
+            let (_, route) = waiting.remove();
             let reply = self.reply(client, number, Answer::Committed { op, outcome });
             effects.push(Effect::Reply { route, reply });
         }
@@ -511,11 +535,13 @@ impl<A: ChrApplication> Group<A> {
             is_outvoted: self.is_outvoted,
             ahead: self.ahead,
             missing: self.replica.missing(),
+            archive_rot: self.archive_rot,
             halted: self.halted.as_ref().map(|halt| halt.place),
             schema: self.executor.schema(),
             side_effects: u64_of(self.executor.outbox().len()),
             oldest_side_effect: self.executor.outbox().oldest(),
             dead: u64_of(self.executor.outbox().dead().len()),
+            differs_at: self.comparison.differs_at(),
             applied_digest: self.executor.digest(),
         }
     }
@@ -524,4 +550,8 @@ impl<A: ChrApplication> Group<A> {
     pub(in crate::node) fn discards(&self) -> &BTreeMap<Discard, u64> {
         &self.discards
     }
+}
+
+fn checkpoint<A: ChrApplication>(executor: &Executor<A>) -> Checkpoint {
+    Checkpoint { op: executor.applied(), digest: executor.digest() }
 }

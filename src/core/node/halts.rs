@@ -5,31 +5,41 @@
 //! operator      -> Deed::Skip, to the primary -> an entry like any other, prepared, acknowledged, committed
 //! committed     -> the snapshot in force, read again from the disk, and the log behind it up to n - 1 -> n without the event
 //! ```
+//!
+//! Where that snapshot has rotted, one of a peer is fetched: who stands still has no state from which to write it again.
 
 use super::{Effects, Group, Life, Node};
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor, Halt};
 use crate::node::state_reads::StateReads;
-use crate::types::{GroupId, Marks, Op};
+use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Groups that may go on read their snapshot again, one chunk at a time; what was asked for and did not come is asked for
     /// again.
     pub(super) fn see_to_halted(&mut self, effects: &mut Effects) {
         for index in 0..self.groups().len() {
-            let group = &self.groups()[index];
-            if group.may_go_on() {
-                self.read_state(group.id(), effects);
+            let Life::Running(running) = &mut self.life else { return };
+            let group = &mut running.groups[index];
+            let id = group.id();
+            // Who stands still for good may not even be able to read a peer's snapshot.
+            let waits = group.halted().is_some_and(|halt| halt.skippable);
+            let is_lost = waits && self.engine.is_snapshot_rotten(id);
+            group.lost_snapshot = is_lost.then(|| self.engine.saved(id));
+            if is_lost {
+                self.marks.hit(Mark::StateLacksSnapshot);
+            } else if group.may_go_on() || (waits && self.engine.saved(id) > group.replica.applied()) {
+                self.read_state(id, effects);
             }
         }
     }
 
     fn read_state(&mut self, id: GroupId, effects: &mut Effects) {
         let Some(name) = self.engine.snapshot(id) else {
-            // Nothing was saved yet, or what was has rotted: then a start fetches one from a peer.
             if let Some(group) = self.group(id).filter(|_| self.engine.saved(id) == Op::GENESIS) {
-                let executor = Executor::new(self.application.clone(), group.replica.init().clone());
-                self.go_on_from(id, executor, effects);
+                let init = group.replica.init();
+                let executor = Executor::new(self.application.clone(), init.clone());
+                self.go_on_from(id, (executor, init.genesis()), effects);
             }
             return;
         };
@@ -60,27 +70,26 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let payloads = core::mem::take(&mut reads.payloads);
         let init = group.replica.init().clone();
         let Some(body) = name.join(payloads) else { return };
-        if let Ok((executor, _)) = Executor::restore(self.application.clone(), init, &body) {
-            self.go_on_from(*id, executor, effects);
+        if let Ok(restored) = Executor::restore(self.application.clone(), init, &body) {
+            self.go_on_from(*id, restored, effects);
         }
     }
 
-    fn go_on_from(&mut self, id: GroupId, executor: Executor<A>, effects: &mut Effects) {
+    fn go_on_from(
+        &mut self,
+        id: GroupId,
+        (executor, last): (Executor<A>, EntryHeader),
+        effects: &mut Effects,
+    ) {
         let executor = executor.guarded(self.guard);
         let mut still: Option<Halt> = None;
         self.with_group(id, effects, |group, turn| {
-            still = group.come_back(executor, turn.marks).err();
+            still = group.come_back(turn, executor, last).err();
         });
         if let (Some(halt), Life::Running(running)) = (still, &mut self.life)
             && let Ok(index) = running.groups.binary_search_by_key(&id, Group::id)
         {
             running.groups[index].stand_still(halt, effects, &mut self.marks);
         }
-    }
-
-    fn group_mut(&mut self, id: GroupId) -> Option<&mut Group<A>> {
-        let Life::Running(running) = &mut self.life else { return None };
-        let index = running.groups.binary_search_by_key(&id, Group::id).ok()?;
-        Some(&mut running.groups[index])
     }
 }

@@ -9,6 +9,8 @@ mod archives;
 mod chunk_cursor;
 mod chunk_fetch;
 mod config;
+mod digests;
+mod divergence;
 mod door;
 mod group;
 mod halts;
@@ -18,6 +20,7 @@ mod journal_length;
 mod orders;
 mod peers_in_turn;
 mod queries;
+mod recovery;
 mod snapshots;
 mod state_reads;
 mod status;
@@ -26,11 +29,15 @@ mod tests;
 #[cfg(test)]
 mod tests_awaiting;
 #[cfg(test)]
+mod tests_divergence;
+#[cfg(test)]
 mod tests_membership;
 #[cfg(test)]
 mod tests_nonsense;
 #[cfg(test)]
 mod tests_notation;
+#[cfg(test)]
+mod tests_queries;
 #[cfg(test)]
 mod tests_side_effects;
 mod transfer;
@@ -40,14 +47,13 @@ mod writing_snapshot;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use chunk_fetch::ChunkFetch;
 pub use chunk_fetch::{ChunkGone, RequestChunk};
 pub use config::{NodeConfig, NodeConfigError, flush_bytes_least};
+pub use digests::{Checkpoint, Digests};
 pub use door::{
     About, Answer, Deed, Effect, Effects, Freshness, HaltReason, Input, Message, Order, Query, QueryAnswer,
     Reply, Request, Route, Wish, Work, WorkAnswer,
@@ -55,19 +61,19 @@ pub use door::{
 use group::Group;
 use heartbeat::Heartbeats;
 pub use heartbeat::{ClockBeat, GroupBeat, Heartbeat};
-pub use status::{GroupStatus, NodeStatus, Phase, Role};
+pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
 pub use transfer::RequestSnapshot;
 use transfer::Transfer;
 pub use writing_snapshot::SNAPSHOT_PIECE_BYTES_MAX;
 use writing_snapshot::WritingSnapshot;
 
-use crate::consensus::vsr::{Beat, VsrNode};
+use crate::consensus::vsr::Beat;
 pub use crate::consensus::{Discard, Limits, Timeouts};
 use crate::consensus::{SteadyClock, Turn, VsrMessage};
 use crate::engine::{
-    Amnesia, DiskDone, DiskOp, DiskOut, Engine, EngineError, EngineEvent, Opened, RecordName, RecoveredLog,
+    Amnesia, DiskDone, DiskOp, DiskOut, Engine, EngineError, EngineEvent, RecordName, RecoveredLog,
 };
-use crate::kernel::{ChrApplication, Executor, Guard, Halt, Pace};
+use crate::kernel::{ChrApplication, Guard, Halt, Pace};
 use crate::types::{
     Entry, GroupId, GroupInit, Incarnation, Mark, Marks, Membership, Monotonic, NoMarks, NodeId, Now, Op,
     Prng, Timestamp,
@@ -112,6 +118,10 @@ struct Running<A: ChrApplication> {
     /// The chunk of an archive that is being fetched, and how many were.
     fetch: Option<ChunkFetch>,
     fetches: usize,
+    /// Who sent the last one of each group, and is asked first for the next: a peer that is silent costs a timeout.
+    chunk_senders: BTreeMap<GroupId, NodeId>,
+    /// Chunks that nobody could give, and until when they leave the turn to others.
+    resting_chunks: BTreeMap<(GroupId, u64), Monotonic>,
     /// The last one is on its way to the disk: the next is asked for when it is there.
     keeps_fetched: bool,
     /// The last one of those that had rotted.
@@ -194,6 +204,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Input::Message { from, message: Message::ChunkGone(gone) } => {
                 self.on_chunk_gone(from, gone, effects)
             }
+            Input::Message { from, message: Message::Digests(digests) } => {
+                self.on_digests(from, digests, effects)
+            }
             // Who is mute commits nothing any more either.
             Input::Message { message: Message::Group { .. }, .. } if self.amnesia().is_some() => {}
             Input::Message { from, message: Message::Group { group, body } } => {
@@ -231,18 +244,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Life::Recovering | Life::Halted(_) => None,
             Life::Running(running) if self.wants_to_pump(running) => Some(self.now.monotonic),
             Life::Running(running) => {
-                let replicas = running.groups.iter().filter_map(|group| group.replica.deadline());
-                let wakeups = running.groups.iter().filter_map(|group| self.wakeup_deadline(running, group));
-                let pace = pace(&self.config);
-                let side_effects =
-                    running.groups.iter().filter_map(|group| group.side_effects.deadline(pace));
-                replicas
-                    .chain(wakeups)
-                    .chain(side_effects)
-                    .chain(self.engine.deadline())
-                    .chain(running.writing.as_ref().map(WritingSnapshot::due))
-                    .chain([running.next_beat])
-                    .min()
+                let writing = running.writing.as_ref().map(WritingSnapshot::due);
+                let mut due = Monotonic::sooner(self.engine.deadline(), writing);
+                for group in &running.groups {
+                    due = Monotonic::sooner(due, group.replica.deadline());
+                    due = Monotonic::sooner(due, self.wakeup_deadline(running, group));
+                    if group.halted().is_none() {
+                        due = Monotonic::sooner(due, group.side_effects.deadline(pace(&self.config)));
+                    }
+                }
+                Monotonic::sooner(due, Some(running.next_beat))
             }
         }
     }
@@ -343,6 +354,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         groups.binary_search_by_key(&id, Group::id).ok().map(|index| &groups[index])
     }
 
+    fn group_mut(&mut self, id: GroupId) -> Option<&mut Group<A>> {
+        let Life::Running(running) = &mut self.life else { return None };
+        let index = running.groups.binary_search_by_key(&id, Group::id).ok()?;
+        Some(&mut running.groups[index])
+    }
+
     fn on_timeout(&mut self, effects: &mut Effects) {
         match &self.life {
             Life::Unborn => {
@@ -379,6 +396,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     self.fill_gaps(effects);
                     self.copy_forward(effects);
                     self.keep_disk(effects);
+                    self.ask_for_digests(effects);
                 }
                 if matches!(self.life, Life::Running(_)) {
                     self.write_snapshot_on(effects);
@@ -444,95 +462,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 RecordName::Truncation(..) => {}
             }
         }
-    }
-
-    /// The disk was read: the node takes part from here on.
-    fn run(&mut self, mut opened: Opened, effects: &mut Effects) {
-        let me = self.config.node;
-        let mut groups = Vec::new();
-        let mut waiting = BTreeMap::new();
-        let mut peers = BTreeSet::new();
-        for init in opened.identity.groups {
-            peers.extend(&init.voters);
-            let log = opened.logs.remove(&init.group).unwrap_or_default();
-            if let Some(at_least) = opened.lost.remove(&init.group) {
-                let last = VsrNode::last_membership(&init, &log);
-                if last.members().all(|member| member == me) {
-                    let what = format!(
-                        "group {}: its snapshot, which goes up to op {at_least}, is not as it was written, and no other node is a \
-                         member that could have one",
-                        init.group
-                    );
-                    return self.halt(HaltReason::Storage { what }, effects);
-                }
-                let members: BTreeSet<NodeId> = init.voters.iter().copied().chain(last.members()).collect();
-                peers.extend(&members);
-                waiting.insert(init.group, Waiting { init, members, log, at_least, beats: BTreeMap::new() });
-                continue;
-            }
-            let snapshot = opened.snapshots.remove(&init.group);
-            match self.recover_group(init, snapshot, log, BTreeMap::new()) {
-                Ok(group) => {
-                    let membership = group.replica.membership();
-                    peers.extend(membership.members().chain(membership.former.iter().copied()));
-                    groups.push(group);
-                }
-                Err(what) => return self.halt(HaltReason::Storage { what }, effects),
-            }
-        }
-        peers.remove(&me);
-        let noted = |peer| (peer, opened.witnessed.get(&peer).copied().unwrap_or_default());
-        let heartbeats = Heartbeats::new(opened.boot, peers.into_iter().map(noted));
-        let running = Running {
-            groups,
-            waiting,
-            writing: None,
-            transfer: None,
-            fetch: None,
-            fetches: 0,
-            keeps_fetched: false,
-            last_rotten: Default::default(),
-            heartbeats,
-            next_beat: self.now.monotonic,
-            amnesia: opened.amnesia,
-        };
-        self.life = Life::Running(Box::new(running));
-        self.let_groups_arrive(effects);
-    }
-
-    /// A group as its snapshot and its journal tell it.
-    fn recover_group(
-        &mut self,
-        init: GroupInit,
-        snapshot: Option<Bytes>,
-        log: RecoveredLog,
-        beats: BTreeMap<NodeId, Beat>,
-    ) -> Result<Group<A>, String> {
-        let named = |error: &dyn ToString| format!("group {}: {}", init.group, error.to_string());
-        let application = self.application.clone();
-        let (executor, last) = match snapshot {
-            Some(bytes) => {
-                self.marks.hit(Mark::SnapshotRestored);
-                Executor::restore(application, init.clone(), &bytes).map_err(|error| named(&error))?
-            }
-            None => (Executor::new(application, init.clone()), init.genesis()),
-        };
-        let executor = executor.guarded(self.guard);
-        let base = (last, executor.membership().clone());
-        let replica = VsrNode::recover(init.clone(), self.config.node, base, &log, &mut self.marks)
-            .map_err(|error| named(&error))?;
-        Ok(Group::new(replica, executor, beats))
-    }
-
-    /// A group has its snapshot again.
-    fn add_group(&mut self, group: Group<A>, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
-        let id = group.id();
-        let Err(index) = running.groups.binary_search_by_key(&id, Group::id) else {
-            panic!("group {id} takes part already");
-        };
-        running.groups.insert(index, group);
-        self.let_groups_arrive(effects);
     }
 
     fn halt(&mut self, reason: HaltReason, effects: &mut Effects) {

@@ -27,6 +27,15 @@ impl PeersInTurn {
         self.peers.contains(&peer)
     }
 
+    pub(in crate::node) fn all(&self) -> &[NodeId] {
+        &self.peers
+    }
+
+    /// The next request goes to this one.
+    pub(in crate::node) fn turn_to(&mut self, peer: NodeId) {
+        self.attempts = self.peers.iter().position(|known| *known == peer).unwrap_or(self.attempts);
+    }
+
     /// Whom to ask now; `None` when there is nobody.
     pub(in crate::node) fn ask(&mut self, now: Monotonic) -> Option<NodeId> {
         let peer = *self.peers.get(self.attempts % self.peers.len().max(1))?;

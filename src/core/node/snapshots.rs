@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::transfer::{CHUNKS_AT_ONCE, RequestSnapshot, Transfer};
 use super::writing_snapshot::WritingSnapshot;
-use super::{Effects, HaltReason, Life, Message, Node};
+use super::{Effects, HaltReason, Life, Message, Node, Running};
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor};
-use crate::types::{EntryHeader, GroupId, Mark, Marks, NodeId, Op};
+use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Whether what a group holds here concerns `node`.
@@ -100,7 +100,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let coming = self.engine.incoming(0);
         let is_another = coming.is_some_and(|(group, name, _)| (group, name) != (chunk.group, chunk.name));
-        let result = if is_another && transfer.takes_another() {
+        let begins_anew = is_another && transfer.takes_another();
+        let result = if begins_anew {
+            transfer.peers.turn_to(from);
             out.marks.hit(Mark::TransferBegunAnew);
             self.engine.forsake_incoming(out).map(|()| false)
         } else {
@@ -110,7 +112,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
         match result {
             Err(error) => self.halt_over(error, effects),
-            Ok(_) if is_over => self.ask_for_snapshot(effects),
+            Ok(_) if is_over || begins_anew => self.ask_for_snapshot(effects),
             Ok(_) => {}
         }
     }
@@ -127,9 +129,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             return;
         }
-        let Some(group) = self.group(id) else { return };
-        let (application, init) = (self.application.clone(), group.replica.init().clone());
-        match Executor::restore(application, init, &body) {
+        let Some(group) = self.group_mut(id) else { return };
+        group.lost_snapshot = None;
+        let init = group.replica.init().clone();
+        match Executor::restore(self.application.clone(), init, &body) {
             Ok((executor, last)) => {
                 let executor = executor.guarded(self.guard);
                 self.with_group(id, effects, |group, turn| group.install(turn, executor, last));
@@ -143,16 +146,31 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Begins to fetch a snapshot when one is lacking, asks again, and ends it when it is not needed any more.
     pub(super) fn see_to_transfer(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &self.life else { return };
-        if let Some(transfer) = &running.transfer {
-            if running.lacks(transfer.group, transfer.at_least) {
-                if transfer.peers.is_overdue(self.now.monotonic, self.config.timeouts.resend) {
-                    self.ask_somebody_else(effects);
-                }
-                return;
-            }
+        let Some(transfer) = &running.transfer else { return self.begin_transfer(None, effects) };
+        if !running.lacks(transfer.group, transfer.at_least) {
             self.end_transfer(effects);
+            return self.begin_transfer(None, effects);
         }
-        self.begin_transfer(effects);
+        if !transfer.peers.is_overdue(self.now.monotonic, self.config.timeouts.resend) {
+            return;
+        }
+        // Groups take turns by their numbers.
+        let others = running.wanted().filter(|(group, ..)| *group != transfer.group);
+        let next = others.min_by_key(|(group, ..)| (*group < transfer.group, *group));
+        if next.is_some() && self.is_hopeless(running, transfer) {
+            self.marks.hit(Mark::TransferGivesWay);
+            self.end_transfer(effects);
+            return self.begin_transfer(next, effects);
+        }
+        self.ask_somebody_else(effects);
+    }
+
+    /// Whether nobody gives the snapshot. What has come of one is not given up while any of its peers is heard: this disk may be slow.
+    fn is_hopeless(&self, running: &Running<A>, transfer: &Transfer) -> bool {
+        let is_lately = |at: &Monotonic| self.now.monotonic.since(*at) < self.config.timeouts.abdicate;
+        let is_heard = |peer| running.heartbeats.heard().get(peer).is_some_and(is_lately);
+        transfer.is_in_vain()
+            && (self.engine.incoming(0).is_none() || !transfer.peers.all().iter().any(is_heard))
     }
 
     fn end_transfer(&mut self, effects: &mut Effects) {
@@ -166,19 +184,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Fetches first what was being fetched before a start, then what a group cannot run without, then what peers have let
-    /// go of.
-    fn begin_transfer(&mut self, effects: &mut Effects) {
+    /// Unless it is the turn of `next`, fetches first what was being fetched before a start.
+    fn begin_transfer(&mut self, next: Option<Wanted>, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let me = self.config.node;
         let coming = self.engine.incoming(0).map(|(group, name, _)| (group, name.op, None));
         let coming = coming.filter(|(group, op, _)| running.lacks(*group, *op));
-        let waiting = running.waiting.iter().map(|(id, waiting)| (*id, waiting.at_least, None)).next();
-        let lagging = running.groups.iter().find_map(|group| {
-            let (peer, to) = group.replica.needs_snapshot()?;
-            Some((group.id(), to, Some(peer)))
-        });
-        let Some((id, at_least, first)) = coming.or(waiting).or(lagging) else { return };
+        let Some((id, at_least, first)) = next.or(coming).or_else(|| running.wanted().next()) else { return };
         let mut peers = running.peers(id, me);
         // Who joins may hear of it from a member that it does not know as one yet.
         peers.extend(first.filter(|first| !peers.contains(first)));
@@ -211,11 +223,25 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 }
 
-impl<A: ChrApplication> super::Running<A> {
+/// A group, the op that its snapshot is to cover at least, and who is known to have one.
+type Wanted = (GroupId, Op, Option<NodeId>);
+
+impl<A: ChrApplication> Running<A> {
+    /// First the snapshots that groups cannot run without, then those in the place of what peers have let go of.
+    fn wanted(&self) -> impl Iterator<Item = Wanted> {
+        let waiting = self.waiting.iter().map(|(id, waiting)| (*id, waiting.at_least, None));
+        let halted = self.groups.iter().filter_map(|group| Some((group.id(), group.lost_snapshot?, None)));
+        waiting.chain(halted).chain(self.groups.iter().filter_map(|group| {
+            let (peer, to) = group.replica.needs_snapshot()?;
+            Some((group.id(), to, Some(peer)))
+        }))
+    }
+
     /// Whether a group has no state here, or one of less than `op`.
     fn lacks(&self, group: GroupId, op: Op) -> bool {
         let known = self.groups.binary_search_by_key(&group, super::Group::id);
-        known.map_or(self.waiting.contains_key(&group), |index| self.groups[index].replica.applied() < op)
+        let lacks = |group: &super::Group<A>| group.lost_snapshot.is_some() || group.replica.applied() < op;
+        known.map_or(self.waiting.contains_key(&group), |index| lacks(&self.groups[index]))
     }
 
     /// The members of a group, but for `me`.

@@ -1,6 +1,7 @@
 //! What a node tells an operator, and an oracle, about itself.
 
 use alloc::vec::Vec;
+use core::fmt;
 
 use crate::engine::{Amnesia, Overlong};
 use crate::kernel::Schema;
@@ -28,6 +29,24 @@ pub struct NodeStatus {
     pub halted: Vec<(GroupId, Halt)>,
     /// Its disk is not what a peer knows that it was: the node says nothing, and must come back under another id.
     pub amnesia: Option<Amnesia>,
+}
+
+/// What has rotted of an archive.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum ArchiveRot {
+    /// The chunk of this number.
+    Chunk(u64),
+    /// An entry that is in no chunk yet.
+    Entry(Op),
+}
+
+impl fmt::Display for ArchiveRot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Chunk(number) => write!(f, "chunk {number}"),
+            Self::Entry(op) => write!(f, "op {op}"),
+        }
+    }
 }
 
 /// How far a node is.
@@ -82,6 +101,8 @@ pub struct GroupStatus {
     pub overlong: Option<Overlong>,
     /// It keeps too much of the journal, and takes no new commands until that is less.
     pub keeps_too_much: bool,
+    /// At this op or before it the log came to other outcomes on some voter than here.
+    pub differs_at: Option<Op>,
     /// No majority of its voters' clocks agrees, as far as it knows: it could prepare nothing.
     pub lacks_clock: bool,
     /// A majority of its voters' clocks agrees, and not with this node's.
@@ -90,6 +111,8 @@ pub struct GroupStatus {
     pub ahead: Nanos,
     /// The lowest op above `applied` whose payload is not here, if there is one: it is to come from a peer.
     pub missing: Option<Op>,
+    /// The first thing that its archive is to keep and that has rotted. Where no peer has it either, no learner comes to vote.
+    pub archive_rot: Option<ArchiveRot>,
     /// The event that the application could not execute: the replica stands still there.
     pub halted: Option<EventPlace>,
     /// The behaviour of its application that is in force.

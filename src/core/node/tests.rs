@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::builtin::{Builtin, BuiltinQuery, BuiltinView};
+use crate::builtin::Builtin;
 use crate::codec::{self, ByteWriter};
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{EngineConfig, FileId, Found, Identity, format};
@@ -16,8 +16,8 @@ use crate::kernel::{
     ApplyContext, Attempt, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
 use crate::node::{
-    About, Answer, Effect, Freshness, Input, Life, Limits, Node, NodeConfig, Query, QueryAnswer, Reply,
-    Request, Role, Route, Timeouts, WorkAnswer,
+    Answer, Effect, HaltReason, Input, Life, Limits, Node, NodeConfig, QueryAnswer, Reply, Request, Role,
+    Route, Timeouts, WorkAnswer,
 };
 use crate::register::{RegisterAnswer, RegisterCommand};
 use crate::types::{
@@ -73,11 +73,13 @@ pub(super) struct Cluster {
     pub(super) answers: Vec<(u64, QueryAnswer)>,
     pub(super) attempts: Vec<(usize, Attempt)>,
     pub(super) worked: Vec<(u64, WorkAnswer)>,
+    /// Nodes that stopped; none may while there is no list.
+    pub(super) halts: Option<Vec<(usize, HaltReason)>>,
     starts: u8,
 }
 
 impl Cluster {
-    fn new(count: u64) -> Self {
+    pub(super) fn new(count: u64) -> Self {
         Self::of("register", count)
     }
 
@@ -103,6 +105,7 @@ impl Cluster {
             answers: Vec::new(),
             attempts: Vec::new(),
             worked: Vec::new(),
+            halts: None,
             starts: 0,
         };
         for index in 0..cluster.nodes.len() {
@@ -142,7 +145,10 @@ impl Cluster {
                 Effect::Execute { attempt, .. } => self.attempts.push((index, attempt)),
                 Effect::Worked { number, answer, .. } => self.worked.push((number, answer)),
                 Effect::Meet { .. } => {}
-                Effect::Halt(reason) => panic!("node {} halted: {reason}", index + 1),
+                Effect::Halt(reason) => match &mut self.halts {
+                    Some(halts) => halts.push((index, reason)),
+                    None => panic!("node {} halted: {reason}", index + 1),
+                },
             }
         }
     }
@@ -206,91 +212,16 @@ impl Cluster {
     }
 }
 
-/// Asks a node for the value of a register.
-fn query(number: u64, key: &[u8], freshness: Freshness) -> Input {
-    let body = Blob::from(codec::encode(&BuiltinQuery::Value { key: Blob::from(key.to_vec()) }));
-    Input::Query {
-        route: Route(9),
-        query: Query { number, group: GROUP, about: About::State, body, freshness },
-    }
-}
-
-/// The value that an answer shows, and the op that it reflects.
-fn shown(answer: &QueryAnswer) -> Option<(u64, Option<Blob>)> {
-    let QueryAnswer::State { op, body } = answer else { return None };
-    let BuiltinView::Value(value) = codec::decode(body.as_slice()).ok()? else { return None };
-    Some((op.get(), value))
-}
-
-#[test]
-fn every_replica_answers_with_what_was_committed_before_it_was_asked() {
-    let mut cluster = Cluster::new(3);
-    cluster.run(1000);
-    let session = cluster.register(7);
-    let (key, value) = (Blob::from(b"k".to_vec()), Blob::from(b"v".to_vec()));
-    cluster.ask(command(7, session, 1, &RegisterCommand::Write { key, value: value.clone() }));
-    for node in 0..3 {
-        cluster.step(node, query(10 + crate::types::u64_of(node), b"k", Freshness::Linearizable));
-    }
-    cluster.run(20);
-    let answers = core::mem::take(&mut cluster.answers);
-    let mut numbers: Vec<u64> = answers.iter().map(|(number, _)| *number).collect();
-    numbers.sort_unstable();
-    assert_eq!(numbers, [10, 11, 12]);
-    assert!(answers.iter().all(|(_, answer)| shown(answer) == Some((2, Some(value.clone())))), "{answers:?}");
-}
-
-#[test]
-fn who_finds_no_quorum_answers_no_question_but_for_what_it_has() {
-    let mut cluster = Cluster::new(3);
-    cluster.run(1000);
-    let primary = cluster.primary().expect("there is a primary");
-    (0..3).filter(|node| *node != primary).for_each(|node| cluster.stop(node));
-    cluster.step(primary, query(1, b"k", Freshness::Linearizable));
-    cluster.step(primary, query(2, b"k", Freshness::Stale));
-    assert_eq!(cluster.answers.len(), 1, "what it has is told at once");
-    assert_eq!((cluster.answers[0].0, shown(&cluster.answers[0].1)), (2, Some((0, None))));
-    cluster.run(5000);
-    assert_eq!(cluster.answers[1..], [(1, QueryAnswer::Busy)]);
-}
-
-#[test]
-fn what_is_no_question_is_refused() {
-    let mut cluster = Cluster::new(1);
-    cluster.step(0, query(1, b"k", Freshness::Linearizable));
-    cluster.run(100);
-    for (number, group, freshness) in [
-        (2, GROUP, Freshness::Stale),
-        (3, GROUP, Freshness::Linearizable),
-        (4, GroupId::new(5), Freshness::Stale),
-    ] {
-        let query = Query { number, group, about: About::State, body: Blob::from(vec![1]), freshness };
-        cluster.step(0, Input::Query { route: Route(9), query });
-    }
-    cluster.step(0, query(5, b"k", Freshness::Linearizable));
-    cluster.run(1);
-    assert_eq!(
-        cluster.answers[..4],
-        [
-            (1, QueryAnswer::Busy),
-            (2, QueryAnswer::Malformed),
-            (3, QueryAnswer::Malformed),
-            (4, QueryAnswer::UnknownGroup)
-        ]
-    );
-    assert_eq!(shown(&cluster.answers[4].1), Some((0, None)), "a quorum of one is enough for one");
-}
-
-fn command(client: u128, session: SessionId, number: u64, body: &RegisterCommand) -> Command {
+pub(super) fn command(client: u128, session: SessionId, number: u64, body: &RegisterCommand) -> Command {
     let (client, number) = (ClientId::new(client), RequestNumber::new(number));
     Command { client, session, number, body: Blob::from(codec::encode(body)) }
 }
 
-fn write(value: &str) -> RegisterCommand {
+pub(super) fn write(value: &str) -> RegisterCommand {
     RegisterCommand::Write { key: text("k"), value: text(value) }
 }
 
-fn read() -> RegisterCommand {
+pub(super) fn read() -> RegisterCommand {
     RegisterCommand::Read { key: text("k") }
 }
 
@@ -367,6 +298,11 @@ fn the_session_used_least_recently_makes_room() {
     let answer = cluster.ask(command(2, second, 1, &read()));
     assert!(matches!(answer, Answer::Committed { outcome: Outcome::Evicted, .. }), "{answer}");
     assert_eq!(done(&cluster.ask(command(1, first, 2, &read()))), RegisterAnswer::Value(None));
+    // Who was evicted registers again, and what it sent in its old session stays refused.
+    let again = cluster.register(2);
+    let late = cluster.ask(command(2, second, 1, &write("late")));
+    assert!(matches!(late, Answer::Committed { outcome: Outcome::Evicted, .. }), "{late}");
+    assert_eq!(done(&cluster.ask(command(2, again, 1, &read()))), RegisterAnswer::Value(None));
 }
 
 #[test]

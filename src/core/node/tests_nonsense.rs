@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use super::tests_notation::messages;
 use super::{
-    ChunkGone, Effect, Heartbeat, Input, Life, Limits, Message, Node, NodeConfig, Phase, RequestChunk,
-    RequestSnapshot, Timeouts,
+    ChunkGone, Digests, Effect, Heartbeat, Input, Life, Limits, Message, Node, NodeConfig, Phase,
+    RequestChunk, RequestSnapshot, Timeouts,
 };
 use crate::builtin::Builtin;
 use crate::consensus::VsrMessage;
@@ -156,6 +156,7 @@ fn addressed(message: Message) -> Message {
         Message::RequestChunk(ask) => Message::RequestChunk(RequestChunk { group: GROUP, ..ask }),
         Message::ChunkPiece(piece) => Message::ChunkPiece(ChunkPiece { group: GROUP, ..piece }),
         Message::ChunkGone(gone) => Message::ChunkGone(ChunkGone { group: GROUP, ..gone }),
+        Message::Digests(digests) => Message::Digests(Digests { group: GROUP, ..digests }),
     }
 }
 

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
-    About, Answer, ChunkGone, ClockBeat, Deed, Effect, Freshness, GroupBeat, HaltReason, Heartbeat, Input,
-    Message, Order, Query, QueryAnswer, Reply, Request, RequestChunk, RequestSnapshot, Route, Wish, Work,
-    WorkAnswer,
+    About, Answer, Checkpoint, ChunkGone, ClockBeat, Deed, Digests, Effect, Freshness, GroupBeat, HaltReason,
+    Heartbeat, Input, Message, Order, Query, QueryAnswer, Reply, Request, RequestChunk, RequestSnapshot,
+    Route, Wish, Work, WorkAnswer,
 };
 use crate::codec::{CodecError, decode, encode, wire};
 use crate::consensus::{DoViewChange, SuffixEntry, VsrMessage};
@@ -202,6 +202,13 @@ pub(super) fn messages() -> impl Strategy<Value = Message> {
         (groups(), any::<u64>())
             .prop_map(|(group, first)| ChunkGone { group, first })
             .prop_map(Message::ChunkGone),
+        (groups(), any::<bool>(), numbers(Op::new), hashes())
+            .prop_map(|(group, asks, op, digest)| Digests {
+                group,
+                asks,
+                checkpoints: [Checkpoint { op, digest }].into()
+            })
+            .prop_map(Message::Digests),
     ]
     .boxed()
 }

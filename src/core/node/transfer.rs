@@ -32,6 +32,8 @@ notation_struct!("snapshot-wanted" => RequestSnapshot { group, at_least, name, c
 
 /// Chunks asked for at once.
 pub(in crate::node) const CHUNKS_AT_ONCE: usize = 4;
+/// After so many rounds of the peers other groups may have their turn.
+const ROUNDS_MAX: usize = 4;
 
 /// A snapshot that is being fetched.
 #[derive(Clone, Debug)]
@@ -70,6 +72,11 @@ impl Transfer {
     /// Whether nobody is left who has the snapshot that is coming.
     pub(in crate::node) fn takes_another(&self) -> bool {
         self.peers.were_asked_in_vain(1)
+    }
+
+    /// Whether all peers were asked several times, and nothing came.
+    pub(in crate::node) fn is_in_vain(&self) -> bool {
+        self.peers.were_asked_in_vain(ROUNDS_MAX)
     }
 
     /// A chunk came; whether it is the last of those asked for.

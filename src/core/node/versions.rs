@@ -13,7 +13,14 @@ use crate::consensus::VsrMessage;
 use crate::engine::{ChunkPiece, SnapshotChunk, Witnessed};
 use crate::types::{BootId, GroupId};
 
-/// A message, to be encoded as a version has it.
+impl Message {
+    /// Whether a version has words for it. What it has none for is not sent.
+    pub fn is_known_to(&self, version: ProtocolVersion) -> bool {
+        version >= ProtocolVersion::V4 || !matches!(self, Self::Digests(_))
+    }
+}
+
+/// A message, to be encoded as a version has it that knows it.
 #[derive(Clone, Copy, Debug)]
 pub struct Worded<'a>(pub ProtocolVersion, pub &'a Message);
 
@@ -21,8 +28,8 @@ impl Encode for Worded<'_> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
         let Self(version, message) = *self;
         match version {
-            ProtocolVersion::V1 => MessageV1::from(message.clone()).encode(encoder),
-            ProtocolVersion::V2 | ProtocolVersion::V3 => message.encode(encoder),
+            ProtocolVersion::V1 => MessageV1::try_from(message.clone())?.encode(encoder),
+            ProtocolVersion::V2 | ProtocolVersion::V3 | ProtocolVersion::V4 => message.encode(encoder),
         }
     }
 }
@@ -34,7 +41,7 @@ impl Encode for Worded<'_> {
 pub fn read_message(version: ProtocolVersion, bytes: &[u8]) -> Result<Message, CodecError> {
     match version {
         ProtocolVersion::V1 => codec::decode::<MessageV1>(bytes).map(Message::from),
-        ProtocolVersion::V2 | ProtocolVersion::V3 => codec::decode(bytes),
+        ProtocolVersion::V2 | ProtocolVersion::V3 | ProtocolVersion::V4 => codec::decode(bytes),
     }
 }
 
@@ -46,7 +53,7 @@ pub fn read_messages(version: ProtocolVersion, bytes: &[u8]) -> Result<Vec<Messa
     match version {
         ProtocolVersion::V1 => codec::decode::<Vec<MessageV1>>(bytes)
             .map(|messages| messages.into_iter().map(Message::from).collect()),
-        ProtocolVersion::V2 | ProtocolVersion::V3 => codec::decode(bytes),
+        ProtocolVersion::V2 | ProtocolVersion::V3 | ProtocolVersion::V4 => codec::decode(bytes),
     }
 }
 
@@ -77,9 +84,11 @@ struct HeartbeatV1 {
     groups: Vec<GroupBeat>,
 }
 
-impl From<Message> for MessageV1 {
-    fn from(message: Message) -> Self {
-        match message {
+impl TryFrom<Message> for MessageV1 {
+    type Error = error::EncodeError;
+
+    fn try_from(message: Message) -> Result<Self, Self::Error> {
+        Ok(match message {
             Message::Heartbeat(beat) => Self::Heartbeat(beat.into()),
             Message::Group { group, body } => Self::Group { group, body },
             Message::RequestSnapshot(request) => Self::RequestSnapshot(request),
@@ -87,7 +96,10 @@ impl From<Message> for MessageV1 {
             Message::RequestChunk(request) => Self::RequestChunk(request),
             Message::ChunkPiece(piece) => Self::ChunkPiece(piece),
             Message::ChunkGone(gone) => Self::ChunkGone(gone),
-        }
+            Message::Digests(_) => {
+                return Err(error::EncodeError::Other("protocol version 1 has no digests"));
+            }
+        })
     }
 }
 
@@ -143,11 +155,12 @@ mod tests {
     use crate::node::Message;
 
     /// Lines of a message in words, and what it is in bytes.
-    const GOLDEN: [(ProtocolVersion, &str); 3] = [
+    const GOLDEN: [(ProtocolVersion, &str); 4] = [
         (ProtocolVersion::V1, include_str!("versions/1.txt")),
         (ProtocolVersion::V2, include_str!("versions/2.txt")),
         // What is new in it is no message.
         (ProtocolVersion::V3, include_str!("versions/2.txt")),
+        (ProtocolVersion::V4, concat!(include_str!("versions/2.txt"), include_str!("versions/4.txt"))),
     ];
 
     fn hex(bytes: &[u8]) -> String {

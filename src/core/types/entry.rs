@@ -4,7 +4,7 @@
 //! 0    own hash        32  blake3 of bytes 32..176
 //! 32   parent hash     32  own hash of the entry one op below
 //! 64   payload hash    32  blake3 of the payload
-//! 96   snapshot id     32  of the previous snapshot, zero while there is none
+//! 96   zero            32
 //! 128  view            u64 in which the entry was first prepared; it never changes
 //! 136  op              u64
 //! 144  timestamp       u64 consensus time, ns
@@ -23,6 +23,7 @@ use crate::types::{Blob, GroupId, Hash, Op, Timestamp, View};
 
 /// Bytes of an entry's header.
 pub const ENTRY_HEADER_BYTES: usize = 176;
+const UNUSED: [u8; 32] = [0; 32];
 
 /// What an entry holds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -105,6 +106,9 @@ pub enum EntryError {
     /// View, op or timestamp is beyond what any running system counts to.
     #[error("a view, op or timestamp beyond 2^62")]
     OutOfRange,
+    /// Bytes that mean nothing to this build say something.
+    #[error("bytes 96 to 127 of an entry header are not zero")]
+    Unused,
     /// The kind is not one we know.
     #[error("unknown entry kind {code}")]
     Kind {
@@ -126,7 +130,6 @@ pub struct EntryHeader {
     hash: Hash,
     parent: Hash,
     payload_hash: Hash,
-    snapshot: Hash,
     view: View,
     op: Op,
     timestamp: Timestamp,
@@ -187,7 +190,7 @@ impl EntryHeader {
             self.hash.as_bytes(),
             self.parent.as_bytes(),
             self.payload_hash.as_bytes(),
-            self.snapshot.as_bytes(),
+            &UNUSED,
             &self.view.get().to_le_bytes(),
             &self.op.get().to_le_bytes(),
             &self.timestamp.as_nanos().to_le_bytes(),
@@ -214,11 +217,14 @@ impl EntryHeader {
         if Hash::of(reader.rest()) != hash {
             return Err(EntryError::HeaderHash);
         }
+        let (parent, payload_hash) = (Hash::from_bytes(reader.array()?), Hash::from_bytes(reader.array()?));
+        if reader.array()? != UNUSED {
+            return Err(EntryError::Unused);
+        }
         let header = Self {
             hash,
-            parent: Hash::from_bytes(reader.array()?),
-            payload_hash: Hash::from_bytes(reader.array()?),
-            snapshot: Hash::from_bytes(reader.array()?),
+            parent,
+            payload_hash,
             view: View::new(reader.u64()?),
             op: Op::new(reader.u64()?),
             timestamp: Timestamp::from_nanos(reader.u64()?),
@@ -250,9 +256,7 @@ impl EntryHeader {
         payload_bytes: u32,
     ) -> Self {
         let hash = Hash::ZERO;
-        let snapshot = Hash::ZERO;
-        let mut header =
-            Self { hash, parent, payload_hash, snapshot, view, op, timestamp, group, payload_bytes, kind };
+        let mut header = Self { hash, parent, payload_hash, view, op, timestamp, group, payload_bytes, kind };
         header.hash = Hash::of(&header.to_layout()[hash.as_bytes().len()..]);
         header
     }
@@ -319,6 +323,11 @@ impl Entry {
     /// The payload.
     pub fn payload(&self) -> &Bytes {
         &self.payload
+    }
+
+    /// The same, to be kept.
+    pub fn into_payload(self) -> Bytes {
+        self.payload
     }
 
     /// The slot.

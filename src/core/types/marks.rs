@@ -50,6 +50,7 @@ marks! {
     BlockUnreadable => "engine: block of the journal that cannot be read",
     ReadsDiffer => "engine: two reads of the journal differ",
     FlushRotten => "engine: flush without its head named by the next",
+    FlushBodySummed => "engine: body of a flush verified by its checksum",
     FlushBodyRotten => "engine: records lost from a flush's body",
     FlushLost => "engine: flush lost whole behind which another survived",
     EmptySegmentDropped => "engine: empty segment let go at a start",
@@ -81,6 +82,8 @@ marks! {
     // The node: archives.
     ChunkFetchBegun => "node: chunk of an archive asked for",
     ChunkAskedAgain => "node: chunk asked for again, of another peer",
+    DigestsCompared => "node: outcomes held against those of a voter",
+    TransferGivesWay => "node: a snapshot that nobody gives leaves the turn to another group",
     ChunkGoneAtPeer => "node: chunk wanted that a peer keeps no more",
     PieceRefused => "node: piece of a chunk refused",
     ChunkWaits => "node: whole chunk waits for another to be written",
@@ -170,6 +173,7 @@ marks! {
     // VSR: repair.
     EntriesAskedFor => "vsr: missing entries asked for",
     LogToldAgain => "vsr: view-change message repeated",
+    AskedForRotten => "vsr: asked for an entry that rotted under a snapshot",
     AskedForForgotten => "vsr: entries asked for that are forgotten",
     NothingToAnswer => "vsr: entries asked for that are not here",
     AnswerBoundByBytes => "vsr: answer with entries bounded by its bytes",
@@ -236,6 +240,8 @@ marks! {
     DiscardPrepared => "node: dead side effect discarded by an operator",
     SkipPrepared => "node: event skipped by an operator",
     StateRebuilt => "node: state rebuilt from the snapshot and the log",
+    StateLacksSnapshot => "node: group stands still, and its snapshot rotted",
+    StateFromAhead => "node: group that stood still goes on from a snapshot that is ahead of it",
     QueryGivenUp => "node: query refused, no quorum confirmed its index",
     QueryWaitsToBeApplied => "node: query that waits until its index is applied",
     RetryAnswered => "node: retry answered from its session",

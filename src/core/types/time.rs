@@ -59,6 +59,14 @@ nanoseconds!(
 );
 
 impl Monotonic {
+    /// The sooner of two deadlines, of which none is never.
+    pub fn sooner(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+        match (one, other) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            _ => one.or(other),
+        }
+    }
+
     /// The moment `span` later.
     pub const fn after(self, span: Nanos) -> Self {
         Self(self.0.saturating_add(span.0))

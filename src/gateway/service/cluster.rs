@@ -107,7 +107,7 @@ impl ClusterService for Api {
     }
 }
 
-type Steps = Pin<Box<dyn Stream<Item = Result<MembershipStep, Status>> + Send>>;
+pub(super) type Steps = Pin<Box<dyn Stream<Item = Result<MembershipStep, Status>> + Send>>;
 
 impl Api {
     fn steps(&self, wish: Wish, patience_ms: u32) -> Steps {

@@ -2,13 +2,17 @@
 //! a view.
 
 use chronon_core::types::GroupId;
-use tonic::{Request, Response, Status};
+use tokio_stream::StreamExt as _;
+use tonic::{Code, Request, Response, Status};
 
+use super::cluster::Steps;
 use super::convert::signed;
 use super::{Api, status};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::raft_service_server::RaftService;
 use crate::gateway::proto::cronos_db::transaction_service_server::TransactionService;
+use crate::gateway::proto::ext::cluster_service_server::ClusterService as _;
+use crate::gateway::proto::ext::{AddNodeRequest, RemoveNodeRequest};
 use crate::gateway::topics::Refused;
 use crate::server::status::GroupReport;
 
@@ -18,22 +22,30 @@ impl RaftService for Api {
         &self,
         request: Request<pb::RaftJoinRequest>,
     ) -> Result<Response<pb::RaftJoinResponse>, Status> {
-        let node = request.into_inner().node_id;
-        let error = format!(
-            "node {node:?} does not join by itself: an operator has it join with `chronon cluster add`"
-        );
-        Ok(Response::new(pb::RaftJoinResponse { error, ..pb::RaftJoinResponse::default() }))
+        let pb::RaftJoinRequest { node_id, address } = request.into_inner();
+        let added = async {
+            let wanted =
+                AddNodeRequest { node: node_number(&node_id)?, address, ..AddNodeRequest::default() };
+            self.add_node(Request::new(wanted)).await
+        };
+        let refusal = refusal_of(added.await).await?;
+        let first = self.0.topics.cluster.groups_of("events").first().copied();
+        let term = first.and_then(|group| self.group_report(group)).map_or(0, |report| signed(report.view));
+        let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
+        Ok(Response::new(pb::RaftJoinResponse { success, error, term }))
     }
 
     async fn leave(
         &self,
         request: Request<pb::RaftLeaveRequest>,
     ) -> Result<Response<pb::RaftLeaveResponse>, Status> {
-        let node = request.into_inner().node_id;
-        let error = format!(
-            "node {node:?} does not leave by itself: an operator has it leave with `chronon cluster remove`"
-        );
-        Ok(Response::new(pb::RaftLeaveResponse { success: false, error }))
+        let removed = async {
+            let node = node_number(&request.into_inner().node_id)?;
+            self.remove_node(Request::new(RemoveNodeRequest { node, ..RemoveNodeRequest::default() })).await
+        };
+        let refusal = refusal_of(removed.await).await?;
+        let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
+        Ok(Response::new(pb::RaftLeaveResponse { success, error }))
     }
 
     async fn status(
@@ -57,6 +69,26 @@ impl Api {
     /// How the node last said that its replica of a group is; none before it has recovered.
     pub(super) fn group_report(&self, group: GroupId) -> Option<GroupReport> {
         self.0.status.get().groups.into_iter().find(|report| report.group == group.get())
+    }
+}
+
+fn node_number(node_id: &str) -> Result<u64, Status> {
+    let why = || format!("node_id is {node_id:?}: a node id is a whole number from 1");
+    node_id.parse().map_err(|_| Status::invalid_argument(why()))
+}
+
+/// Waits for the last step. What is wrong with the request is for the answer to tell; what is wrong with the cluster is not.
+async fn refusal_of(steps: Result<Response<Steps>, Status>) -> Result<Option<String>, Status> {
+    let failure = match steps {
+        Ok(steps) => steps.into_inner().filter_map(Result::err).next().await,
+        Err(failure) => Some(failure),
+    };
+    let Some(failure) = failure else { return Ok(None) };
+    match failure.code() {
+        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition => {
+            Ok(Some(failure.message().to_owned()))
+        }
+        _ => Err(failure),
     }
 }
 

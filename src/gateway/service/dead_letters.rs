@@ -3,26 +3,44 @@
 use std::collections::BTreeMap;
 
 use chronon_core::events::{DeadView, EventsAnswer, EventsCommand, EventsQuery, EventsView};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, millis, signed};
 use super::{Api, status};
 use crate::gateway::proto::ext::dead_letter_service_server::DeadLetterService;
 use crate::gateway::proto::ext::{
-    DeadLetter, LetterName, ListDeadRequest, ListDeadResponse, ReviveRequest, ReviveResponse,
+    DeadLetter, GetDeadRequest, LetterName, ListDeadRequest, ListDeadResponse, RedriveProgress,
+    RedriveRequest, ReviveRequest, ReviveResponse,
 };
 use crate::gateway::topics::{Partition, Refused};
 
 #[tonic::async_trait]
 impl DeadLetterService for Api {
+    type RedriveMatchingStream = ReceiverStream<Result<RedriveProgress, Status>>;
+
     async fn list(&self, request: Request<ListDeadRequest>) -> Result<Response<ListDeadResponse>, Status> {
         let listed = self.list_dead(request.into_inner()).await;
         listed.map(Response::new).map_err(|error| status(&error))
     }
 
+    async fn get(&self, request: Request<GetDeadRequest>) -> Result<Response<DeadLetter>, Status> {
+        self.get_dead(request.into_inner()).await.map(Response::new).map_err(|error| status(&error))
+    }
+
     async fn redrive(&self, request: Request<ReviveRequest>) -> Result<Response<ReviveResponse>, Status> {
         let redrive = |topic, group, letters| EventsCommand::Redrive { topic, group, letters };
         self.revive(request.into_inner(), redrive).await
+    }
+
+    async fn redrive_matching(
+        &self,
+        request: Request<RedriveRequest>,
+    ) -> Result<Response<Self::RedriveMatchingStream>, Status> {
+        let (sender, receiver) = mpsc::channel(REPORTS_AHEAD);
+        tokio::spawn(self.clone().redrive_chosen(request.into_inner(), sender));
+        Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
     async fn discard(&self, request: Request<ReviveRequest>) -> Result<Response<ReviveResponse>, Status> {
@@ -60,6 +78,24 @@ impl Api {
         Ok(ListDeadResponse { letters, next_page: String::new() })
     }
 
+    async fn get_dead(&self, wanted: GetDeadRequest) -> Result<DeadLetter, Refused> {
+        let GetDeadRequest { topic, consumer_group: group, letter } = wanted;
+        let name = letter.ok_or_else(|| Refused::Invalid("letter is required".to_owned()))?;
+        let (partition, seq) = (self.partition_in(&topic, name.partition_id).await?, place(&name)?);
+        let dead = self.dead(&partition, &group, seq).await?.ok_or_else(|| unknown(&group))?;
+        let none =
+            || Refused::NotFound(format!("consumer group {group} has no dead letter {}:{seq}", partition.id));
+        let row = dead.into_iter().next().filter(|row| row.seq == seq).ok_or_else(none)?;
+        self.letter(&partition, row).await
+    }
+
+    /// Topics share groups: the partition of another one would lead to letters of this one that nobody has named.
+    async fn partition_in(&self, topic: &str, id: i32) -> Result<Partition, Refused> {
+        let known = self.0.topics.existing(topic).await?;
+        let found = self.0.topics.partitions(&known).into_iter().find(|partition| partition.id == id);
+        found.ok_or_else(|| Refused::NotFound(format!("topic {topic} has no partition {id}")))
+    }
+
     /// With its event.
     async fn letter(&self, partition: &Partition, row: DeadView) -> Result<DeadLetter, Refused> {
         let event = self.0.payloads.get(partition.group, row.stored).await?;
@@ -73,7 +109,7 @@ impl Api {
     }
 
     /// Dead letters of a partition from this place on, as many as it tells at once; none where there is no such consumer group.
-    async fn dead(
+    pub(super) async fn dead(
         &self,
         partition: &Partition,
         group: &str,
@@ -133,20 +169,22 @@ impl Api {
     ) -> Result<u32, Refused> {
         let mut by_partition: BTreeMap<i32, Vec<u64>> = BTreeMap::new();
         for letter in letters {
-            let seq = u64::try_from(letter.ready_seq)
-                .map_err(|_| Refused::Invalid(format!("no letter is at {}", letter.ready_seq)))?;
-            by_partition.entry(letter.partition_id).or_default().push(seq);
+            by_partition.entry(letter.partition_id).or_default().push(place(letter)?);
         }
         let mut count = 0;
         for (id, letters) in by_partition {
-            let partition = self.0.topics.partition(id).await?;
+            let partition = self.partition_in(topic, id).await?;
             let command = command(topic.to_owned(), group.to_owned(), letters);
             count += self.revive_in(&partition, &command).await?;
         }
         Ok(count)
     }
 
-    async fn revive_in(&self, partition: &Partition, command: &EventsCommand) -> Result<u32, Refused> {
+    pub(super) async fn revive_in(
+        &self,
+        partition: &Partition,
+        command: &EventsCommand,
+    ) -> Result<u32, Refused> {
         match self.0.topics.command(partition, command).await? {
             (_, EventsAnswer::Revived(revived)) => Ok(revived),
             (_, other) => Err(Refused::Unavailable(format!("letters were answered with {other:?}"))),
@@ -154,7 +192,13 @@ impl Api {
     }
 }
 
-fn unknown(group: &str) -> Refused {
+/// Where a letter stands in the ready sequence.
+fn place(letter: &LetterName) -> Result<u64, Refused> {
+    u64::try_from(letter.ready_seq)
+        .map_err(|_| Refused::Invalid(format!("no letter is at {}", letter.ready_seq)))
+}
+
+pub(super) fn unknown(group: &str) -> Refused {
     Refused::NotFound(format!("no such consumer group: {group}"))
 }
 
@@ -170,3 +214,5 @@ fn read_page(page: &str) -> Result<Option<(i32, u64)>, Refused> {
 
 /// Letters that one answer tells.
 const ROWS: usize = 1000;
+/// Reports of a redrive that wait to be sent.
+const REPORTS_AHEAD: usize = 16;

@@ -29,6 +29,12 @@ impl Api {
         Ok(endpoints.find(|endpoint| endpoint.name == name).cloned())
     }
 
+    /// Whether this node may not post there. That is no reason to refuse the endpoint: nodes are configured one by one, and a backup
+    /// is restored whole.
+    fn forbids(&self, Endpoint { target, .. }: &Endpoint) -> bool {
+        !target.starts_with(TOPIC_SCHEME) && !self.0.poster.allows(target)
+    }
+
     /// The group of an endpoint, or one that is left of an earlier endpoint of this name, is to behave as the endpoint says.
     async fn alter_group_of(&self, endpoint: &Endpoint, partition: &Partition) -> Result<(), Refused> {
         let GroupOptions { ack_timeout, attempts_max, rest, rest_max, .. } = endpoint.group_options();
@@ -67,7 +73,7 @@ impl EffectService for Api {
                 let make = EventsCommand::MakeGroup { topic: topic.clone(), group, options };
                 self.0.topics.command(&partition, &make).await?;
             }
-            Ok(told(&topic, &endpoint))
+            Ok(ext::Endpoint { forbidden: self.forbids(&endpoint), ..told(&topic, &endpoint) })
         };
         set.await.map(Response::new).map_err(|error: Refused| status(&error))
     }
@@ -98,7 +104,11 @@ impl EffectService for Api {
                 let of_it = said().filter(|(_, of)| of.topic == known.name && of.endpoint == endpoint.name);
                 let worst = of_it.max_by_key(|(_, of)| (of.breaker, of.failures));
                 let breaker = worst.map(|(node, of)| breaker(node, of)).unwrap_or_default();
-                ext::Endpoint { breaker: Some(breaker), ..told(&known.name, endpoint) }
+                ext::Endpoint {
+                    breaker: Some(breaker),
+                    forbidden: self.forbids(endpoint),
+                    ..told(&known.name, endpoint)
+                }
             })
         });
         Ok(Response::new(ListEndpointsResponse { endpoints: endpoints.collect() }))
@@ -216,6 +226,7 @@ pub(super) fn told(topic: &str, endpoint: &Endpoint) -> ext::Endpoint {
         rate_per_s: Some(endpoint.rate),
         breaker_failures: Some(endpoint.failures_max),
         breaker: None,
+        forbidden: false,
     }
 }
 

@@ -16,6 +16,7 @@ mod membership;
 mod partitions;
 mod pull;
 mod recurring;
+mod redrive;
 mod replay;
 mod replication;
 mod restore;

@@ -106,7 +106,8 @@ impl PartitionService for Api {
     async fn compact(&self, request: Request<CompactRequest>) -> Result<Response<CompactResponse>, Status> {
         let found = self.0.topics.partition(request.into_inner().partition_id).await;
         found.map_err(|error| status(&error))?;
-        let error = "a node frees the segments of its journal by itself, once snapshots and archives cover what is in them";
+        let error = "a node frees the segments of its journal by itself, once snapshots and archives cover what is in them; \
+                     RunRetention lets go of events";
         Ok(Response::new(CompactResponse { error: error.to_owned(), ..CompactResponse::default() }))
     }
 

@@ -2,17 +2,19 @@
 
 use std::cmp::Ordering;
 
-use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView};
+use chronon_core::events::{
+    Due, EventName, EventState, EventsAnswer, EventsCommand, EventsQuery, EventsView,
+};
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, signed};
 use super::{Api, status};
-use crate::gateway::proto::cronos_db::PublishResponse;
+use crate::gateway::proto::cronos_db::{Event, PublishResponse};
 use crate::gateway::proto::ext::schedule_service_server::ScheduleService;
 use crate::gateway::proto::ext::{
     BackfillRequest, BackfillResponse, CancelRequest, ChangeResponse, DeleteRecurringResponse,
-    ListRecurringRequest, ListRecurringResponse, ListScheduledRequest, ListScheduledResponse, Recurring,
-    RecurringRequest, RescheduleRequest, SetRecurringRequest,
+    GetEventRequest, ListRecurringRequest, ListRecurringResponse, ListScheduledRequest,
+    ListScheduledResponse, Recurring, RecurringRequest, RescheduleRequest, SetRecurringRequest,
 };
 use crate::gateway::topics::Refused;
 
@@ -49,6 +51,23 @@ impl ScheduleService for Api {
             Ok(ListScheduledResponse { events, next_page: next_page.unwrap_or_default() })
         };
         listed.await.map(Response::new).map_err(|error: Refused| status(&error))
+    }
+
+    async fn get(&self, request: Request<GetEventRequest>) -> Result<Response<Event>, Status> {
+        let GetEventRequest { topic, message_id, partition_key } = request.into_inner();
+        let name = EventName { partition_key, message_id };
+        let found = async {
+            let (partition, view) = self.find_event(&topic, &name).await?.ok_or_else(|| unknown(&name))?;
+            let (EventState::Scheduled, Some((due_ms, stored))) = (view.state, view.open) else {
+                return Err(Refused::NotFound(format!(
+                    "event {} is not scheduled any more; `chronon event show` tells its fate",
+                    name.message_id
+                )));
+            };
+            let event = self.0.payloads.get(partition.group, stored).await?;
+            Ok(convert::event(&partition, view.offset, due_ms, event))
+        };
+        found.await.map(Response::new).map_err(|error| status(&error))
     }
 
     async fn set_recurring(
@@ -133,6 +152,14 @@ impl ScheduleService for Api {
         let reschedule = |topic: String| EventsCommand::Reschedule { topic, event: of_event, due };
         self.change(wanted.topic, event, reschedule).await
     }
+
+    async fn run_now(&self, request: Request<GetEventRequest>) -> Result<Response<ChangeResponse>, Status> {
+        let GetEventRequest { topic, message_id, partition_key } = request.into_inner();
+        let event = EventName { partition_key, message_id };
+        let of_event = event.clone();
+        let run = |topic: String| EventsCommand::Reschedule { topic, event: of_event, due: Due::In(0) };
+        self.change(topic, event, run).await
+    }
 }
 
 impl Api {
@@ -143,9 +170,7 @@ impl Api {
         command: impl FnOnce(String) -> EventsCommand,
     ) -> Result<Response<ChangeResponse>, Status> {
         let changed = async {
-            let found = self.find_event(&topic, &event).await?;
-            let unknown = || Refused::NotFound(format!("no such event is remembered: {}", event.message_id));
-            let (partition, _) = found.ok_or_else(unknown)?;
+            let (partition, _) = self.find_event(&topic, &event).await?.ok_or_else(|| unknown(&event))?;
             match self.0.topics.command(&partition, &command(topic.clone())).await? {
                 (_, EventsAnswer::Cancelled { offset }) => Ok((offset, 0)),
                 (_, EventsAnswer::Rescheduled { offset, due_ms }) => Ok((offset, due_ms)),
@@ -165,6 +190,10 @@ impl Api {
             Err(other) => Err(status(&other)),
         }
     }
+}
+
+fn unknown(event: &EventName) -> Refused {
+    Refused::NotFound(format!("no such event is remembered: {}", event.message_id))
 }
 
 /// The last event of the page before: when it is due, its partition, and its offset there.

@@ -24,6 +24,7 @@ pub struct GatewayMetrics {
     scheduled: Family<Labels, Gauge>,
     ready: Family<Labels, Gauge>,
     message_ids: Family<Labels, Gauge>,
+    dedup_window: Family<Labels, Gauge>,
     lag: Family<Labels, Gauge>,
     open: Family<Labels, Gauge>,
     dead: Family<Labels, Gauge>,
@@ -66,6 +67,8 @@ pub struct TopicTotals {
     pub ready: u64,
     /// Message ids that are remembered.
     pub message_ids: u64,
+    /// For how long, in the partition that forgets them first.
+    pub dedup_window: Duration,
 }
 
 /// How a consumer group stands, as the replicas of this node have it.
@@ -104,6 +107,7 @@ impl Default for GatewayMetrics {
             scheduled: Family::default(),
             ready: Family::default(),
             message_ids: Family::default(),
+            dedup_window: Family::default(),
             lag: Family::default(),
             open: Family::default(),
             dead: Family::default(),
@@ -145,6 +149,11 @@ impl GatewayMetrics {
         of_topics("topic_scheduled_events", "Events that are not due yet", &self.scheduled);
         of_topics("topic_ready_events", "Events that not every consumer group has settled", &self.ready);
         of_topics("topic_message_ids", "Message ids that are remembered", &self.message_ids);
+        of_topics(
+            "topic_dedup_window_seconds",
+            "For how long message ids are remembered: less than configured where there are too many",
+            &self.dedup_window,
+        );
         of_topics(
             "consumer_group_lag",
             "Events that are ready and that the group has not settled",
@@ -203,6 +212,7 @@ impl GatewayMetrics {
         self.scheduled.get_or_create(&labels).set(signed(totals.scheduled));
         self.ready.get_or_create(&labels).set(signed(totals.ready));
         self.message_ids.get_or_create(&labels).set(signed(totals.message_ids));
+        self.dedup_window.get_or_create(&labels).set(signed(totals.dedup_window.as_secs()));
     }
 
     /// How a consumer group stood when it was looked at.

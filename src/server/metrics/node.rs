@@ -18,6 +18,7 @@ pub(super) struct NodeMetrics {
     clock_outvoted: Gauge,
     clocks_disagree: Gauge,
     time_ahead: Seconds,
+    groups_differing: Gauge,
     starts: Gauge,
     peers_linked: Gauge,
     primary: Family<Labels, Gauge>,
@@ -48,6 +49,8 @@ impl NodeMetrics {
             Unit::Seconds,
             self.time_ahead.clone(),
         );
+        let differing = "Groups whose log came to other outcomes on some voter than here";
+        to.register("groups_differing", differing, self.groups_differing.clone());
         to.register("starts", "Starts of the node on this data directory", self.starts.clone());
         to.register("peers_linked", "Nodes to which there is a connection", self.peers_linked.clone());
         to.register("group_primary", "Whether the node leads the group", self.primary.clone());
@@ -71,6 +74,8 @@ impl NodeMetrics {
         self.clock_outvoted.set(report.is_outvoted().into());
         self.clocks_disagree.set(report.lacks_clock().into());
         self.time_ahead.set(report.ahead().as_secs_f64());
+        self.groups_differing
+            .set(report.groups.iter().map(|group| i64::from(group.differs_at.is_some())).sum());
         self.starts.set(signed(report.incarnation));
         self.peers_linked.set(report.peers.iter().map(|peer| i64::from(peer.linked)).sum());
         for group in &report.groups {

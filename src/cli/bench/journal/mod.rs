@@ -91,9 +91,11 @@ pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
             appends(EngineConfig::default(), None, u64::from(args.flushes), &mut durable)?;
         let what = format!("appends of 1 MiB, {} in flight; raw: as many, each durable", args.flushes);
         rows.push(row(what, Unit::BytesPerSecond, large));
-        let recovery = recovery(*backend, &directory)?;
-        let what = "recovery of the journal that this left, into memory that was used before".to_owned();
-        rows.push(row(what, Unit::BytesPerSecond, recovery));
+        let what =
+            "recovery of what this left, into memory that was used before; raw: into one MiB".to_owned();
+        rows.push(row(what, Unit::BytesPerSecond, recovery(*backend, &directory, raw::sequential_reads)?));
+        let what = "the same; raw: into memory that keeps it all".to_owned();
+        rows.push(row(what, Unit::BytesPerSecond, recovery(*backend, &directory, raw::kept_reads)?));
         std::fs::remove_dir_all(&directory)?;
         let long = EngineConfig {
             segment_bytes: LONG_SEGMENT_BYTES,
@@ -102,7 +104,7 @@ pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
         };
         let (large, directory) = appends(long, None, WAITING, &mut sequential)?;
         let what = format!(
-            "the same, {WAITING} waiting, in segments of {} MiB; raw: one at a time, a sync for 256 MiB",
+            "appends of 1 MiB, {WAITING} waiting, in segments of {} MiB; raw: one at a time, a sync for 256 MiB",
             LONG_SEGMENT_BYTES >> 20
         );
         rows.push(row(what, Unit::BytesPerSecond, large));
@@ -212,7 +214,8 @@ fn large_appends(
 }
 
 /// Appends 1 MiB after the other, `waiting` of which are not durable yet, until all of them are and all full chunks are archived; bytes
-/// a second. What waits while the disk is busy shares a flush, and a full one goes at once.
+/// a second. What waits while the disk is busy shares a flush, and a full one goes at once; a few go one by one, or the disk
+/// would have nothing to do while all of them are hashed.
 fn append_large(lone: &mut LoneEngine, wake: &Wake, waiting: u64, span: Duration) -> anyhow::Result<f64> {
     let payload = Bytes::from(vec![7; LARGE_BYTES]);
     let a_flush = u64::from(EngineConfig::default().flush_bytes_max) / LARGE_BYTES as u64;
@@ -222,7 +225,7 @@ fn append_large(lone: &mut LoneEngine, wake: &Wake, waiting: u64, span: Duration
         while appended < lone.durable().get() + waiting && !lone.lags() {
             lone.append(payload.clone())?;
             appended += 1;
-            if appended.is_multiple_of(a_flush) {
+            if waiting < a_flush || appended.is_multiple_of(a_flush) {
                 lone.flush();
             }
         }
@@ -249,7 +252,11 @@ fn wait_until(
 /// Bytes of the journal that a start goes through a second, and what reading them alone gives. Each start goes on behind the
 /// end that the one before has found. The allocator has the memory of earlier starts; a new process gets it from the system, which may take
 /// longer than all the rest.
-fn recovery(backend: Backend, directory: &Path) -> anyhow::Result<Paired> {
+fn recovery(
+    backend: Backend,
+    directory: &Path,
+    raw: fn(&[raw::Place]) -> anyhow::Result<f64>,
+) -> anyhow::Result<Paired> {
     let places = || {
         let place = |segment: InspectedSegment| {
             let path = DataDirectory::place(directory, FileId::Segment(segment.slot));
@@ -259,7 +266,7 @@ fn recovery(backend: Backend, directory: &Path) -> anyhow::Result<Paired> {
     };
     Paired::measure(
         STARTS,
-        || raw::sequential_reads(&places()?),
+        || raw(&places()?),
         || {
             let bytes: u64 = places()?.iter().map(|(_, place)| place.end - place.start).sum();
             let began = Instant::now();

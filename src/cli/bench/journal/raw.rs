@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use rustix::fs::OFlags;
 
 use crate::server::aligned::AlignedBuffer;
-use crate::server::ring::lay_together;
+use crate::server::ring::{Room, lay_together};
 
 /// A prewritten file that is written over, a piece after the other.
 pub(super) struct RawWrites {
@@ -73,8 +73,22 @@ impl RawWrites {
     }
 }
 
-/// Bytes a second of 1 MiB reads of these places, in order.
-pub(super) fn sequential_reads(places: &[(PathBuf, Range<u64>)]) -> anyhow::Result<f64> {
+/// Bytes of a file.
+pub(super) type Place = (PathBuf, Range<u64>);
+
+/// Bytes a second of reads of these places, in order, each of which is kept.
+pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
+    let (began, mut kept) = (Instant::now(), Vec::new());
+    for (path, place) in places {
+        let mut room = Room::new(usize::try_from(place.end - place.start)?);
+        room.fill(&open(OpenOptions::new().read(true), OFlags::DIRECT, path)?, place.start)?;
+        kept.push(room.into_bytes());
+    }
+    Ok(kept.iter().map(|read| read.len()).sum::<usize>() as f64 / began.elapsed().as_secs_f64())
+}
+
+/// The same, all into one MiB. That stays in the processor's cache, which a virtual disk is faster for.
+pub(super) fn sequential_reads(places: &[Place]) -> anyhow::Result<f64> {
     let mut piece = piece();
     let (began, mut bytes) = (Instant::now(), 0);
     for (path, place) in places {

@@ -14,6 +14,7 @@ use super::memory::Resident;
 #[derive(Debug)]
 pub(super) struct Alone {
     set_ns: f64,
+    set_in_batches_ns: f64,
     cancel_ns: f64,
     reschedule_ns: f64,
     expire_ns: f64,
@@ -38,13 +39,11 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
     let mut draw = |from: u64, count: u64| -> Vec<Timer> {
         (from..from + count).map(|offset| (drawn.due_ms(), offset)).collect()
     };
-    let (first, more) = (draw(0, pending), draw(pending, changed));
+    let (first, more) = (draw(0, pending), draw(pending, 2 * changed));
     let later = draw(0, changed);
     let before = Resident::now()?;
     let mut timers = Timers::default();
-    for (due_ms, offset) in &first {
-        timers.set(*due_ms, *offset);
-    }
+    timers.set_all(&first);
     let resident_bytes = Resident::now()?.since(before);
     // Twice as many as are cancelled: those of even places are cancelled, and the others put off.
     let chosen: Vec<Timer> = Drawn::new()
@@ -53,11 +52,16 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
         .filter_map(|place| first.get(usize::try_from(place).ok()?).copied())
         .collect();
     let each = |began: Instant| began.elapsed().as_nanos() as f64 / changed as f64;
-    let began = Instant::now();
-    for (due_ms, offset) in &more {
-        timers.set(*due_ms, *offset);
+    // By turns: leaves fill up together, so it costs more to add to some numbers of timers than to others.
+    let (mut set_ns, mut set_in_batches_ns) = (0.0, 0.0);
+    for (one_by_one, in_batches) in more.chunks(2 * TURN).map(|both| both.split_at(both.len() / 2)) {
+        let began = Instant::now();
+        one_by_one.iter().for_each(|(due_ms, offset)| timers.set(*due_ms, *offset));
+        set_ns += each(began);
+        let began = Instant::now();
+        timers.set_all(in_batches);
+        set_in_batches_ns += each(began);
     }
-    let set_ns = each(began);
     let (cancelled, put_off) = chosen.split_at(chosen.len() / 2);
     let began = Instant::now();
     let done = cancelled.iter().filter(|(due_ms, offset)| timers.cancel(*due_ms, *offset)).count();
@@ -76,21 +80,20 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
     let expire_ns = each(began);
     let changed = usize::try_from(changed)?;
     anyhow::ensure!(
-        done == changed
-            && put_off == changed
-            && expired == changed
-            && timers.pending() == pending - u64::try_from(changed)?,
+        done == changed && put_off == changed && expired == changed && timers.pending() == pending,
         "of {changed}, {done} were cancelled, {put_off} put off, {expired} expired"
     );
-    let alone = Alone { set_ns, cancel_ns, reschedule_ns, expire_ns, pending, resident_bytes };
+    let alone =
+        Alone { set_ns, set_in_batches_ns, cancel_ns, reschedule_ns, expire_ns, pending, resident_bytes };
     Ok((alone, Kept { _timers: timers, _drawn: [first, more, later, chosen] }))
 }
 
 impl Alone {
     /// The lines of a table: what, how long each, in nanoseconds.
-    pub(super) fn lines(&self) -> [(&'static str, f64); 4] {
+    pub(super) fn lines(&self) -> [(&'static str, f64); 5] {
         [
             ("set", self.set_ns),
+            ("set in batches", self.set_in_batches_ns),
             ("cancel", self.cancel_ns),
             ("reschedule", self.reschedule_ns),
             ("expire", self.expire_ns),
@@ -102,10 +105,11 @@ impl Alone {
     }
 
     pub(super) fn json(&self) -> Value {
-        let [set, cancel, reschedule, expire] = self.lines().map(|(_, ns)| ns);
+        let [set, set_in_batches, cancel, reschedule, expire] = self.lines().map(|(_, ns)| ns);
         json!({
             "pending": self.pending,
             "set_ns": set,
+            "set_in_batches_ns": set_in_batches,
             "cancel_ns": cancel,
             "reschedule_ns": reschedule,
             "expire_ns": expire,
@@ -116,3 +120,5 @@ impl Alone {
 
 /// Timers that are set, cancelled, rescheduled, and expired.
 const CHANGED_MAX: u64 = 1_000_000;
+/// Timers that are set in one way before the other has its turn.
+const TURN: usize = 4096;

@@ -26,8 +26,12 @@ impl VsrNode {
         if let Some(from) = lacking.find(|op| !self.below.contains_key(op)) {
             return Some((from, base));
         }
-        let faulty = self.log.first_missing_above(archived).filter(|op| *op <= self.applied)?;
-        Some((faulty, self.applied))
+        Some((self.rotted_above(archived)?, self.applied))
+    }
+
+    /// The first op above `archived` that was applied, and whose payload has rotted since.
+    pub fn rotted_above(&self, archived: Op) -> Option<Op> {
+        self.log.first_missing_above(archived).filter(|op| *op <= self.applied)
     }
 
     /// Takes those of `entries` that the archive wants, and gives back the others. Who has helped is asked for the rest at once: it

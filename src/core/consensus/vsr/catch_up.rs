@@ -10,7 +10,7 @@ use crate::types::{CommitIndex, EntryHeader, Mark, Membership, NodeId, Op};
 impl VsrNode {
     /// `from` has let go of entries that this replica may lack.
     pub(super) fn on_covered(&mut self, from: NodeId, to: Op) -> Result<(), Discard> {
-        if matches!(self.status, Status::Primary(_)) || to <= self.applied {
+        if self.lacks_nothing() || to <= self.applied {
             return Err(Discard::OutOfPlace);
         }
         self.covered_by = Some((from, to));
@@ -25,9 +25,12 @@ impl VsrNode {
     /// Takes over a snapshot, which is in force on this disk, ends with the entry of `last`, and tells the members there;
     /// whether it was of use.
     pub fn install(&mut self, turn: &mut Turn<'_>, last: EntryHeader, membership: &Membership) -> bool {
-        // A primary has every entry that it may lack.
-        if last.op() <= self.applied || matches!(self.status, Status::Primary(_)) {
+        if last.op() <= self.applied || self.lacks_nothing() {
             return false;
+        }
+        if matches!(self.status, Status::Primary(_)) {
+            turn.marks.hit(Mark::SilentToCatchUp);
+            self.fall_silent();
         }
         let contradicts = self.contradicts_log_of_view(&last);
         let joins = self.log.install(last);
@@ -55,6 +58,21 @@ impl VsrNode {
         self.on_durable(turn);
         self.ask(turn);
         true
+    }
+
+    /// All up to `op` counts as applied, for a snapshot has it, and the log stays as it is; whether it is committed so far here.
+    pub fn pass_to(&mut self, op: Op) -> bool {
+        let is_committed = op <= self.commit;
+        if is_committed {
+            self.applied = self.applied.max(op);
+        }
+        is_committed
+    }
+
+    /// A primary has every entry, and learns from its backups what is committed; but those in a later epoch acknowledge nothing of
+    /// its own. To resign would not help a sole voter, who leads the next view at once.
+    fn lacks_nothing(&self) -> bool {
+        matches!(self.status, Status::Primary(_)) && !self.is_behind()
     }
 
     /// Whether peers may rely on the log being what this replica has told of it in its view.

@@ -200,7 +200,7 @@ impl VsrNode {
 
     /// Goes into the next epoch where the last one is known to be over.
     pub(super) fn settle_epoch(&mut self, turn: &mut Turn<'_>) {
-        while self.commit > self.membership().at {
+        while self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             let Some(next) = self.membership_at(self.commit) else { return };
             if !self.is_sure_to_outlive(turn) {
                 return;

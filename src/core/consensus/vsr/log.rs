@@ -78,7 +78,7 @@ impl Log {
     }
 
     pub(super) fn head_op(&self) -> Op {
-        self.slots.back().map_or(self.base.op, |slot| slot.header.op())
+        Op::new(self.base.op.get() + u64_of(self.slots.len()))
     }
 
     pub(super) fn head_hash(&self) -> Hash {
@@ -197,14 +197,13 @@ impl Log {
     }
 
     /// Appends an entry whose record is on its way under `ordinal`.
-    pub(super) fn append(&mut self, entry: &Entry, ordinal: Ordinal) {
-        self.push(*entry.header(), Body::Held(entry.payload().clone(), ordinal));
-        self.note_recorded(entry.op(), ordinal);
+    pub(super) fn append(&mut self, entry: Entry, ordinal: Ordinal) {
+        self.push(*entry.header(), Body::Held(entry.into_payload(), ordinal), Some(ordinal));
     }
 
     /// Appends a header without its payload.
     pub(super) fn append_header(&mut self, header: EntryHeader) {
-        self.push(header, Body::Missing);
+        self.push(header, Body::Missing, None);
     }
 
     /// Appends an entry that the journal held at the start, whole or not.
@@ -213,10 +212,9 @@ impl Log {
             RecoveredEntry::Whole(entry) => Body::Durable(entry.payload().clone()),
             RecoveredEntry::Faulty(_) => Body::Faulty,
         };
-        self.push(*entry.header(), body);
+        self.push(*entry.header(), body, Some(ordinal));
         if let Some(slot) = self.slots.back_mut() {
             slot.was_durable = true;
-            slot.recorded = Some(ordinal);
         }
         self.advance_durable();
     }
@@ -299,13 +297,13 @@ impl Log {
         true
     }
 
-    fn push(&mut self, header: EntryHeader, body: Body) {
+    fn push(&mut self, header: EntryHeader, body: Body, recorded: Option<Ordinal>) {
         assert!(
             self.can_follow(&header),
             "a log is a chain without gaps: {header} after op {}",
             self.head_op()
         );
-        self.slots.push_back(Slot { header, body, was_durable: false, recorded: None });
+        self.slots.push_back(Slot { header, body, was_durable: false, recorded });
     }
 
     fn advance_durable(&mut self) {

@@ -144,6 +144,8 @@ struct Primary {
     waiting_since: Monotonic,
     /// Since when it has not known the time.
     timeless_since: Option<Monotonic>,
+    /// Since when it has waited for a state from its peers.
+    stateless_since: Option<Monotonic>,
     confirming: Confirming,
     /// An operator wants another primary.
     handing_over: Option<HandingOver>,
@@ -373,9 +375,8 @@ impl VsrNode {
 
     /// When [`VsrNode::on_timeout`] is due.
     pub fn deadline(&self) -> Option<Monotonic> {
-        let timers =
-            [self.timers.patience, self.timers.resend, self.read_deadline(), self.hand_over_deadline()];
-        timers.into_iter().flatten().min()
+        let timers = Monotonic::sooner(self.timers.patience, self.timers.resend);
+        Monotonic::sooner(timers, Monotonic::sooner(self.read_deadline(), self.hand_over_deadline()))
     }
 
     /// The next committed entry to be applied, when its payload is here.
@@ -604,6 +605,7 @@ impl Primary {
             acknowledged,
             waiting_since: now,
             timeless_since: None,
+            stateless_since: None,
             confirming,
             handing_over: None,
         }

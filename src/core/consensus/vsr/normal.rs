@@ -44,12 +44,16 @@ impl VsrNode {
         payload: Bytes,
     ) -> Op {
         assert!(self.can_propose(turn.limits), "only a primary with room in its pipeline proposes");
-        let Some(head) = self.log.header(self.log.head_op()).copied() else {
+        let Some(head) = self.log.header(self.log.head_op()) else {
             panic!("a primary knows the header of its head");
         };
-        let entry = Entry::next(&head, kind, self.view, timestamp, payload);
+        let entry = Entry::next(head, kind, self.view, timestamp, payload);
         let ordinal = self.record(turn, entry.clone());
-        self.log.append(&entry, ordinal);
+        let (view, commit) = (self.view, self.commit());
+        for to in self.members.others() {
+            self.send(turn, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
+        }
+        self.log.append(entry, ordinal);
         if let Status::Primary(primary) = &mut self.status {
             if primary.tracker.waiting() == 0 {
                 primary.waiting_since = turn.now.monotonic;
@@ -57,8 +61,6 @@ impl VsrNode {
             }
             primary.tracker.push();
         }
-        let (view, commit) = (self.view, self.commit());
-        self.send_to_others(turn, &VsrMessage::Prepare { view, commit, entry });
         self.log.head_op()
     }
 
@@ -159,6 +161,9 @@ impl VsrNode {
         loop {
             let next = self.log.head_op().next();
             let Status::Backup(backup) = &mut self.status else { return Ok(()) };
+            if backup.early.is_empty() {
+                return Ok(());
+            }
             backup.early = backup.early.split_off(&next);
             let Some(entry) = backup.early.remove(&next) else { return Ok(()) };
             turn.marks.hit(Mark::EarlyPrepareTaken);
@@ -172,9 +177,8 @@ impl VsrNode {
             if !self.log.can_follow(entry.header()) {
                 return Err(Discard::Inconsistent);
             }
-            // What follows waits until this replica is in its epoch.
+            // No primary prepares anything behind the end of its epoch.
             if self.ends_epoch() {
-                turn.marks.hit(Mark::EntryOfTheNextEpoch);
                 return Err(Discard::OutOfPlace);
             }
             // The promise must hold every header above the commit: a payload that stays away stops the log.
@@ -184,7 +188,7 @@ impl VsrNode {
                 return Err(Discard::OutOfPlace);
             }
             let ordinal = self.record(turn, entry.clone());
-            self.log.append(&entry, ordinal);
+            self.log.append(entry, ordinal);
         } else if self.log.wants(&entry) {
             let ordinal = self.record(turn, entry.clone());
             self.log.fill(&entry, ordinal);

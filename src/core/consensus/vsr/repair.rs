@@ -108,6 +108,9 @@ impl VsrNode {
         if op > first && from != me {
             turn.marks.hit(Mark::AskedForForgotten);
             self.send(turn, from, VsrMessage::Covered { to: self.log.base_op() });
+        } else if self.offers_snapshot_for(first) && from != me {
+            turn.marks.hit(Mark::AskedForRotten);
+            self.send(turn, from, VsrMessage::Covered { to: first });
         }
         while op <= to.min(self.log.head_op()) && entries.len() < most {
             if let Some(entry) = self.log.entry(op) {
@@ -131,6 +134,13 @@ impl VsrNode {
         }
         let log_view = if durable_log_view == self.log_view { self.log_view } else { View::default() };
         self.send(turn, from, VsrMessage::Entries { log_view, commit: self.commit(), entries });
+    }
+
+    /// An entry may have rotted wherever it was, and what came of it be here all the same. An archive wants the entries themselves, of
+    /// which who takes a snapshot over forgets its own: while there are other voters, they are to be asked.
+    fn offers_snapshot_for(&self, op: Op) -> bool {
+        let others_count = self.init.archive.is_some() && self.members.voters().len() > 1;
+        op <= self.applied && self.log.is_missing(op) && !others_count
     }
 
     pub(super) fn on_entries(
@@ -158,7 +168,7 @@ impl VsrNode {
             Status::ViewChange(ViewChange { phase: Phase::Collecting(_) | Phase::Silent, .. })
         );
         if tells_its_log && !leaves_epoch {
-            return self.take_faulty(turn, entries);
+            return self.take_faulty(turn, entries).inspect(|()| self.helper = Some(from));
         }
         if tells_its_log || matches!(self.status, Status::Primary(_)) {
             // The group has gone on without this view: what this replica says of its log in it holds no more.
@@ -172,6 +182,7 @@ impl VsrNode {
             self.check_entry(&entry)?;
             if op > self.log.head_op() && self.ends_epoch() {
                 // The rest is asked for once this replica is in its epoch.
+                turn.marks.hit(Mark::EntryOfTheNextEpoch);
                 break;
             }
             if commit.covers(op) {

@@ -520,7 +520,7 @@ fn a_write_that_was_overtaken_does_not_make_its_successor_durable() {
     .0
     .unwrap(); // 8
     assert_eq!(r.journal.last(), Ordinal::new(8));
-    let records = r.journal.take(8);
+    let records: Vec<_> = r.journal.take(8).collect();
     r.journal.mark_durable(Ordinal::new(7));
     let out = r.turn(|replica, turn| replica.on_durable(turn)).1;
     let again = after_crash(&records, Ordinal::new(7), 3);

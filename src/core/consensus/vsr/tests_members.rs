@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::tests::{Stage, follow, init, kinds, log_of};
+use super::tests::{Stage, follow, init, kinds, log_of, prepare};
 use super::{Beat, NoHandOver, NoOutliving, NotNow, VsrNode};
 use crate::codec;
 use crate::consensus::{Discard, DoViewChange, Limits, SuffixEntry, VsrMessage};
@@ -221,7 +221,7 @@ fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
     assert_eq!(last(&RecoveredLog::default()), Membership::founding(&init(3)));
     voter.hear(1, VsrMessage::HandOver { view: view.next() }).0.expect("it goes there");
     let staged = usize_of(voter.journal.last().get());
-    let log = log_of(voter.journal.take(staged));
+    let log = log_of(voter.journal.take(staged).collect());
     assert_eq!(last(&log), a_learner());
     // One that the journal's last entry makes, which may not be committed yet.
     let mut primary = Stage::begun(1);
@@ -230,7 +230,7 @@ fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
     let entry = Entry::next(&genesis, EntryKind::Membership, view, genesis.timestamp().next(), payload);
     primary.journal.append(Record::Entry(entry));
     let staged = usize_of(primary.journal.last().get());
-    assert_eq!(last(&log_of(primary.journal.take(staged))), a_learner());
+    assert_eq!(last(&log_of(primary.journal.take(staged).collect())), a_learner());
 }
 
 /// The entry that makes the learner one is known to be committed.
@@ -368,4 +368,36 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
     // A snapshot took the place of the last entry there, and that may be on its way to its archive from a voter that leaves.
     assert_eq!(asks_when_complete_to(Op::new(1)), Err(NotNow::Lacks { node: learner }));
     assert_eq!(asks_when_complete_to(op), Ok(op.next()));
+}
+
+#[test]
+fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
+    let mut primary = Stage::begun(1);
+    let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
+    let Some((_, VsrMessage::Prepare { entry, .. })) = primary.changes(&change).1.into_iter().next() else {
+        panic!("no prepare")
+    };
+    primary.sync();
+    let (next, to) = (a_learner(), entry.op());
+    let installs =
+        |stage: &mut Stage| stage.turn(|replica, turn| replica.install(turn, *entry.header(), &next)).0;
+    assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Err(Discard::OutOfPlace));
+    assert!(!installs(&mut primary));
+
+    primary.hear(2, VsrMessage::StartViewChange { view: next.first_view.next() }).0.expect("it is heard");
+    assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Ok(()));
+    assert_eq!(primary.replica.needs_snapshot(), Some((NodeId::new(2), to)));
+    assert!(installs(&mut primary));
+    assert_eq!(primary.replica.membership(), &next);
+    assert!(!primary.replica.leads(), "its promise is not durable yet");
+}
+
+#[test]
+fn a_backup_takes_nothing_behind_the_end_of_its_epoch() {
+    let (mut backup, genesis) = (Stage::begun(2), init(3).genesis());
+    let payload = Bytes::from(codec::encode(&a_learner()));
+    let end = Entry::next(&genesis, EntryKind::Membership, View::new(1), genesis.timestamp().next(), payload);
+    assert_eq!(backup.hear(1, prepare(1, &end)).0, Ok(()));
+    assert_eq!(backup.hear(1, prepare(1, &follow(end.header(), 1))).0, Err(Discard::OutOfPlace));
+    assert_eq!(backup.replica.head(), end.op());
 }

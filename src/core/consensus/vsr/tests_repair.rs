@@ -24,7 +24,7 @@ fn with_faulty_second(entries: &[Entry]) -> Stage {
     }
     let last = first.journal.last();
     let staged = usize_of(last.get());
-    let mut log = log_of(first.journal.take(staged));
+    let mut log = log_of(first.journal.take(staged).collect());
     lose(&mut log, 2);
     let mut stage = Stage::recovered(3, &log, last);
     stage.turn(|replica, turn| replica.begin(turn));
@@ -80,7 +80,7 @@ fn a_faulty_entry_is_not_nacked_after_its_segment_is_gone() {
     let last = backup.journal.last();
     // The records of its first life, a promise and the entries, are in the segment that went.
     let first_life = 1 + entries.len();
-    let left = log_of(backup.journal.take(usize_of(last.get()) - first_life));
+    let left = log_of(backup.journal.take(usize_of(last.get()) - first_life).collect());
     assert_eq!(left.entries[&Op::new(2)].1, RecoveredEntry::Faulty(*entries[1].header()));
     let again = Stage::recovered(3, &left, last);
     let message = again.replica.view_change_message(Op::GENESIS, &again.replica.suffix_headers());
@@ -115,7 +115,7 @@ fn what_a_snapshot_covers_is_held_whatever_of_it_rotted() {
         first.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
     let staged = usize_of(first.journal.last().get());
-    let mut log = log_of(first.journal.take(staged));
+    let mut log = log_of(first.journal.take(staged).collect());
     let whole = log.clone();
     lose(&mut log, 2);
     let snapshot = *entries[1].header();

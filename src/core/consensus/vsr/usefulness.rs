@@ -7,6 +7,7 @@
 //! | its oldest entry is not committed | `abdicate` |
 //! | no majority of clocks agrees | `abdicate` |
 //! | its disk completes nothing | `disk_patience` |
+//! | no peer gives it the state that it has lost | `abdicate` |
 
 use super::{Phase, Status, ViewChange, VsrNode};
 use crate::consensus::Turn;
@@ -33,6 +34,20 @@ impl VsrNode {
         turn.marks.hit(if is_timeless { Mark::ResignedWithoutTime } else { Mark::ResignedOverDisk });
         self.resign(turn);
         self.arm_patience(turn);
+    }
+
+    /// So does one that cannot go on without a snapshot of a peer: they may stand still over a later event, which it cannot skip for
+    /// them. Asked with every heartbeat.
+    pub fn judge_own_state(&mut self, turn: &mut Turn<'_>, lacks_state: bool) {
+        let now = turn.now.monotonic;
+        let Status::Primary(primary) = &mut self.status else { return };
+        primary.stateless_since = lacks_state.then(|| primary.stateless_since.unwrap_or(now));
+        let is_in_vain =
+            primary.stateless_since.is_some_and(|since| now.since(since) >= turn.timeouts.abdicate);
+        if is_in_vain && self.members.voters().len() > 1 {
+            self.resign(turn);
+            self.arm_patience(turn);
+        }
     }
 
     /// Gives the view up, and says nothing in it any more.

@@ -78,7 +78,21 @@ fn the_manifest_opens_at_the_highest_sequence_with_two_equal_copies() {
 }
 
 fn sample_flush() -> Vec<u8> {
-    let entry = first_entry();
+    flush_of(first_entry())
+}
+
+fn long_flush(byte: u8) -> Vec<u8> {
+    let parent = *first_entry().header();
+    flush_of(Entry::next(
+        &parent,
+        parent.kind(),
+        parent.view(),
+        parent.timestamp(),
+        Bytes::from(vec![byte; 5000]),
+    ))
+}
+
+fn flush_of(entry: Entry) -> Vec<u8> {
     let records = [
         (Ordinal::new(1), Record::Entry(entry)),
         (Ordinal::new(2), Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") }),
@@ -115,6 +129,23 @@ fn both_copies_of_a_hard_state_lie_in_different_blocks() {
     }
 }
 
+#[test]
+fn the_checksum_of_a_body_vouches_for_that_body_under_that_head_alone() {
+    let whole = long_flush(1);
+    let head = read_head(&whole, 5, 0).expect("it was just built");
+    let summed = |bytes: Vec<u8>| head.summed_body(&Bytes::from(bytes)).map(|body| body.records);
+    assert_eq!(summed(whole.clone()), Some(head.body(&Bytes::from(whole.clone())).records));
+    assert_eq!(summed(long_flush(2)), None, "the body of another flush, with its checksum");
+    let mut rotten = whole.clone();
+    rotten[BLOCK_BYTES] ^= 1;
+    assert_eq!(summed(rotten), None);
+    let mut without = whole;
+    let body_end = without.windows(7).rposition(|window| window == b"promise").expect("it holds one") + 7;
+    without[body_end..].fill(0);
+    assert_eq!(summed(without.clone()), None);
+    assert!(head.body(&Bytes::from(without)).is_whole, "a flush needs none");
+}
+
 proptest! {
     #[test]
     fn arbitrary_bytes_are_no_flush(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
@@ -134,7 +165,7 @@ proptest! {
     #[test]
     fn a_truncated_flush_is_no_flush(keep in 0_usize..8192) {
         let bytes = sample_flush();
-        let body_end = bytes.iter().rposition(|byte| *byte != 0).expect("it is not empty") + 1;
+        let body_end = bytes.windows(7).rposition(|window| window == b"promise").expect("it holds one") + 7;
         let cut = Bytes::from(bytes).slice(..keep.min(body_end - 1));
         prop_assert!(read_head(&cut, 5, 0).map_or(true, |head| !head.body(&cut).is_whole));
     }

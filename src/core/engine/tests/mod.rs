@@ -48,7 +48,6 @@ fn config() -> EngineConfig {
         idle_mark_after: Nanos::from_millis(1),
         scrub_every: Nanos::from_millis(100),
         scrub_bytes_per_second: 64 << 20,
-        ..EngineConfig::default()
     }
 }
 

@@ -4,9 +4,10 @@ use alloc::vec::Vec;
 
 use super::Group;
 use crate::codec;
+use crate::consensus::Turn;
 use crate::kernel::{ChrApplication, EventPlace, Executor, Halt};
 use crate::node::door::{Answer, Effect, Effects};
-use crate::types::{EntryKind, Mark, Marks};
+use crate::types::{EntryHeader, EntryKind, Mark, Marks};
 
 impl<A: ChrApplication> Group<A> {
     /// Notes what the log skips above what was applied, as far as it is committed: whoever executes such an event would panic.
@@ -46,21 +47,30 @@ impl<A: ChrApplication> Group<A> {
         halt.is_some_and(|halt| self.executor.skips().contains(&halt.place))
     }
 
-    /// Executes what follows a snapshot, up to where the replica stands, once more.
+    /// Executes what follows a snapshot that ends with the entry of `last`, up to where the replica stands, once more.
     ///
     /// # Errors
     /// Why it stands still for good: the log gives something else this time.
     pub(in crate::node) fn come_back(
         &mut self,
+        turn: &mut Turn<'_>,
         mut executor: Executor<A>,
-        marks: &mut dyn Marks,
+        last: EntryHeader,
     ) -> Result<(), Halt> {
+        // It is a peer's, and came while this replica led.
+        if last.op() > self.replica.applied() {
+            if self.replica.install(turn, last, executor.membership()) || self.replica.pass_to(last.op()) {
+                turn.marks.hit(Mark::StateFromAhead);
+                self.take_executor(executor);
+            }
+            return Ok(());
+        }
         self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
         while executor.applied() < self.replica.applied() {
             // What rotted on the disk is in memory still, or comes from a peer.
             let Some(entry) = self.replica.committed_entry(executor.applied().next()) else { return Ok(()) };
             // It was executed here before: where it panics now, it is not a function of the log.
-            let again = executor.apply(&entry, &mut Vec::new(), marks);
+            let again = executor.apply(&entry, &mut Vec::new(), turn.marks);
             again.map_err(|halt| Halt { skippable: false, ..halt })?;
         }
         if executor.digest() != self.executor.digest() {
@@ -69,7 +79,7 @@ impl<A: ChrApplication> Group<A> {
                         deterministic";
             return Err(Halt { place, skippable: false, what: what.into() });
         }
-        marks.hit(Mark::StateRebuilt);
+        turn.marks.hit(Mark::StateRebuilt);
         self.take_executor(executor);
         Ok(())
     }

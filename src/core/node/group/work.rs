@@ -14,14 +14,16 @@ impl<A: ChrApplication> Group<A> {
         wish: Wish,
         marks: &mut dyn Marks,
     ) -> Option<WorkAnswer> {
-        if let Some(halt) = &self.halted {
+        // Leases need no state, and run out while the group stands still.
+        let is_of_a_lease = !matches!(wish, Wish::Claim { .. }) && self.side_effects.token().is_some();
+        if let Some(halt) = self.halted.as_ref().filter(|_| !is_of_a_lease) {
             return Some(WorkAnswer::Halted(halt.clone()));
         }
         if !self.replica.leads() {
             let (view, _) = self.replica.views();
             return Some(WorkAnswer::NotPrimary { view, primary: self.replica.primary() });
         }
-        if !self.side_effects.has_authority() {
+        if self.side_effects.token().is_none() {
             return Some(WorkAnswer::Busy);
         }
         let done = match wish {

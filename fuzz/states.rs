@@ -1,0 +1,96 @@
+//! What the engine keeps for others and does not look into: snapshots of every application, and the promises of replicas.
+
+use bytes::Bytes;
+use chronon_core::builtin::Builtin;
+use chronon_core::codec::ByteWriter;
+use chronon_core::consensus::vsr::VsrNode;
+use chronon_core::engine::RecoveredLog;
+use chronon_core::kernel::Executor;
+use chronon_core::types::{GroupInit, Membership, NoMarks, Ordinal};
+
+use crate::disk::group;
+
+const KINDS: [&str; 5] = ["bank", "catalog", "events", "post", "register"];
+
+/// Nonsense is refused or restored: as a whole snapshot, and as a slice of each application behind a head that is right.
+pub fn snapshots(data: &[u8]) {
+    restores(group(), data);
+    for kind in KINDS {
+        restores_slice(kind, data);
+    }
+}
+
+fn restores_slice(kind: &str, slice: &[u8]) -> bool {
+    let init = GroupInit { kind: kind.to_owned(), ..group() };
+    let mut writer = Executor::new(Builtin, init.clone()).snapshot(init.genesis());
+    let mut snapshot = ByteWriter::with_capacity(slice.len());
+    while writer.go_on(usize::MAX, &mut snapshot) {}
+    snapshot.u32(slice.len() as u32).put(slice);
+    restores(init, snapshot.as_slice())
+}
+
+fn restores(init: GroupInit, snapshot: &[u8]) -> bool {
+    let restored = Executor::restore(Builtin, init, snapshot);
+    restored.inspect(|(executor, last)| assert_eq!(executor.applied(), last.op())).is_ok()
+}
+
+/// A promise of nonsense is refused, or a replica is made of it.
+pub fn promises(data: &[u8]) {
+    recovers(data);
+}
+
+fn recovers(promise: &[u8]) -> bool {
+    let hard_state = Some((Ordinal::new(1), Bytes::copy_from_slice(promise)));
+    let (init, log) = (group(), RecoveredLog { hard_state, ..RecoveredLog::default() });
+    let (me, base) = (init.voters[0], (init.genesis(), Membership::founding(&init)));
+    VsrNode::recover(init, me, base, &log, &mut NoMarks).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::codec::encode;
+    use chronon_core::types::{Membership, Op, View};
+
+    use super::{KINDS, group, recovers, restores_slice, snapshots};
+    use crate::disk::tests::words;
+
+    /// Mostly zeros and small numbers, as lengths and tags are.
+    fn row(words: &mut impl Iterator<Item = u8>) -> Vec<u8> {
+        words.take(200).map(|word| word.saturating_sub(248)).collect()
+    }
+
+    #[test]
+    fn snapshots_of_nonsense_are_restored_or_refused() {
+        let mut words = words();
+        for _ in 0..1_000 {
+            let bytes = usize::from(words.next().unwrap_or_default());
+            snapshots(&words.by_ref().take(bytes).collect::<Vec<u8>>());
+        }
+        for kind in KINDS {
+            // How long a row is only its reader knows. Letters have a number before them, and registers nothing at all.
+            let slice = |row: Vec<u8>| match kind {
+                "post" => encode(&(1_u64, row)),
+                "register" => row,
+                _ => encode(&row),
+            };
+            let begins_one =
+                |row: Vec<u8>| (1..row.len()).any(|end| restores_slice(kind, &slice(row[..end].to_vec())));
+            let restored = (0..100).filter(|_| begins_one(row(&mut words))).count();
+            assert!(restored > 0, "no row of {kind} was restored: they reach too little");
+        }
+    }
+
+    #[test]
+    fn a_promise_of_which_any_byte_is_another_is_taken_or_refused() {
+        let (init, view) = (group(), View::new(1));
+        let promise = encode(&(view, view, Op::GENESIS, vec![init.genesis()], Membership::founding(&init)));
+        assert!(recovers(&promise));
+        for at in 0..promise.len() {
+            for byte in [0, 1, 2, 0x80, 0xff] {
+                let mut other = promise.clone();
+                other[at] = byte;
+                recovers(&other);
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Many mutants in one build, of which a variable of the environment chooses one: mutant schemata (Untch, Offutt and Harrold,
+//! ISSTA 1993). To build the simulator takes far longer than to find most bugs.
+//!
+//! ```text
+//! fn quorum(n: u32) -> u32 { match crate::planted() { 7 => { n / 2 } _ => { n / 2 + 1 } } }
+//! ```
+//!
+//! A mutant that changes anything but the bodies of the core's functions is built by itself.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use super::functions::{Body, Functions, Kind};
+use super::mutant::Mutant;
+use crate::run::WRONG_USAGE;
+
+/// The variable that names the mutant.
+pub(super) const CHOSEN: &str = "CHRONON_MUTANT";
+
+/// Texts of files, by their path in the tree.
+pub(super) type Texts = BTreeMap<String, String>;
+
+/// The core with mutants in it.
+#[derive(Debug, Default)]
+pub(super) struct Schemata {
+    /// The mutants; each is chosen by its place here.
+    names: Vec<String>,
+    /// The files that differ from the tree's.
+    pub texts: Texts,
+}
+
+/// A body that a mutant gives a function.
+struct Variant {
+    mutant: usize,
+    /// Which function of its file.
+    function: usize,
+    text: String,
+}
+
+impl Schemata {
+    /// Of the tree at `root`, with those of `mutants` that can be chosen while the program runs.
+    pub(super) fn of(root: &Path, mutants: &[Mutant]) -> Result<Self, String> {
+        let mut schemata = Self::default();
+        let mut files = BTreeMap::<String, Vec<Variant>>::new();
+        for mutant in mutants {
+            let Some(changed) = variants(root, mutant, schemata.names.len()) else { continue };
+            schemata.names.push(mutant.name.clone());
+            for (file, variant) in changed {
+                files.entry(file).or_default().push(variant);
+            }
+        }
+        if schemata.names.is_empty() {
+            return Ok(schemata);
+        }
+        files.entry(CRATE_ROOT.to_owned()).or_default();
+        for (file, variants) in files {
+            let source = fs::read_to_string(root.join(&file)).map_err(|error| format!("{file}: {error}"))?;
+            let mut text = woven(&source, &variants).ok_or_else(|| format!("{file} is no Rust"))?;
+            if file == CRATE_ROOT {
+                text.push_str(&chooser(&schemata.names));
+            }
+            schemata.texts.insert(file, text);
+        }
+        Ok(schemata)
+    }
+
+    pub(super) fn has(&self, mutant: &Mutant) -> bool {
+        self.names.contains(&mutant.name)
+    }
+
+    /// The files for a mutant that is built by itself. Those that it leaves alone stay as they are here, and so does what was
+    /// built of them.
+    pub(super) fn beside(&self, root: &Path, mutant: &Mutant) -> Result<Texts, String> {
+        let own = mutant.planted(root)?;
+        let keeps_chooser = own.iter().all(|(file, _)| file != CRATE_ROOT);
+        let mut texts = if keeps_chooser { self.texts.clone() } else { Texts::new() };
+        texts.extend(own);
+        Ok(texts)
+    }
+}
+
+/// The bodies that a mutant changes, each with its file; `None` when it changes more than that, or cannot be planted.
+fn variants(root: &Path, mutant: &Mutant, number: usize) -> Option<Vec<(String, Variant)>> {
+    let mut variants = Vec::new();
+    for (file, planted) in mutant.planted(root).ok()? {
+        let before = Functions::of(&fs::read_to_string(root.join(&file)).ok()?)?;
+        let after = Functions::of(&planted)?;
+        if !file.starts_with(CORE) || before.between != after.between {
+            return None;
+        }
+        let pairs = before.bodies.iter().zip(after.bodies).enumerate();
+        for (function, (_, body)) in pairs.filter(|(_, (before, after))| before.text != after.text) {
+            if body.kind == Kind::Fixed {
+                return None;
+            }
+            variants.push((file.clone(), Variant { mutant: number, function, text: body.text }));
+        }
+    }
+    Some(variants)
+}
+
+/// A file whose functions choose between their own bodies and these. Its lines keep their numbers, which failures tell.
+fn woven(source: &str, variants: &[Variant]) -> Option<String> {
+    let mut text = source.to_owned();
+    for (function, Body { place, kind, .. }) in Functions::of(source)?.bodies.into_iter().enumerate().rev() {
+        let arm = |pattern: &str, body: &str| match kind {
+            Kind::Iterator => format!("{pattern} => crate::any_iterator({body}), "),
+            Kind::Typed | Kind::Fixed => format!("{pattern} => {body}, "),
+        };
+        let own = variants.iter().filter(|variant| variant.function == function);
+        let arms: String = own.map(|variant| arm(&variant.mutant.to_string(), &variant.text)).collect();
+        if !arms.is_empty() {
+            let unchanged = arm("_", &source[place.clone()]);
+            text.replace_range(place, &format!("{{ match crate::planted() {{ {arms}{unchanged}}} }}"));
+        }
+    }
+    Some(text)
+}
+
+/// What woven files call.
+fn chooser(names: &[String]) -> String {
+    format!(
+        r#"
+extern crate std;
+
+#[inline]
+fn planted() -> usize {{
+    static PLANTED: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {{
+        let Ok(chosen) = std::env::var("{CHOSEN}") else {{ return usize::MAX }};
+        let number = {names:?}.iter().position(|name| *name == chosen);
+        number.unwrap_or_else(|| {{
+            std::eprintln!("{CHOSEN}: there is no mutant `{{chosen}}` in this build");
+            std::process::exit({WRONG_USAGE})
+        }})
+    }});
+    *PLANTED
+}}
+
+fn any_iterator<'a, T>(items: impl Iterator<Item = T> + 'a) -> std::boxed::Box<dyn Iterator<Item = T> + 'a> {{
+    std::boxed::Box::new(items)
+}}
+"#
+    )
+}
+
+const CORE: &str = "src/core/";
+const CRATE_ROOT: &str = "src/core/lib.rs";
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::{CHOSEN, CORE, CRATE_ROOT, Mutant, Schemata};
+
+    const PROGRAM: &str = r#"
+const BASE: u32 = 10;
+struct Votes(fn(u32) -> u32);
+impl Votes {
+    // Letters of two bytes, and a brace: ½ + ε }
+    fn quorum(&self, voters: u32) -> u32 {
+        self.0(voters) / 2 + 1 // more than half
+    }
+}
+const fn twice(n: u32) -> u32 { n * 2 }
+fn odd(of: &[u32]) -> impl Iterator<Item = u32> {
+    of.iter().copied().filter(|n| n % 2 == 1)
+}
+fn main() {
+    print!("{} {} {} {}", Votes(|n| n).quorum(5), odd(&[1, 2, 3]).sum::<u32>(), twice(BASE), line!());
+}
+"#;
+
+    #[test]
+    fn one_program_behaves_as_the_mutant_that_is_chosen_and_else_as_the_tree() {
+        let root = tempfile::tempdir().expect("a folder");
+        let (root, source) = (root.path(), root.path().join(CRATE_ROOT));
+        fs::create_dir_all(root.join(CORE)).and_then(|()| fs::write(&source, PROGRAM)).expect("a tree");
+        let edits = [
+            ("short", " + 1", ""),
+            ("constant", "= 10", "= 11"),
+            ("all", " / 2 + 1", ""),
+            ("const-fn", "n * 2", "n"),
+            ("first", "== 1)", "== 1).take(1)"),
+        ];
+        let mutants = edits.map(|(name, find, replace)| {
+            let file = root.join(format!("{name}.toml"));
+            let edit = format!("{{ file = '{CRATE_ROOT}', find = '{find}', replace = '{replace}' }}");
+            let text = format!("name = '{name}'\nseen = 's'\nfault = 'none'\nwhat = 'w'\nedit = [{edit}]");
+            fs::write(&file, text).expect("a file");
+            Mutant::load(&file).expect("a mutant")
+        });
+        let schemata = Schemata::of(root, &mutants).expect("schemata");
+        assert_eq!(schemata.names, ["short", "all", "first"]);
+        let alone = schemata.beside(root, &mutants[1]).expect("texts");
+        assert_eq!(alone[CRATE_ROOT], PROGRAM.replace("= 10", "= 11"));
+
+        fs::write(&source, &schemata.texts[CRATE_ROOT]).expect("a file");
+        let program = root.join("program");
+        let built = Command::new("rustc").args(["--edition=2024", "-o"]).args([&program, &source]).output();
+        let built = built.expect("a compiler");
+        assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+        let run = |chosen: Option<&str>| {
+            let run = Command::new(&program).envs(chosen.map(|name| (CHOSEN, name))).output().expect("a run");
+            (run.status.code(), String::from_utf8(run.stdout).expect("text"))
+        };
+        assert_eq!(run(None), (Some(0), "3 4 20 15".to_owned()));
+        assert_eq!(run(Some("short")).1, "2 4 20 15");
+        assert_eq!(run(Some("all")).1, "5 4 20 15");
+        assert_eq!(run(Some("first")).1, "3 1 20 15");
+        assert_eq!(run(Some("constant")), (Some(2), String::new()));
+    }
+}

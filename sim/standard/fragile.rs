@@ -1,0 +1,137 @@
+//! An application that does what none of the shipped ones does: it panics, has a second schema, and emits more side effects in vain
+//! than a group keeps of those.
+
+use bytes::Bytes;
+use chronon_core::codec;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::kernel::{
+    ApplyContext, Event, Retry, Schema, SideEffect, SideEffectOutcome, WORKER_PREFIX,
+};
+use chronon_core::types::{Blob, Nanos, Timestamp};
+
+use crate::config::WorldConfig;
+use crate::random::{Draw, Purpose, Randomness};
+use crate::sink::REFUSES;
+use crate::time::{MILLISECOND, SECOND};
+
+/// The kind of its groups.
+pub(super) const KIND: &str = "fragile";
+/// From which workers pull.
+pub(super) const QUEUE: &str = "glazier";
+/// The latest schema that it knows.
+pub(super) const SCHEMA: Schema = Schema(2);
+
+/// Its state: a count of events.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+pub struct Fragile {
+    pub(super) count: u64,
+    /// What an event counts from the second schema on.
+    weight: Option<u64>,
+    pub(super) alarm: Option<Timestamp>,
+}
+
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[bincode(crate = "chronon_core::codec::wire")]
+enum Command {
+    Count,
+    Panic,
+    SetAlarm,
+    /// One side effect that a sink takes.
+    Send,
+    /// One that a worker pulls.
+    Offer,
+    /// Many that are refused.
+    Flood,
+}
+
+impl Fragile {
+    /// Counts the event; the count, and the schema that it was counted under.
+    ///
+    /// # Panics
+    /// Over some events of every kind, once it has counted them: whoever goes on with that state differs from who skips them.
+    pub(super) fn apply(&mut self, event: Event<'_>, ctx: &mut ApplyContext<'_>) -> Bytes {
+        self.count += self.weight.unwrap_or(1);
+        let is_unlucky = ctx.op().get().is_multiple_of(UNLUCKY_OPS);
+        match event {
+            Event::Command(body) => match codec::decode(body).expect("a command of its own clients") {
+                Command::Count => {}
+                Command::Panic => panic!("it was asked to"),
+                Command::SetAlarm => self.alarm = Some(ctx.timestamp().after(Nanos::from_millis(200))),
+                Command::Send => emit("sink-2", ctx),
+                Command::Offer => emit(&format!("{WORKER_PREFIX}{QUEUE}"), ctx),
+                Command::Flood => (0..FLOOD).for_each(|_| emit(REFUSES, ctx)),
+            },
+            Event::Wakeup => {
+                assert!(!is_unlucky, "it is woken at an unlucky op");
+                self.alarm = None;
+            }
+            Event::SideEffect { outcome: SideEffectOutcome::Done(_), .. } => {
+                assert!(!is_unlucky, "a side effect ends at an unlucky op");
+            }
+            Event::SideEffect { outcome: SideEffectOutcome::GivenUp { .. }, .. } => {}
+        }
+        Bytes::from(codec::encode(&(self.count, self.weight, ctx.schema())))
+    }
+
+    pub(super) fn migrate(&mut self) {
+        self.weight = Some(self.weight.unwrap_or(1) * WEIGHT);
+    }
+}
+
+fn emit(target: &str, ctx: &mut ApplyContext<'_>) {
+    let retry = Retry { attempts_max: 2, first: Nanos::from_millis(10), most: Nanos::from_millis(100) };
+    ctx.emit(SideEffect::new(target.to_owned(), Blob::default(), retry).expect("it is short"));
+}
+
+/// Whether the state was migrated once if the second schema is in force, and else not at all.
+pub(super) fn judge(answer: &[u8]) -> Result<(), String> {
+    let (_, weight, schema): (u64, Option<u64>, Schema) =
+        codec::decode(answer).map_err(|error| format!("a fragile answer: {error}"))?;
+    if weight == (schema == SCHEMA).then_some(WEIGHT) {
+        return Ok(());
+    }
+    Err(format!("schema {schema} is in force, and an event weighs {weight:?}"))
+}
+
+/// What its clients and its operator do in one run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Handling {
+    pub(super) skips_after_ns: u64,
+    pub(super) activates_at_ns: u64,
+    panic_ppm: u32,
+    /// Those that are still to be asked for.
+    floods: u32,
+}
+
+impl Handling {
+    pub(super) fn of(config: &WorldConfig) -> Self {
+        let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[]);
+        // Elsewhere a flood would not have run off when the healed world is looked at.
+        let drains = config.limits.side_effects_max >= 64 && config.sinks.delay_ns <= MILLISECOND;
+        Self {
+            skips_after_ns: draw.between(50 * MILLISECOND, 1500 * MILLISECOND),
+            activates_at_ns: draw.between(2 * SECOND, 20 * SECOND),
+            panic_ppm: *draw.pick(&[5_000, 30_000]),
+            floods: if draw.coin() && drains && config.operator.every_ns == 0 { FLOODS } else { 0 },
+        }
+    }
+
+    pub(super) fn command(&mut self, draw: &mut Draw) -> Bytes {
+        let command = if draw.chance(self.panic_ppm) {
+            Command::Panic
+        } else if self.floods > 0 {
+            self.floods -= 1;
+            Command::Flood
+        } else {
+            *draw.pick(&[Command::Count, Command::SetAlarm, Command::Send, Command::Offer])
+        };
+        Bytes::from(codec::encode(&command))
+    }
+}
+
+const UNLUCKY_OPS: u64 = 47;
+const WEIGHT: u64 = 10;
+/// Side effects of one flood: all of a run are more than [`chronon_core::kernel::DEAD_MAX`].
+const FLOOD: u32 = 250;
+const FLOODS: u32 = 46;

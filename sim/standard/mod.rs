@@ -1,0 +1,188 @@
+//! What `chronon-sim` itself simulates: the applications that the binary ships, and now and then a fragile one beside them.
+
+mod fragile;
+
+use bytes::Bytes;
+use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
+use chronon_core::codec;
+use chronon_core::kernel::{
+    ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema,
+};
+use chronon_core::types::{Blob, GroupInit, Op, Timestamp};
+
+use crate::config::WorldConfig;
+use crate::random::Draw;
+use crate::run::Simulation;
+use crate::workload::{Asking, BuiltinWorkload, Workload};
+use fragile::{Fragile, Handling};
+
+/// The simulation of seeds, scenarios and the corpus.
+pub fn simulation() -> Simulation<Standard, StandardWorkload> {
+    Simulation::new(Standard, StandardWorkload::default())
+}
+
+/// [`Builtin`], and groups of the kind `fragile`.
+#[derive(Clone, Copy, Debug)]
+pub struct Standard;
+
+/// The state of a group.
+#[derive(Clone, Debug)]
+pub enum StandardState {
+    /// Of a kind that is shipped.
+    Builtin(BuiltinState),
+    /// Of the other one.
+    Fragile(Fragile),
+}
+
+impl ChrApplication for Standard {
+    const SCHEMA: Schema = fragile::SCHEMA;
+    type State = StandardState;
+    type QueryRequest = BuiltinQuery;
+    type QueryResponse = BuiltinView;
+    type Error = BuiltinError;
+
+    fn genesis(&self, group: &GroupInit) -> StandardState {
+        if is_fragile(group) {
+            return StandardState::Fragile(Fragile::default());
+        }
+        StandardState::Builtin(Builtin.genesis(group))
+    }
+
+    fn apply(
+        &self,
+        state: &mut StandardState,
+        event: Event<'_>,
+        ctx: &mut ApplyContext<'_>,
+    ) -> Result<Bytes, BuiltinError> {
+        match state {
+            StandardState::Builtin(state) => Builtin.apply(state, event, ctx),
+            StandardState::Fragile(state) => Ok(state.apply(event, ctx)),
+        }
+    }
+
+    fn query(&self, state: &StandardState, request: BuiltinQuery, ctx: &mut QueryContext) -> BuiltinView {
+        match state {
+            StandardState::Builtin(state) => Builtin.query(state, request, ctx),
+            StandardState::Fragile(state) => BuiltinView::Balance(Some(state.count)),
+        }
+    }
+
+    fn has_news(&self, state: &StandardState, request: &BuiltinQuery) -> bool {
+        state.builtin().is_none_or(|state| Builtin.has_news(state, request))
+    }
+
+    fn snapshot(&self, state: &StandardState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
+        match state {
+            StandardState::Builtin(state) => Builtin.snapshot(state, from, out),
+            StandardState::Fragile(state) => {
+                out.extend(codec::encode(state));
+                None
+            }
+        }
+    }
+
+    fn restore(&self, state: &mut StandardState, from: Schema, chunk: &[u8]) -> Result<(), BuiltinError> {
+        match state {
+            StandardState::Builtin(state) => Builtin.restore(state, from, chunk),
+            StandardState::Fragile(state) => {
+                *state = codec::decode(chunk).map_err(|_| BuiltinError::UnknownKind)?;
+                Ok(())
+            }
+        }
+    }
+
+    fn migrate(&self, state: &mut StandardState, from: Schema, to: Schema) {
+        match state {
+            StandardState::Builtin(state) => Builtin.migrate(state, from, to),
+            StandardState::Fragile(state) => state.migrate(),
+        }
+    }
+
+    fn refers_from(&self, state: &StandardState) -> Option<Op> {
+        Builtin.refers_from(state.builtin()?)
+    }
+
+    fn relieves(&self, state: &StandardState, command: &[u8]) -> bool {
+        state.builtin().is_some_and(|state| Builtin.relieves(state, command))
+    }
+
+    fn next_wakeup(&self, state: &StandardState) -> Option<Timestamp> {
+        match state {
+            StandardState::Builtin(state) => Builtin.next_wakeup(state),
+            StandardState::Fragile(state) => state.alarm,
+        }
+    }
+}
+
+impl StandardState {
+    fn builtin(&self) -> Option<&BuiltinState> {
+        match self {
+            Self::Builtin(state) => Some(state),
+            Self::Fragile(_) => None,
+        }
+    }
+}
+
+/// What is asked of them. A panic is skipped in a fragile group, and a failure in any other.
+#[derive(Clone, Debug, Default)]
+pub struct StandardWorkload {
+    builtin: BuiltinWorkload,
+    fragile: Handling,
+}
+
+impl Workload<Standard> for StandardWorkload {
+    fn kinds(&self) -> &[&'static str] {
+        self.builtin.kinds()
+    }
+
+    fn rare_kind(&self) -> Option<&'static str> {
+        Some(fragile::KIND)
+    }
+
+    fn begin(&mut self, config: &WorldConfig) {
+        self.builtin.begin(config);
+        self.fragile = Handling::of(config);
+    }
+
+    fn command(&mut self, group: &GroupInit, asking: Asking, draw: &mut Draw) -> Bytes {
+        if is_fragile(group) {
+            return self.fragile.command(draw);
+        }
+        self.builtin.command(group, asking, draw)
+    }
+
+    fn question(&self, group: &GroupInit, draw: &mut Draw) -> Option<Blob> {
+        if is_fragile(group) {
+            return Some(Blob::from(codec::encode(&BuiltinQuery::Balance { account: 1 })));
+        }
+        self.builtin.question(group, draw)
+    }
+
+    fn answered(&mut self, group: &GroupInit, body: &[u8], outcome: &Outcome) -> Result<(), String> {
+        match outcome {
+            _ if !is_fragile(group) => self.builtin.answered(group, body, outcome),
+            Outcome::Done(answer) => fragile::judge(answer.as_slice()),
+            _ => Ok(()),
+        }
+    }
+
+    fn skips_after(&self, group: &GroupInit) -> Option<u64> {
+        is_fragile(group).then_some(self.fragile.skips_after_ns)
+    }
+
+    fn activates_at(&self, group: &GroupInit) -> Option<u64> {
+        is_fragile(group).then_some(self.fragile.activates_at_ns)
+    }
+
+    fn queues(&self, group: &GroupInit) -> &[&'static str] {
+        if is_fragile(group) { &[fragile::QUEUE] } else { self.builtin.queues(group) }
+    }
+
+    fn converged(&self, group: &GroupInit, _: &Standard, state: &StandardState) -> Result<(), String> {
+        state.builtin().map_or(Ok(()), |state| self.builtin.converged(group, &Builtin, state))
+    }
+}
+
+fn is_fragile(group: &GroupInit) -> bool {
+    group.kind == fragile::KIND
+}

@@ -1,0 +1,128 @@
+//! A receiver of webhooks that knows what is to come, and judges the keys that it comes under.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::routing::post;
+use bytes::Bytes;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+
+/// Takes every post, for as long as the runtime that it was started in runs.
+#[derive(Clone, Debug)]
+pub(super) struct Sink {
+    pub(super) url: Arc<str>,
+    ledger: Arc<Mutex<Ledger>>,
+}
+
+/// What has come.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) struct Tally {
+    /// Events, each under a key of its own.
+    pub(super) keys: usize,
+    /// Posts under a key that was known: a receiver does nothing about these.
+    pub(super) repeats: u64,
+}
+
+/// What would have a receiver do something twice, or not at all.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub(super) enum Breach {
+    #[error("event {0:?} was posted, and nobody had published it")]
+    Unknown(String),
+    #[error("event {0:?} was posted under two keys")]
+    TwoKeys(String),
+    #[error("event {0:?} was posted under the key of another one")]
+    SharedKey(String),
+}
+
+#[derive(Debug, Default)]
+struct Ledger {
+    awaited: HashMap<String, oneshot::Sender<Instant>>,
+    key_of: HashMap<String, String>,
+    keys: HashSet<String>,
+    repeats: u64,
+    first_breach: Option<Breach>,
+}
+
+impl Sink {
+    pub(super) async fn start() -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let sink = Self { url: format!("http://{}/", listener.local_addr()?).into(), ledger: Arc::default() };
+        let router = Router::new().route("/", post(take)).with_state(sink.clone());
+        tokio::spawn(axum::serve(listener, router).into_future());
+        Ok(sink)
+    }
+
+    /// The event of this name is to come; tells when it has.
+    pub(super) fn announce(&self, name: &str) -> oneshot::Receiver<Instant> {
+        let (told, arrival) = oneshot::channel();
+        self.ledger().awaited.insert(name.to_owned(), told);
+        arrival
+    }
+
+    /// What has come since this was asked last.
+    pub(super) fn tally(&self) -> Result<Tally, Breach> {
+        let Ledger { keys, repeats, first_breach, .. } = std::mem::take(&mut *self.ledger());
+        first_breach.map_or(Ok(Tally { keys: keys.len(), repeats }), Err)
+    }
+
+    fn note(&self, name: &str, key: &str) {
+        let mut ledger = self.ledger();
+        if let Err(breach) = ledger.judge(name, key) {
+            ledger.first_breach.get_or_insert(breach);
+        }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Ledger {
+    fn judge(&mut self, name: &str, key: &str) -> Result<(), Breach> {
+        if let Some(known) = self.key_of.get(name) {
+            self.repeats += 1;
+            return if known == key { Ok(()) } else { Err(Breach::TwoKeys(name.to_owned())) };
+        }
+        let told = self.awaited.remove(name).ok_or_else(|| Breach::Unknown(name.to_owned()))?;
+        let _nobody_waits = told.send(Instant::now());
+        self.key_of.insert(name.to_owned(), key.to_owned());
+        if self.keys.insert(key.to_owned()) { Ok(()) } else { Err(Breach::SharedKey(name.to_owned())) }
+    }
+}
+
+/// The body is read, so that the connection may be used again.
+async fn take(State(sink): State<Sink>, headers: HeaderMap, _body: Bytes) {
+    let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    sink.note(header(NAME_HEADER), header("Idempotency-Key"));
+}
+
+/// Tells which event a post is of.
+pub(super) const NAME_HEADER: &str = "Chronon-Message-Id";
+
+#[cfg(test)]
+mod tests {
+    use super::{Arc, Breach, Sink, Tally};
+
+    #[test]
+    fn an_event_has_one_key_and_a_key_one_event() {
+        let after = |name, key| {
+            let sink = Sink { url: "".into(), ledger: Arc::default() };
+            let _arrivals = ["a", "b"].map(|name| sink.announce(name));
+            sink.note("a", "1");
+            sink.note(name, key);
+            sink.tally()
+        };
+        assert_eq!(after("b", "2"), Ok(Tally { keys: 2, repeats: 0 }));
+        assert_eq!(after("a", "1"), Ok(Tally { keys: 1, repeats: 1 }));
+        assert_eq!(after("a", "2"), Err(Breach::TwoKeys("a".to_owned())));
+        assert_eq!(after("b", "1"), Err(Breach::SharedKey("b".to_owned())));
+        assert_eq!(after("c", "3"), Err(Breach::Unknown("c".to_owned())));
+    }
+}

@@ -1,0 +1,96 @@
+//! `chronon dlq redrive`.
+
+use std::time::SystemTime;
+
+use clap::Args;
+use serde_json::json;
+
+use super::dlq::{check_found, letter_name};
+use super::progress::Progress;
+use super::publish::pair;
+use super::{millis_of, parse_time};
+use crate::cli::Answer;
+use crate::client::events::Events;
+use crate::gateway::proto::ext;
+use crate::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+
+/// Which dead letters, and how fast.
+#[derive(Args, Debug)]
+pub(super) struct RedriveArgs {
+    topic: String,
+    group: String,
+    /// As PARTITION:SEQUENCE [default: all that are dead now].
+    #[arg(conflicts_with_all = ["filters", "why", "from", "before"])]
+    letters: Vec<String>,
+    /// Only events whose meta has this; may be given more than once.
+    #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
+    filters: Vec<(String, String)>,
+    /// Only those whose last failure has this in its words.
+    #[arg(long, value_name = "TEXT")]
+    why: Option<String>,
+    /// Only those that died at this time or later, as in 2026-12-24T18:00:00Z.
+    #[arg(long, value_name = "RFC3339", value_parser = parse_time)]
+    from: Option<SystemTime>,
+    /// Only those that died before this time.
+    #[arg(long, value_name = "RFC3339", value_parser = parse_time)]
+    before: Option<SystemTime>,
+    /// So many a second at most; Ctrl-C leaves the rest dead [default: all at once].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+    /// Tell which they are, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Result<Answer> {
+    let ask = |channel, request| async move {
+        DeadLetterServiceClient::new(channel).redrive_matching(request).await
+    };
+    let mut steps = events.call(args.request()?, ask).await?;
+    let (mut matched, mut redriven, mut names) = (0, 0, Vec::new());
+    let mut progress = Progress::default();
+    loop {
+        let step = match steps.message().await {
+            Ok(Some(step)) => step,
+            Ok(None) => break,
+            Err(status) if redriven == 0 => anyhow::bail!("{}", status.message()),
+            // No other gateway is asked to go on: it would take what has died again meanwhile.
+            Err(status) => anyhow::bail!(
+                "{}; at least {redriven} of {matched} are delivered again, and `chronon dlq list` tells the rest",
+                status.message()
+            ),
+        };
+        (matched, redriven) = (step.matched, step.redriven);
+        progress.tell(format_args!("{matched} match, {redriven} are delivered again"));
+        if args.dry_run {
+            names.extend(step.letters.iter().map(|name| format!("{}:{}", name.partition_id, name.ready_seq)));
+        }
+    }
+    if args.dry_run {
+        let json = json!({ "matched": matched, "redriven": redriven, "letters": names });
+        names.push(format!("{matched} match; nothing was changed"));
+        return Ok(Answer { text: names.join("\n"), json });
+    }
+    check_found(&args.letters, u32::try_from(redriven).unwrap_or(u32::MAX))?;
+    let text = match matched.saturating_sub(redriven) {
+        0 => format!("{redriven} are delivered again"),
+        left => format!("{redriven} are delivered again; {left} had expired, or were dead no more"),
+    };
+    Ok(Answer { text, json: json!({ "matched": matched, "redriven": redriven }) })
+}
+
+impl RedriveArgs {
+    fn request(&self) -> anyhow::Result<ext::RedriveRequest> {
+        Ok(ext::RedriveRequest {
+            topic: self.topic.clone(),
+            consumer_group: self.group.clone(),
+            letters: self.letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?,
+            filter: self.filters.iter().cloned().collect(),
+            why_contains: self.why.clone().unwrap_or_default(),
+            died_from_ts: self.from.map(millis_of).transpose()?,
+            died_before_ts: self.before.map(millis_of).transpose()?,
+            rate_per_s: self.rate.unwrap_or_default(),
+            dry_run: self.dry_run,
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! Replicas compare their digests. A node that a majority contradicts stops; where no majority agrees, all go on and say so.
+
+use alloc::vec::Vec;
+
+use super::digests::Digests;
+use super::{Effects, HaltReason, Life, Message, Node};
+use crate::kernel::ChrApplication;
+use crate::types::{Mark, Marks, NodeId};
+
+impl<A: ChrApplication, M: Marks> Node<A, M> {
+    pub(super) fn ask_for_digests(&mut self, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let mut questions = Vec::new();
+        for group in running.groups.iter_mut().filter(|group| group.compares_digests()) {
+            let voters = group.comparison.whom_to_ask(self.now.monotonic, &group.replica.membership().voters);
+            let others = voters.into_iter().filter(|voter| *voter != self.config.node);
+            questions.extend(others.map(|to| (to, group.comparison.digests(group.id(), true))));
+        }
+        for (to, digests) in questions {
+            self.send(to, Message::Digests(digests), effects);
+        }
+    }
+
+    pub(super) fn on_digests(&mut self, from: NodeId, digests: Digests, effects: &mut Effects) {
+        let Digests { group: id, asks, checkpoints } = digests;
+        if !self.concerns(id, from) || self.amnesia().is_some() {
+            return;
+        }
+        let Some(group) = self.group_mut(id).filter(|group| group.compares_digests()) else { return };
+        let voters = &group.replica.membership().voters;
+        let is_compared = voters.contains(&from) && group.comparison.hear(from, checkpoints);
+        if let Some(op) = group.comparison.outvoted_at(voters) {
+            return self.halt(HaltReason::Diverged { group: id, op }, effects);
+        }
+        if asks {
+            let answer = group.comparison.digests(id, false);
+            self.send(from, Message::Digests(answer), effects);
+        }
+        if is_compared {
+            self.marks.hit(Mark::DigestsCompared);
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! Benches that judge what they measure.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::folder::{CHRONON, Folder};
+
+#[test]
+fn effects_are_measured_beside_plain_posts_and_all_arrive() {
+    let folder = Folder::new("bench-effects");
+    let words = ["-o", "json", "bench", "effects", "--seconds", "1", "--window", "4", "--dir"];
+    let output = Command::new(CHRONON).args(words).arg(folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let told: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(told["keys"].as_u64().unwrap() >= 8 && told["ratio"].as_f64().unwrap() > 0.0, "{told}");
+}
