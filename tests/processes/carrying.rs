@@ -67,11 +67,16 @@ fn an_event_that_waits_outlives_the_archive_and_does_not_hold_its_length_up() {
             noise(&events, round, LITTLE_NOISE).await;
         }
         let mut deliveries = events.subscribe(Subscribe::new("waits", "late")).unwrap();
-        for payload in ["for a consumer", "for its time"] {
+        // They may lie in different partitions: where the noise took longer than the wait, either comes first.
+        let mut payloads = Vec::new();
+        for _ in 0..2 {
             let delivered = deliveries.next().await.unwrap().unwrap();
-            assert_eq!(delivered.event().unwrap().payload, payload.as_bytes());
+            let payload = delivered.event().unwrap().payload.clone();
+            assert!(payload != "for its time" || began.elapsed() >= due, "it came early");
+            payloads.push(payload);
             delivered.ack().await.unwrap();
         }
-        assert!(began.elapsed() >= due, "it came early");
+        payloads.sort();
+        assert_eq!(payloads, ["for a consumer", "for its time"]);
     });
 }
