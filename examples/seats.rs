@@ -265,7 +265,8 @@ fn show(seat: Option<OsString>) -> anyhow::Result<()> {
 }
 
 fn nodes() -> anyhow::Result<ClientConfig> {
-    Ok(ClientConfig::new(vec!["127.0.0.1:9100".parse()?]))
+    let nodes = std::env::var("CHRONON_NODES").unwrap_or_else(|_| "127.0.0.1:9100".to_owned());
+    Ok(ClientConfig::new(nodes.split(',').map(str::parse).collect::<Result<_, _>>()?))
 }
 
 fn told(result: anyhow::Result<()>) -> ExitCode {

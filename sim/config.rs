@@ -3,6 +3,8 @@
 mod changes;
 mod forks;
 
+use std::ops::Range;
+
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts, flush_bytes_least};
@@ -11,7 +13,7 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, Nanos, NodeI
 use crate::changes::{Change, draw_changes, draw_replacement, draw_survival};
 use crate::disk::DiskModel;
 use crate::net::NetModel;
-use crate::plan::{Damage, Fault, FaultKind};
+use crate::plan::{Damage, Fault, FaultKind, PlanShape, draw_excess};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::sink::SinkModel;
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
@@ -271,11 +273,12 @@ impl WorldConfig {
         let mut members = randomness.draw(Purpose::Config, 0, &[MEMBERS]);
         // In some worlds of two one is lost for good, and the other one goes on alone.
         let mut survival = randomness.draw(Purpose::Config, 0, &[SURVIVAL]);
-        let loses_one = nodes == 2 && survival.coin();
+        let is_excessive = BEYOND_BUDGET.contains(&seed);
+        let loses_one = nodes == 2 && survival.coin() && !is_excessive;
         // In some worlds of more a disk is lost for good, and another node comes in its place.
         let mut replacement = randomness.draw(Purpose::Config, 0, &[REPLACEMENT]);
-        let replaces_one = (3..NODES_MAX).contains(&nodes) && replacement.below(6) == 0;
-        let changes_members = members.below(5) == 0 || loses_one || replaces_one;
+        let replaces_one = (3..NODES_MAX).contains(&nodes) && replacement.below(6) == 0 && !is_excessive;
+        let changes_members = members.below(5) == 0 && !is_excessive || loses_one || replaces_one;
         let all = if changes_members { (nodes + 1).min(NODES_MAX) } else { nodes };
         let node_ids: Vec<NodeId> = (1..=u64::from(all)).map(NodeId::new).collect();
         // In some others groups are handed over to who is to lead them.
@@ -287,7 +290,10 @@ impl WorldConfig {
         }
         let mut loss = Vec::new();
         let mut beyond_budget =
-            !changes_members && randomness.draw(Purpose::Config, 0, &[BUDGET]).below(16) == 0;
+            is_excessive || !changes_members && randomness.draw(Purpose::Config, 0, &[BUDGET]).below(16) == 0;
+        if beyond_budget {
+            loss.extend(draw_excess(&randomness, PlanShape { nodes, clients: count, until_ns: faults_ns }));
+        }
         if loses_one {
             groups.iter_mut().for_each(|init| init.voters = node_ids[..2].to_vec());
             let (lost, at, fault) = draw_loss(&mut survival, &node_ids[..2], faults_ns);
@@ -363,6 +369,9 @@ impl WorldConfig {
         config
     }
 }
+
+/// Seeds that all go beyond their fault budget; of others one in twenty does.
+pub const BEYOND_BUDGET: Range<u64> = 0xbad0_0000_0000_0000..0xbad1_0000_0000_0000;
 
 /// One of these nodes loses its disk for good: which, and when.
 fn draw_loss(draw: &mut Draw, nodes: &[NodeId], faults_ns: u64) -> (NodeId, u64, Fault) {

@@ -1,4 +1,24 @@
 //! The simulated driver: a cluster of real [`chronon_core::node::Node`]s in one thread, from one seed.
+//!
+//! # Attack an application of your own
+//!
+//! 1. Implement [`chronon_core::kernel::ChrApplication`].
+//! 2. Say what its clients ask and what must hold in the end: a [`workload::Workload`]. That page has a whole test.
+//! 3. [`run::Simulation`] runs the two under every fault there is, a seed at a time; a [`run::Report`] tells what broke.
+//! 4. [`cli::main_of`] gives your program the commands of `chronon-sim`: `swarm` prints the line that replays a failure, `shrink` makes
+//!    a small [`scenario`] of it, and `explain` tells its story.
+//!
+//! `examples/seats.rs` in the repository does all four.
+//!
+//! # The other modules
+//!
+//! | | |
+//! |---|---|
+//! | what a run is | [`config`], [`plan`] (its faults), [`changes`] (of members), [`scenario`] |
+//! | the world | [`world`], [`disk`], [`net`], [`clock`], [`client`], [`sink`], [`random`] |
+//! | the judges | [`oracle`], [`checker`], [`marks`] |
+//! | many runs | [`swarm`], [`futures`], [`exhaust`], [`mutants`] |
+//! | a run that failed | [`trace`], [`shrink`], [`explain`], [`picture`] |
 
 mod archive;
 pub mod changes;

@@ -8,7 +8,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::engine::{BLOCK_BYTES, DiskOp, FileId};
 use chronon_core::types::NodeId;
 
-pub use draw::{PlanShape, draw_plan};
+pub use draw::{PlanShape, draw_excess, draw_plan};
 
 use crate::net::{DropRule, Endpoint};
 use crate::time::WorldTime;

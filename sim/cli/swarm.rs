@@ -10,6 +10,7 @@ use clap::Args;
 use super::interrupt::{self, INTERRUPTED};
 use super::progress::Progress;
 use super::tell_record;
+use crate::config::BEYOND_BUDGET;
 use crate::lines::{Results, ResultsError};
 use crate::run::Simulation;
 use crate::swarm::{self, Header, Past, Record, Summary, SwarmPlan, swarm};
@@ -33,6 +34,10 @@ pub(super) struct SwarmArgs {
     /// The first seed; 1 when not given.
     #[arg(long, value_name = "S", value_parser = parse_seed)]
     pub(super) start: Option<u64>,
+    /// Only seeds that harm disks beyond the fault budget: nothing may be lost or forged, and a stall must name its cause. These are the
+    /// seeds from 0xbad0000000000000 on, and --start counts from there.
+    #[arg(long)]
+    beyond_budget: bool,
     /// Threads; one a core when not given.
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
@@ -116,12 +121,13 @@ fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
             format!("this program cannot read itself, to tell its results from others': {error}")
         })
     };
+    let start = if args.beyond_budget { Some(beyond_budget(args)?) } else { args.start };
     let Some(Past { header: was, path, .. }) = past else {
         let seeds = args.seeds.or(if args.time.is_none() { Some(SEEDS_DEFAULT) } else { None });
-        return header(args.start.unwrap_or(1), seeds, args.shard, args.check_determinism);
+        return header(start.unwrap_or(1), seeds, args.shard, args.check_determinism);
     };
     let is = header(
-        args.start.unwrap_or(was.start),
+        start.unwrap_or(was.start),
         args.seeds.or(was.seeds),
         args.shard.or(was.shard),
         args.check_determinism || was.check_determinism,
@@ -145,6 +151,18 @@ fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
         return Err(format!("{file}: this swarm has no end: say --for how long it is to go on"));
     }
     Ok(is)
+}
+
+/// The first seed of a swarm beyond the budget.
+fn beyond_budget(args: &SwarmArgs) -> Result<u64, String> {
+    let start = BEYOND_BUDGET.start.checked_add(args.start.unwrap_or(1));
+    let last = start.and_then(|start| start.checked_add(args.seeds.unwrap_or(SEEDS_DEFAULT) - 1));
+    start.filter(|_| last.is_some_and(|last| BEYOND_BUDGET.contains(&last))).ok_or_else(|| {
+        format!(
+            "--beyond-budget: --start and --seeds must stay below {:#x}",
+            BEYOND_BUDGET.end - BEYOND_BUDGET.start
+        )
+    })
 }
 
 fn plan_of(

@@ -120,7 +120,7 @@ impl DiskImage {
     }
 
     /// Puts `data` into `file` from `offset`. False, and nothing done, when the file does not take it.
-    pub(super) fn put(&mut self, file: FileId, offset: u64, data: &[u8]) -> bool {
+    pub(crate) fn put(&mut self, file: FileId, offset: u64, data: &[u8]) -> bool {
         if !self.takes(file, offset, data.len()) {
             return false;
         }

@@ -1,7 +1,7 @@
 //! ManifestFresh (38): a start goes on from the newest manifest that was durable, or from a later one.
 //!
 //! Each start writes a manifest, whose sequence is one more than that of the one it opened. A manifest is durable for sure once its
-//! writer has read it back.
+//! writer has read it back and does not go on to write it elsewhere: however many copies rot after that, no older one may come back.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,8 @@ pub struct ManifestFresh {
 struct Manifests {
     /// The sequence of the newest one that was read back.
     durable: u64,
+    /// And of the one before.
+    before: u64,
     /// The one that this process wrote last.
     written: Option<(u64, Blob)>,
     /// This process has not written any yet.
@@ -41,6 +43,9 @@ impl Oracle for ManifestFresh {
                 let disk = self.disks.entry(*node).or_default();
                 disk.written = Some((sequence, data.clone()));
                 if !std::mem::take(&mut disk.is_starting) {
+                    if sequence == disk.durable {
+                        disk.durable = disk.before;
+                    }
                     return;
                 }
                 self.compared += 1;
@@ -55,7 +60,7 @@ impl Oracle for ManifestFresh {
                     && let Some(disk) = self.disks.get_mut(node)
                     && let Some((sequence, _)) = disk.written.take_if(|(_, written)| written == read)
                 {
-                    disk.durable = sequence;
+                    (disk.before, disk.durable) = (disk.durable, sequence);
                 }
             }
             _ => {}

@@ -254,6 +254,31 @@ fn rot_of_what_waits(draw: &mut Draw, at: WorldTime, for_ns: u64, shape: PlanSha
     faults
 }
 
+/// More than the design survives, once or twice: things of one kind rot on most disks or all, and then the power fails, so that nobody has
+/// them in memory either.
+pub fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
+    let mut draw = randomness.draw(Purpose::Plan, EXCESS, &[]);
+    let mut faults = Vec::new();
+    for _ in 0..draw.between(1, 2) {
+        let at = WorldTime::from_nanos(draw.between(shape.until_ns / 3, shape.until_ns - SECOND));
+        let (kind, spared) = (draw.below(4), draw.between(1, 2 * u64::from(shape.nodes)));
+        for node in (1..=u64::from(shape.nodes)).filter(|node| *node != spared).map(NodeId::new) {
+            for nth in 1..=8 {
+                let how = draw.pick(&Damage::WORDS).0;
+                let (what, in_eight) = match kind {
+                    0 => (FaultKind::Rot { node, how, nth }, 2),
+                    1 => (FaultKind::RotManifest { node, copy: nth, how }, 5),
+                    2 => (FaultKind::RotSnapshot { node, how, nth }, 3),
+                    _ => (FaultKind::RotArchive { node, how, nth }, 3),
+                };
+                faults.extend((draw.below(8) < in_eight).then_some(Fault { at, what }));
+            }
+        }
+        faults.push(Fault { at: at.after(1), what: power_loss(&mut draw, shape) });
+    }
+    faults
+}
+
 /// Keys the draws of rotations.
 const ROTATIONS: u64 = 1000;
 /// Keys those of the stalemate.
@@ -264,6 +289,8 @@ const LAGGARDS: u64 = 1002;
 const LOST_DISK: u64 = 1003;
 /// Keys those of an upgrade.
 const UPGRADE: u64 = 1004;
+/// Keys those of what is beyond the budget.
+const EXCESS: u64 = 1005;
 
 /// No seed has more faults of one kind.
 const FAULTS_A_KIND_MAX: u64 = 64;

@@ -1,9 +1,9 @@
 //! A machine: a disk and clocks that outlive the processes that run on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::engine::{DiskDone, DiskOp, DiskOpId};
+use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
 use chronon_core::types::{GroupId, NodeId, Op};
@@ -29,6 +29,8 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) clock: SimClock,
     /// Numbers of the flushes that have rotted.
     pub(super) rotted: BTreeSet<u64>,
+    /// Of each segment's file that is used again, the disk as it was before: what a write that is lost leaves there.
+    pub(super) before_reuse: BTreeMap<FileId, DiskImage>,
     /// When the process wants its timeout, as it said after its last step.
     due: Option<WorldTime>,
     /// Its timeouts on the agenda, the earliest last. They outlive the process that asked for them.
@@ -57,7 +59,7 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) rotted_snapshots: BTreeSet<(GroupId, Op)>,
     /// Chunks of archives that rotted and were not written again.
     pub(super) rotted_chunks: BTreeSet<(GroupId, u64)>,
-    /// An operation of this process has failed.
+    /// An operation of this process has failed that was no read.
     failed: Option<u64>,
     /// What its next crash leaves; a drawn part of what it can leave when nobody says what.
     pub(super) leaves: Option<DiskImage>,
@@ -111,6 +113,7 @@ impl<A: ChrApplication> Machine<A> {
             disk: SimDisk::new(node.get(), config.disk, randomness),
             clock,
             rotted: BTreeSet::new(),
+            before_reuse: BTreeMap::new(),
             due: None,
             timeouts: Vec::new(),
             stalled_until: WorldTime::ZERO,
@@ -227,7 +230,10 @@ impl<A: ChrApplication> Machine<A> {
         let op = self.disk.operation(id)?;
         let is_read = matches!(op, DiskOp::Read { .. });
         if let Some(Armed { fault, what: down_ns, .. }) = self.fails_in.take_if(|armed| armed.is_at(op)) {
-            self.failed = Some(down_ns);
+            // What cannot be read is to be read again, or repaired: no node may stop over it.
+            if !is_read {
+                self.failed = Some(down_ns);
+            }
             self.brought_about = fault;
             return self.disk.fail(id);
         }

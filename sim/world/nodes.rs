@@ -151,9 +151,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let machine = &mut self.machines[index];
                 let (node, boot, id) = (machine.node, machine.boot, op.id());
                 self.judges.see(self.now, &Observed::DiskSubmitted { node, op: &op });
-                if let Some(copies) = rot::copies_written(&op) {
-                    machine.rotted_copies.retain(|copy| !copies.contains(copy));
-                }
+                machine.note_overwritten(&op);
                 let dies = machine.dies_at_this_disk_op(&op);
                 let due = machine.disk.submit(self.now, op);
                 self.agenda.put(due, Item::Disk { machine: index, boot, id });
@@ -178,7 +176,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 1], line);
                 self.crash(index, down_ns);
             }
-            Effect::Halt(HaltReason::Storage { what }) if self.may_halt(index) => {
+            Effect::Halt(HaltReason::Storage { what }) if self.may_halt(index, &what) => {
                 let (node, line) = (self.machines[index].node, format_args!("{what}"));
                 self.trace.note(self.now, Entity::Node(node), "halt", [node.get(), 0], line);
                 self.tally.halts += 1;
@@ -190,9 +188,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Whether the node may stop over what its disk holds: more rotted than the design survives.
-    fn may_halt(&self, index: usize) -> bool {
-        self.config.beyond_budget && !self.machines[index].rotted.is_empty()
+    /// Whether the node may stop over what its disk holds: more rotted than the design survives, and `what` it says names that.
+    fn may_halt(&self, index: usize, what: &str) -> bool {
+        self.config.beyond_budget && self.machines[index].has_lost(what)
     }
 
     /// The process has started, or taken a step: when does it want its timeout now?

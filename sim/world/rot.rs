@@ -5,7 +5,8 @@
 //! the copies of an entry only so many may rot that any quorum holds another one: which, is drawn for the entry, so that
 //! what rots on one disk does not hang on what rotted on others. While members come and go, whoever leaves might take the only good
 //! copy along: an entry may rot then if all other voters have it whole, and one of them is to stay. Nothing rots any more once a
-//! disk was lost. A run that goes beyond its budget minds none of this but the last.
+//! disk was lost. A run that goes beyond its budget minds none of this but the last, nor the
+//! budgets of manifests, snapshots and archives.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,8 +161,14 @@ impl fmt::Display for ThingName {
 }
 
 impl Thing {
-    /// Which of its bytes are others, and what they are; nothing when they cannot be read.
-    fn damaged(&self, how: Damage, Spot { at, with }: Spot) -> (Range<usize>, Option<Vec<u8>>) {
+    /// Which of its bytes are others, and what they are; nothing when they cannot be read. `before` is the disk before it was written,
+    /// where that left anything but zeros in its place.
+    fn damaged(
+        &self,
+        how: Damage,
+        Spot { at, with }: Spot,
+        before: Option<&DiskImage>,
+    ) -> (Range<usize>, Option<Vec<u8>>) {
         let (data, place) = (&self.data, at..at + how.piece_bytes());
         match how {
             Damage::Bit => (place, Some(vec![data[at] ^ with])),
@@ -171,7 +178,10 @@ impl Thing {
                 let bytes = vec![if is_same { !with } else { with }; place.len()];
                 (place, Some(bytes))
             }
-            Damage::Lost => (0..data.len(), Some(vec![0; data.len()])),
+            Damage::Lost => {
+                let ghost = before.and_then(|disk| disk.read(self.file, self.offset, data.len()));
+                (0..data.len(), Some(ghost.map_or_else(|| vec![0; data.len()], Vec::from)))
+            }
             Damage::Stray => {
                 let mut bytes = self.stray[..self.stray.len().min(data.len())].to_vec();
                 bytes.resize(data.len(), 0);
@@ -196,20 +206,47 @@ pub(super) fn cure(disk: &mut SimDisk) {
     }
 }
 
-/// The copies of the manifest that `op` writes anew.
-pub(super) fn copies_written(op: &DiskOp) -> Option<Range<u64>> {
-    match op {
-        DiskOp::Write { file: FileId::Manifest, offset, data, .. } => {
-            Some(offset / COPY_BYTES..(offset + data.as_slice().len() as u64) / COPY_BYTES)
+impl<A: ChrApplication> Machine<A> {
+    /// Notes what `op` writes over: copies of the manifest, or a segment, whose next use begins with a block of zeros.
+    pub(super) fn note_overwritten(&mut self, op: &DiskOp) {
+        match op {
+            DiskOp::Write { file: FileId::Manifest, offset, data, .. } => {
+                let copies = offset / COPY_BYTES..(offset + data.as_slice().len() as u64) / COPY_BYTES;
+                self.rotted_copies.retain(|copy| !copies.contains(copy));
+            }
+            DiskOp::Write { file: file @ FileId::Segment(_), offset: 0, data, .. }
+                if without_zeros(data.as_slice()).is_empty() =>
+            {
+                let mut before = self.disk.durable().clone();
+                before.put(*file, 0, data.as_slice());
+                self.before_reuse.insert(*file, before);
+            }
+            DiskOp::Allocate { file, .. } => {
+                self.before_reuse.remove(file);
+            }
+            _ => {}
         }
-        _ => None,
+    }
+
+    /// Whether what a node says that stops over this disk is about something that has rotted on it.
+    pub(super) fn has_lost(&self, what: &str) -> bool {
+        let number_after = |word: &str| what.split_once(word)?.1.split(' ').next()?.parse::<u64>().ok();
+        if what.contains("manifest") {
+            self.rotted_copies.len() > COPIES_SPARE
+        } else if what.contains("snapshot") {
+            !self.rotted_snapshots.is_empty()
+        } else if let Some(flush) = number_after("flush ").or_else(|| number_after("flushes ")) {
+            self.rotted.contains(&flush)
+        } else {
+            !self.rotted.is_empty()
+        }
     }
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// A part of `thing` rots, which is on the disk of `node`.
     pub(super) fn strike(&mut self, node: NodeId, thing: &Thing, how: Damage, spot: Spot) {
-        let (harmed, instead) = thing.damaged(how, spot);
+        let (harmed, instead) = thing.damaged(how, spot, self.machine(node).before_reuse.get(&thing.file));
         let Thing { name, file, offset, data, .. } = thing;
         let machine = self.machine_mut(node);
         let number = match *name {
@@ -350,7 +387,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (copy, machine) = (copy - 1, self.machine(node));
         let area = copy / COPIES * COPIES;
         let gone = machine.rotted_copies.range(area..area + COPIES).filter(|other| **other != copy).count();
-        if gone >= COPIES_SPARE {
+        if gone >= COPIES_SPARE && !self.config.beyond_budget {
             return Carried::Spared(format!(
                 "{gone} other copies of its version have rotted, and no more may"
             ));
@@ -388,7 +425,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let saved = self.saved(other).find(|(of, _)| *of == group).map(|(_, op)| op);
                 saved.filter(is_whole).is_some_and(|saved| saved >= op)
             };
-            if others.copied().any(other_has) {
+            if self.config.beyond_budget || others.copied().any(other_has) {
                 may_rot.push((group, op));
             }
         }

@@ -36,7 +36,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         files.sort_by_key(|(group, number, _)| (std::cmp::Reverse(*number), *group));
         let may_rot =
-            |(group, number, data): &&(GroupId, u64, Bytes)| self.has_twin(node, (*group, *number), data);
+            |(group, number, data): &&(GroupId, u64, Bytes)| self.may_lose(node, (*group, *number), data);
         let (mut chosen, mut count) = (None, 0);
         for chunk in files.iter().filter(may_rot).take(usize::try_from(nth).unwrap_or(usize::MAX)) {
             (chosen, count) = (Some(chunk), count + 1);
@@ -56,15 +56,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         Carried::Otherwise(format!("only {count} may rot, and the oldest of them did"))
     }
 
-    /// Whether another voter of the group has this chunk, and it did not rot there.
-    fn has_twin(&self, node: NodeId, chunk: (GroupId, u64), data: &Bytes) -> bool {
+    /// Whether another voter of the group has this chunk, and it did not rot there; beyond the budget none need have it.
+    fn may_lose(&self, node: NodeId, chunk: (GroupId, u64), data: &Bytes) -> bool {
         let (group, number) = chunk;
         let Some(membership) = self.lasting_membership(group) else { return false };
-        membership.members().filter(|member| *member != node).any(|member| {
-            let machine = self.machine(member);
-            let file = FileId::Archive { group, number };
-            let is_whole = !machine.rotted_chunks.contains(&chunk);
-            is_whole && machine.disk.durable().read(file, 0, data.len()).as_ref() == Some(data)
-        })
+        self.config.beyond_budget
+            || membership.members().filter(|member| *member != node).any(|member| {
+                let machine = self.machine(member);
+                let file = FileId::Archive { group, number };
+                let is_whole = !machine.rotted_chunks.contains(&chunk);
+                is_whole && machine.disk.durable().read(file, 0, data.len()).as_ref() == Some(data)
+            })
     }
 }

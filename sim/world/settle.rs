@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use chronon_core::kernel::{ChrApplication, EventPlace};
 use chronon_core::node::{GroupStatus, Phase, Role};
-use chronon_core::types::{GroupInit, NodeId, Quorums};
+use chronon_core::types::{GroupInit, NodeId, Op, Quorums};
 
 use super::{Item, World};
 use crate::config::Asks;
@@ -193,13 +193,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         groups.chain(halted).collect::<Vec<_>>().join("; ")
     }
 
-    /// Why a run beyond its fault budget may stand still: each group that does names an entry that it lacks, or has lost
-    /// its quorum to nodes that halted. `None` when something has no such excuse.
+    /// Why a run beyond its fault budget may stand still: each group that does names an entry or a snapshot that it lacks,
+    /// or has lost its quorum to nodes that halted. `None` when something has no such excuse.
     fn excuses(&self) -> Option<Vec<Stall>> {
         let mut stalls = Vec::new();
         for init in self.config.groups.iter().filter(|init| self.difference(init).is_some()) {
             // Without a quorum nothing goes on, whatever is missing beside it.
-            if self.has_lost_quorum(init) {
+            if self.has_lost_quorum(init) || self.has_lost_state(init) {
                 continue;
             }
             let members = self.members(init);
@@ -208,6 +208,23 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             stalls.push(Stall { group: init.group, op: missing? });
         }
         self.config.beyond_budget.then_some(stalls)
+    }
+
+    /// Whether a member says that it waits for a snapshot, which has rotted, and no other one has a state that goes as far.
+    fn has_lost_state(&self, init: &GroupInit) -> bool {
+        let members = self.members(init);
+        let states = members.iter().filter_map(|member| self.replica(init, *member).ok());
+        let furthest = states.filter(|status| status.halted.is_none()).map(|status| status.applied).max();
+        members.iter().any(|member| {
+            let has_rotted = |op: &Op| self.machine(*member).rotted_snapshots.contains(&(init.group, *op));
+            self.awaited_snapshot(init, *member).filter(has_rotted).is_some_and(|op| Some(op) > furthest)
+        })
+    }
+
+    /// How far the snapshot went for want of which `node` takes no part in a group.
+    fn awaited_snapshot(&self, init: &GroupInit, node: NodeId) -> Option<Op> {
+        let waiting = &self.machine(node).process.as_ref()?.status.waiting;
+        waiting.iter().find(|(group, _)| *group == init.group).map(|(_, op)| *op)
     }
 
     fn has_lost_quorum(&self, init: &GroupInit) -> bool {
@@ -300,6 +317,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Phase::Running => {}
             Phase::Recovering => return Err(format!("quorum: node {node} is still recovering")),
             Phase::Halted => return Err(format!("quorum: node {node} has halted")),
+        }
+        if let Some(op) = self.awaited_snapshot(init, node) {
+            return Err(format!("snapshot: node {node} waits for one that goes up to op {op}"));
         }
         let found = process.status.groups.iter().find(|status| status.group == init.group);
         found.copied().ok_or_else(|| format!("quorum: node {node} does not show the group"))

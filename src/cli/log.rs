@@ -46,7 +46,12 @@ pub(super) fn run(verb: &LogVerb) -> anyhow::Result<(Answer, bool)> {
 
 fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
     let mut text = whose(inspection);
-    for finding in &inspection.findings {
+    let copy = |offset| {
+        format!("manifest offset {offset}: this copy is torn or rotten; the next start writes it again")
+    };
+    let copies = inspection.damaged_copies.iter().map(copy);
+    let findings: Vec<String> = copies.chain(inspection.findings.iter().map(ToString::to_string)).collect();
+    for finding in &findings {
         let _ = write!(text, "\n{finding}");
     }
     for segment in inspection.segments.iter().filter(|segment| !segment.is_there) {
@@ -82,7 +87,6 @@ fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
     } else {
         "\nsomething that was durable is lost"
     });
-    let findings: Vec<String> = inspection.findings.iter().map(ToString::to_string).collect();
     let refusal = inspection.logs.as_ref().err();
     let json = json!({ "sound": is_sound, "findings": findings, "groups": groups, "refusal": refusal });
     Answer { text, json }

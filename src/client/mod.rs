@@ -309,7 +309,11 @@ pub fn order(config: &ClientConfig, order: Order) -> Result<Op, ClientError> {
             Ok(Some(Answer::Declined { why })) => {
                 return Err(ClientError::Declined { what: format!("group {}: {why}", order.group) });
             }
-            Ok(Some(Answer::NotYet { why })) => why,
+            // It knows best, and would be asked again in the end.
+            Ok(Some(Answer::NotYet { why })) => {
+                primary_at = Some(address);
+                why
+            }
             Ok(Some(Answer::UnknownGroup)) => {
                 return Err(ClientError::UnknownGroup { group: order.group.get() });
             }

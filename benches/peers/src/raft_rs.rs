@@ -8,7 +8,7 @@ use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
 use slog::{Discard, Logger, o};
 
-use crate::system::{COMMANDS_KEPT, Load, NS_A_COMMAND, System, payload};
+use crate::system::{COMMANDS_KEPT, Load, NS_A_COMMAND, PAYLOAD_BYTES, System, payload};
 
 /// How raft-rs is used.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -131,7 +131,8 @@ impl RaftRs {
         };
         if self.how == Use::OneEntry {
             for _ in 0..self.load.window / self.load.batch {
-                let data = (0..self.load.batch).flat_map(|_| next()).collect();
+                let mut data = Vec::with_capacity(self.load.batch * PAYLOAD_BYTES);
+                (0..self.load.batch).for_each(|_| data.extend_from_slice(&next()));
                 self.nodes[0].propose(Vec::new(), data).expect("a leader takes proposals");
             }
         } else {

@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use chronon_core::bank::{Bank, BankCommand};
 use chronon_core::codec::{self, ByteWriter};
+use chronon_core::engine::{EngineConfig, SnapshotBody};
 use chronon_core::kernel::{Batch, Command, Executed, Executor, Outcome};
 use chronon_core::node::SNAPSHOT_PIECE_BYTES_MAX;
 use chronon_core::types::{
@@ -56,11 +57,16 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Answer> {
     let mut writer = group.executor.snapshot(group.last);
     let frozen_in = begin.elapsed();
     let mut body = Vec::new();
+    let mut chunks = SnapshotBody::new(EngineConfig::default().snapshot_chunk_bytes);
     let mut turn = 0;
     let mut goes_on = true;
     while goes_on {
         let mut piece = ByteWriter::default();
-        pieces.time(|| goes_on = writer.go_on(SNAPSHOT_PIECE_BYTES_MAX, &mut piece))?;
+        // All that a node does in such a step: the piece is written, hashed and cut into chunks.
+        pieces.time(|| {
+            goes_on = writer.go_on(SNAPSHOT_PIECE_BYTES_MAX, &mut piece);
+            chunks.put(piece.as_slice());
+        })?;
         body.extend_from_slice(piece.as_slice());
         group.transfer(turn, args.accounts, &mut beside)?;
         turn += 1;

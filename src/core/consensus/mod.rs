@@ -73,6 +73,11 @@ pub struct Turn<'a> {
 }
 
 impl Turn<'_> {
+    /// Whether a heartbeat of `peer` came so lately that it counts as alive.
+    pub(in crate::consensus) fn hears(&self, peer: NodeId) -> bool {
+        self.heard.get(&peer).is_some_and(|at| self.now.monotonic.since(*at) < self.timeouts.primary_silence)
+    }
+
     /// The moment `span` from now, plus up to half as much again.
     pub(in crate::consensus) fn jittered(&mut self, span: Nanos) -> Monotonic {
         let jitter = self.jitter(span);

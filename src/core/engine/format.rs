@@ -16,12 +16,11 @@ pub fn format(identity: &Identity) -> Result<Vec<DiskOp>, FormatError> {
     identity.validate()?;
     let too_large = |what| FormatError::TooLarge { groups: identity.groups.len(), what };
     Manifest::fullest(identity.clone()).to_area().map_err(too_large)?;
-    let manifest = Manifest::first(identity.clone());
-    let area = manifest.to_area().map_err(too_large)?;
+    let area = Manifest::first(identity.clone()).to_area().map_err(too_large)?;
     let file = FileId::Manifest;
     Ok(vec![
         DiskOp::Allocate { id: DiskOpId(1), file, bytes: u64_of(FILE_BYTES) },
-        DiskOp::Write { id: DiskOpId(2), file, offset: manifest.offset(), data: Blob::from(area) },
+        DiskOp::Write { id: DiskOpId(2), file, offset: 0, data: Blob::from(area.repeat(2)) },
         DiskOp::Barrier { id: DiskOpId(3) },
     ])
 }

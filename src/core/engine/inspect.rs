@@ -12,7 +12,7 @@ use crate::engine::disk::FileId;
 use crate::engine::findings::{Finding, InspectedFlush, ReadFile};
 use crate::engine::identity::Identity;
 use crate::engine::log_reader::{LogReader, Scrutiny};
-use crate::engine::manifest::{Manifest, places};
+use crate::engine::manifest::{Manifest, damaged_copies, places};
 use crate::engine::recovered_log::RecoveredLog;
 use crate::engine::segment_reads::Span;
 use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, usize_of};
@@ -26,6 +26,8 @@ pub struct Inspection {
     pub boot: BootId,
     /// What it says of the disks of other nodes.
     pub witnessed: BTreeMap<NodeId, Witnessed>,
+    /// Offsets in the manifest's file of copies that are torn or rotten.
+    pub damaged_copies: Vec<u64>,
     /// The snapshots that the manifest names.
     pub snapshots: Vec<InspectedSnapshot>,
     /// The chunks that archives are to have, by group, newest first.
@@ -122,5 +124,17 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
     let (findings, logs) = (assembled.findings, assembled.read.map(|read| read.groups));
     let witnessed = body.all_witnessed();
     let (identity, boot) = (body.identity, body.boots.last());
-    Ok(Inspection { identity, boot, witnessed, snapshots, chunks, segments, flushes, findings, logs })
+    let damaged_copies = damaged_copies(&manifest.bytes);
+    Ok(Inspection {
+        identity,
+        boot,
+        witnessed,
+        damaged_copies,
+        snapshots,
+        chunks,
+        segments,
+        flushes,
+        findings,
+        logs,
+    })
 }

@@ -1,8 +1,9 @@
 //! The manifest: whose directory this is, which segments the journal has, how often the node has started.
 //!
 //! Two areas of four copies. Sequence n goes to area n mod 2, all four copies in one write under one barrier, and is
-//! read back; the other area still holds n - 1. The manifest is opened at the highest sequence that has two equal
-//! copies, so that neither a torn write nor one stray copy decides.
+//! read back; the other area still holds n - 1. Then it goes there as well, and only then is it in force: were n - 1 left, rot
+//! in the copies of n would look like a torn write, and a start would go on without the segments that n alone names. The
+//! manifest is opened at the highest sequence that has two equal copies, so that neither a torn write nor one stray copy decides.
 //!
 //! ```text
 //! 0    magic "CHRNMANI"        8
@@ -28,7 +29,7 @@ use crate::engine::archive::{ArchiveMeta, ChunkName};
 use crate::engine::boots::{Amnesia, Boots, Witnessed};
 use crate::engine::identity::Identity;
 use crate::engine::snapshot_file::{SnapshotMeta, SnapshotName};
-use crate::types::{GroupInit, Hash, Mark, Marks, NodeId, Op, Timestamp, usize_of};
+use crate::types::{GroupInit, Hash, Mark, Marks, NodeId, Op, Timestamp, u64_of, usize_of};
 
 /// Bytes of one copy.
 pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
@@ -42,7 +43,9 @@ pub(in crate::engine) const FORMAT_VERSION: u32 = 14;
 const MAGIC: [u8; 8] = *b"CHRNMANI";
 const HEAD_BYTES: usize = 56;
 /// Copies of an area.
-pub(in crate::engine) const COPIES: usize = 4;
+const COPIES: usize = 4;
+/// Copies in the file.
+pub(in crate::engine) const PLACES: usize = 2 * COPIES;
 /// There is to be room for so many segments of the journal, and for a word on amnesia as long as this.
 const SEGMENTS: usize = 64;
 const AMNESIA_BYTES: usize = 512;
@@ -189,9 +192,9 @@ impl Manifest {
         full
     }
 
-    /// Where this version goes in the file.
-    pub(in crate::engine) fn offset(&self) -> u64 {
-        self.sequence % 2 * crate::types::u64_of(AREA_BYTES)
+    /// Where this version goes in the file, first and then.
+    pub(in crate::engine) fn offsets(&self) -> [u64; 2] {
+        [self.sequence, self.sequence ^ 1].map(|turn| turn % 2 * u64_of(AREA_BYTES))
     }
 
     /// The four copies of an area.
@@ -230,9 +233,11 @@ impl Manifest {
         let held = |copy: &Copy| places.iter().filter(|place| place.contains(copy)).count();
         let Some(newest) = copies().filter(|copy| held(copy) >= 2).max_by_key(|copy| copy.sequence) else {
             let found = places.iter().filter(|place| !place.is_empty()).count();
-            return Err(format!("no two equal copies of the manifest ({found} of 8 copies are readable)"));
+            return Err(format!(
+                "no two equal copies of the manifest ({found} of {PLACES} copies are readable); replace the node by a new one"
+            ));
         };
-        if copies().any(|copy| held(copy) < COPIES) {
+        if copies().any(|copy| held(copy) < PLACES) {
             marks.hit(Mark::ManifestTorn);
         }
         if copies().any(|copy| copy.sequence > newest.sequence) {
@@ -268,6 +273,12 @@ impl Manifest {
 /// The places of a manifest's file.
 pub(in crate::engine) fn places(file: &Bytes) -> Vec<Vec<Bytes>> {
     file.chunks(COPY_BYTES).map(|copy| vec![file.slice_ref(copy)]).collect()
+}
+
+/// Where in a manifest's file no whole copy stands, of whichever version: it rotted, or a crash tore it.
+pub(in crate::engine) fn damaged_copies(file: &[u8]) -> Vec<u64> {
+    let is_damaged = |at: &usize| file.get(*at..*at + COPY_BYTES).and_then(read_copy).is_none();
+    (0..FILE_BYTES).step_by(COPY_BYTES).filter(is_damaged).map(u64_of).collect()
 }
 
 #[derive(Debug, Eq, PartialEq)]

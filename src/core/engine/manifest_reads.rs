@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
-use crate::engine::manifest::{COPY_BYTES, FILE_BYTES, Manifest};
+use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES};
 use crate::types::{ClusterId, Marks, NodeId, u64_of};
 
 /// What is on its way, and what has come in.
@@ -81,7 +81,5 @@ impl ManifestReads {
     }
 }
 
-/// Copies in the file.
-const PLACES: usize = FILE_BYTES / COPY_BYTES;
 /// Times that each is read.
 const READS_EACH: usize = 2;

@@ -1,6 +1,6 @@
-//! Writes new versions of the manifest: one write, one barrier, read back. A read may lie, so that one which does not give
-//! what was written is repeated; a write may be lost, so that it is repeated too: the other area holds the version in
-//! force all the while.
+//! Writes new versions of the manifest, to one area and then to the other: one write, one barrier, read back. A read may lie, so
+//! that one which does not give what was written is repeated; a write may be lost, so that it is repeated too: the other area
+//! holds a whole version all the while.
 
 use alloc::string::String;
 
@@ -19,6 +19,9 @@ pub(in crate::engine) struct ManifestStore {
 struct Writing {
     next: Manifest,
     area: Blob,
+    /// Where it is being written, and where after that.
+    offset: u64,
+    then: Option<u64>,
     barrier: DiskOpId,
     read_back: DiskOpId,
     /// Times that it may be read back once more, and be written once more.
@@ -72,7 +75,9 @@ impl ManifestStore {
         let next = Manifest { sequence: self.current.sequence + 1, body };
         let area = Blob::from(next.to_area()?);
         let (barrier, read_back) = (DiskOpId(0), DiskOpId(0));
-        let mut writing = Writing { next, area, barrier, read_back, reads_left: 0, writes_left: WRITES_MAX };
+        let [offset, other] = next.offsets();
+        let (then, reads_left, writes_left) = (Some(other), 0, WRITES_MAX);
+        let mut writing = Writing { next, area, offset, then, barrier, read_back, reads_left, writes_left };
         writing.write(&mut ids, out);
         self.writing = Some(writing);
         Ok(())
@@ -98,6 +103,11 @@ impl ManifestStore {
         }
         match &done.outcome {
             DiskOutcome::Read(found) if *found == writing.area => {
+                if let Some(other) = writing.then.take() {
+                    (writing.offset, writing.writes_left) = (other, WRITES_MAX);
+                    writing.write(ids, out);
+                    return Ok(ManifestEvent::Step);
+                }
                 self.current = writing.next.clone();
                 self.writing = None;
                 Ok(ManifestEvent::Installed)
@@ -121,7 +131,7 @@ impl Writing {
     fn write(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         self.writes_left -= 1;
         self.reads_left = READS_MAX;
-        let (id, file, offset) = (ids(), FileId::Manifest, self.next.offset());
+        let (id, file, offset) = (ids(), FileId::Manifest, self.offset);
         self.barrier = ids();
         out.push(DiskOp::Write { id, file, offset, data: self.area.clone() });
         out.push(DiskOp::Barrier { id: self.barrier });
@@ -131,7 +141,7 @@ impl Writing {
         self.reads_left -= 1;
         self.read_back = ids();
         let bytes = u32::try_from(AREA_BYTES).unwrap_or(u32::MAX);
-        let (id, file, offset) = (self.read_back, FileId::Manifest, self.next.offset());
+        let (id, file, offset) = (self.read_back, FileId::Manifest, self.offset);
         out.push(DiskOp::Read { id, file, offset, bytes });
     }
 }

@@ -14,7 +14,8 @@ use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, File
 use crate::engine::findings::RecordName;
 use crate::engine::flush::{NoHead, read_head};
 use crate::engine::journal::Journal;
-use crate::engine::manifest::{COPIES, COPY_BYTES, Manifest};
+use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES};
+use crate::engine::manifest_store::ManifestStore;
 use crate::engine::retention::{FlushPlace, SegmentContents};
 use crate::engine::snapshot_file::SnapshotMeta;
 use crate::types::{GroupId, Mark, Monotonic, Nanos, Ordinal, u64_of, usize_of};
@@ -45,8 +46,10 @@ pub(in crate::engine) struct Scrub {
 /// What there is to be read now.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct Live<'a> {
-    pub manifest: &'a Manifest,
-    pub journal: &'a Journal,
+    manifest: &'a Manifest,
+    /// Its next version is being written over it.
+    is_superseded: bool,
+    journal: &'a Journal,
 }
 
 /// What the scrub found not to be as it was written.
@@ -288,6 +291,7 @@ impl Scrub {
     /// What of a unit is not as it was written; `bytes` are none when it could not be read.
     fn judge(&mut self, unit: &Unit, bytes: &Bytes, live: Live<'_>) -> Vec<Rotten> {
         match (unit.version, unit.place.target) {
+            (Version::Manifest(_), _) if live.is_superseded => Vec::new(),
             (Version::Manifest(_), _) => {
                 let is_whole = live.manifest.to_area().is_ok_and(|area| area.starts_with(bytes));
                 if is_whole && !bytes.is_empty() { Vec::new() } else { Vec::from([Rotten::Manifest]) }
@@ -331,7 +335,12 @@ impl Unit {
     }
 }
 
-impl Live<'_> {
+impl<'a> Live<'a> {
+    /// The manifest in force, and the journal.
+    pub(in crate::engine) fn of(store: &'a ManifestStore, journal: &'a Journal) -> Self {
+        Self { manifest: store.current(), is_superseded: store.is_writing(), journal }
+    }
+
     /// What is read first from `place` on, of flushes no more than `flushes_max`, of an archive its newest chunk or, in the middle
     /// of it, `chunk`; none when nothing is left.
     fn unit_from(&self, place: Place, flushes_max: u64, chunk: Option<&ChunkName>) -> Option<Unit> {
@@ -417,10 +426,10 @@ impl Live<'_> {
     /// A copy of the manifest in force.
     fn copy(&self, copy: u64) -> Option<Unit> {
         let (target, bytes) = (Target::Manifest, u64_of(COPY_BYTES));
-        (copy < u64_of(COPIES)).then(|| Unit {
+        (copy < u64_of(PLACES)).then(|| Unit {
             place: Place { target, at: copy },
             file: FileId::Manifest,
-            offset: self.manifest.offset() + copy * bytes,
+            offset: copy * bytes,
             bytes,
             version: Version::Manifest(self.manifest.sequence),
             next: Place { target, at: copy + 1 },

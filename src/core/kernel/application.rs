@@ -88,6 +88,9 @@ pub type Chunk = alloc::vec::Vec<u8>;
 /// A deterministic state machine, replicated by the kernel.
 ///
 /// `apply` is a pure function of state, event and context: the same on every replica, in debug and in release.
+///
+/// A panic in `apply` or `migrate` halts the group's replica and no more, and one in `query` or `has_news` fails that question. The other methods must not
+/// panic, whatever they are given: they belong to no event that could be skipped, so a panic there ends the node.
 pub trait ChrApplication: Clone {
     /// The latest behaviour that this build knows; it knows all before it as well. A group begins with [`Schema::FIRST`], and goes
     /// on to a later one when an operator activates it: all replicas at the same op.

@@ -8,7 +8,9 @@
 //!
 //! Where that snapshot has rotted, one of a peer is fetched: who stands still has no state from which to write it again.
 
-use super::{Effects, Group, Life, Node};
+use alloc::format;
+
+use super::{Effects, Group, HaltReason, Life, Node};
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor, Halt};
 use crate::node::state_reads::StateReads;
@@ -70,8 +72,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let payloads = core::mem::take(&mut reads.payloads);
         let init = group.replica.init().clone();
         let Some(body) = name.join(payloads) else { return };
-        if let Ok(restored) = Executor::restore(self.application.clone(), init, &body) {
-            self.go_on_from(*id, restored, effects);
+        match Executor::restore(self.application.clone(), init, &body) {
+            Ok(restored) => self.go_on_from(*id, restored, effects),
+            // A start would stop over it as well.
+            Err(error) => self.halt(HaltReason::Storage { what: format!("group {id}: {error}") }, effects),
         }
     }
 

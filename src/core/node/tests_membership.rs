@@ -166,6 +166,28 @@ fn what_cannot_be_changed_is_declined() {
 }
 
 #[test]
+fn a_change_that_would_leave_no_majority_alive_is_not_made() {
+    let mut cluster = Cluster::with_joining("register", 3, 0);
+    cluster.run(1_000);
+    let session = cluster.register(9);
+    let primary = cluster.primary().expect("there is one");
+    let [leads, alive, dead] = [0, 1, 2].map(|later| crate::types::u64_of((primary + later) % 3) + 1);
+    cluster.stop((primary + 2) % 3);
+    cluster.run(1_000);
+    for node in [leads, alive] {
+        let why = why_not(cluster.order(remove(node)));
+        assert!(
+            why.contains("lose its quorum") && why.contains(&alloc::format!("node {dead} is not")),
+            "{why}"
+        );
+    }
+    cluster.put(session, 1);
+    assert!(is_done(&cluster.order(remove(dead))));
+    assert!(is_done(&cluster.order(remove(alive))));
+    cluster.put(session, 2);
+}
+
+#[test]
 fn the_survivor_of_two_voters_goes_on_alone_and_the_other_one_is_no_member_when_it_is_back() {
     let mut cluster = Cluster::with_joining("register", 2, 1);
     cluster.run(1_000);

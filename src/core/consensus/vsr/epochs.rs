@@ -11,6 +11,7 @@
 //! there. So does a node that is to join, from the genesis on.
 
 use alloc::vec;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -20,7 +21,7 @@ use crate::codec;
 use crate::consensus::{Limits, Turn, VsrMessage};
 use crate::types::{
     EntryKind, Majority, Mark, Marks, Membership, MembershipChange, MembershipError, Monotonic, NodeId, Op,
-    Timestamp, View,
+    Quorums, Timestamp, View, u64_of,
 };
 
 /// Somebody who is in a later epoch.
@@ -46,6 +47,11 @@ pub enum NotNow {
     Lacks {
         /// Who lacks something, or who leaves.
         node: NodeId,
+    },
+    /// Without these, which are not heard of, those that are to vote are no majority.
+    Silent {
+        /// Who, ascending.
+        nodes: Vec<NodeId>,
     },
     /// It may not be changed so.
     Refused(MembershipError),
@@ -101,10 +107,13 @@ impl VsrNode {
             return Err(NotNow::Busy);
         }
         if next.voters != self.membership().voters
-            && let Err(why) = self.may_vote(&next.voters, turn.limits)
+            && let Err(why) = self
+                .may_vote(&next.voters, turn.limits)
+                .and_then(|()| self.hears_majority(&next.voters, turn))
         {
             turn.marks.hit(match why {
                 NotNow::Lags { .. } => Mark::PromotionTooEarly,
+                NotNow::Silent { .. } => Mark::ChangeWaitsForMajority,
                 NotNow::Busy | NotNow::Lacks { .. } | NotNow::Refused(_) => Mark::ChangeWaitsForHistory,
             });
             return Err(why);
@@ -147,6 +156,17 @@ impl VsrNode {
             next.iter().any(|voter| self.keeps_all(*voter, least))
         };
         if is_kept { Ok(()) } else { Err(NotNow::Lacks { node: me }) }
+    }
+
+    /// Whether a majority of these is alive. Nothing follows the entry that makes them the voters, and nothing takes it back: without
+    /// them the group would stand still until one returns, as when of three one is dead and another one is removed.
+    fn hears_majority(&self, next: &[NodeId], turn: &Turn<'_>) -> Result<(), NotNow> {
+        let me = self.members.node(self.members.me());
+        let is_silent = |voter: &NodeId| *voter != me && !turn.hears(*voter);
+        let nodes: Vec<NodeId> = next.iter().copied().filter(is_silent).collect();
+        let is_majority =
+            u64_of(next.len() - nodes.len()) >= u64::from(Quorums::of(next.len()).replication());
+        if is_majority { Ok(()) } else { Err(NotNow::Silent { nodes }) }
     }
 
     /// What earlier views prepared is committed before the membership changes (Ongaro, "bug in single-server membership

@@ -70,8 +70,7 @@ impl VsrNode {
             turn.marks.hit(Mark::HandOverTooEarly);
             return Err(NoHandOver::Lags { ops: lacks });
         }
-        let heard = turn.heard.get(&node).copied().unwrap_or_default();
-        if now.since(heard) >= turn.timeouts.primary_silence {
+        if !turn.hears(node) {
             return Err(NoHandOver::Silent);
         }
         let Status::Primary(primary) = &mut self.status else { return Err(NoHandOver::NoVoter) };

@@ -27,8 +27,8 @@ pub(super) struct Changes {
     pub dropped: Vec<(GroupId, Range<u64>)>,
     /// The oldest segments, which go.
     pub freed: Vec<SegmentMeta>,
-    /// A copy of the manifest rotted: two versions more, and every copy was written again.
-    pub rewrites: u32,
+    /// A copy of the manifest rotted: the next version writes every copy again.
+    pub rewrites: bool,
     /// This start is to be announced to peers.
     pub announces: bool,
     /// A peer has disowned this disk.
@@ -46,7 +46,7 @@ impl Changes {
             && self.incoming.is_none()
             && self.archives.is_empty()
             && self.freed.is_empty()
-            && self.rewrites == 0
+            && !self.rewrites
             && !self.announces
             && self.amnesia.is_none()
             && !self.witnessed

@@ -251,7 +251,7 @@ impl Running {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
-        let live = Live { manifest: self.manifest.current(), journal: &self.journal };
+        let live = Live::of(&self.manifest, &self.journal);
         self.scrub.go_on(now, live, ids, out);
     }
 
@@ -281,7 +281,7 @@ impl Running {
             }
             ManifestEvent::NotMine => {}
         }
-        let live = Live { manifest: self.manifest.current(), journal: &self.journal };
+        let live = Live::of(&self.manifest, &self.journal);
         if let Some(found) = self.scrub.on_done(done, live, ids, out) {
             return Ok(self.take_rotten(found));
         }
@@ -350,7 +350,7 @@ impl Running {
         let (mut records, mut nameless) = (Vec::new(), Vec::new());
         for rotten in found {
             match rotten {
-                Rotten::Manifest => self.pending.rewrites = 2,
+                Rotten::Manifest => self.pending.rewrites = true,
                 Rotten::Snapshot(group) => {
                     self.snapshots.mark_rotten(group);
                 }
@@ -378,7 +378,6 @@ impl Running {
             let received = self.snapshots.take_received(&meta)?;
             Some(EngineEvent::Received { group: meta.group, body: received })
         });
-        self.pending.rewrites = self.pending.rewrites.max(changes.rewrites.saturating_sub(1));
         if !changes.freed.is_empty() {
             marks.hit(Mark::SegmentsFreed);
         }

@@ -3,8 +3,8 @@
 use super::*;
 use crate::engine::SnapshotBody;
 use crate::engine::disk::DiskOutcome;
-use crate::engine::manifest::{AREA_BYTES, COPY_BYTES};
-use crate::types::Blob;
+use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES, damaged_copies, places};
+use crate::types::{Blob, NoMarks, u64_of};
 
 fn running(entries: u64) -> Bench {
     let (mut bench, _) = Bench::open(formatted()).expect("it opens");
@@ -82,22 +82,29 @@ fn a_read_that_lies_once_is_not_believed_and_one_that_fails_for_good_is() {
 
 #[test]
 fn a_copy_of_the_manifest_that_rots_is_written_again() {
-    let mut bench = running(1);
-    let in_force = |disk: &PerfectDisk| {
-        let file = &disk.0[&FileId::Manifest];
-        let of = |area: usize| {
-            u64::from_le_bytes(file[area * AREA_BYTES + 16..][..8].try_into().expect("8 bytes"))
-        };
-        if of(0) > of(1) { 0 } else { AREA_BYTES }
-    };
-    let area = in_force(&bench.disk);
-    flip(&mut bench, FileId::Manifest, area + 2 * COPY_BYTES + 30);
-    bench.scrub(|_, done| done);
-    let file = &bench.disk.0[&FileId::Manifest];
-    let copies: Vec<&[u8]> = file.chunks(COPY_BYTES).collect();
-    assert!(copies[..4].iter().all(|copy| *copy == copies[0]), "each area has four equal copies again");
-    assert!(copies[4..].iter().all(|copy| *copy == copies[4]));
-    assert_eq!(bench.rotten, []);
+    for place in 0..PLACES {
+        let mut bench = running(1);
+        flip(&mut bench, FileId::Manifest, place * COPY_BYTES + 30);
+        assert_eq!(damaged_copies(&bench.disk.0[&FileId::Manifest]), [u64_of(place * COPY_BYTES)]);
+        bench.scrub(|_, done| done);
+        let copies: Vec<&[u8]> = bench.disk.0[&FileId::Manifest].chunks(COPY_BYTES).collect();
+        assert!(copies.iter().all(|copy| *copy == copies[0]), "all copies are equal again");
+        assert_eq!(bench.rotten, []);
+    }
+}
+
+#[test]
+fn no_rot_of_the_manifest_brings_an_older_version_back() {
+    let file = running(1).disk.0[&FileId::Manifest].clone();
+    let open = |file: &[u8]| Manifest::open(&places(&Bytes::from(file.to_vec())), &mut NoMarks).ok();
+    let in_force = open(&file).expect("it is whole");
+    for rotten in 0..1_u32 << PLACES {
+        let mut file = file.clone();
+        (0..PLACES)
+            .filter(|place| rotten >> place & 1 == 1)
+            .for_each(|place| file[place * COPY_BYTES + 60] ^= 1);
+        assert_eq!(open(&file).as_ref(), (rotten.count_ones() <= 6).then_some(&in_force), "{rotten:08b}");
+    }
 }
 
 #[test]

@@ -200,7 +200,7 @@ fn a_manifest_that_names_what_cannot_be_is_refused() {
                 manifest.body.snapshots[0] = changed;
             }
             manifest.sequence += 1;
-            let (at, area) = (usize_of(manifest.offset()), manifest.to_area().expect("it fits"));
+            let (at, area) = (usize_of(manifest.offsets()[0]), manifest.to_area().expect("it fits"));
             file[at..at + area.len()].copy_from_slice(&area);
             let error =
                 Bench::open(disk).map(|(_, opened)| opened).expect_err("nobody writes such a manifest");

@@ -125,6 +125,12 @@ impl<A: ChrApplication> Group<A> {
                      it, or others from node {node}"
                 ),
             },
+            NotNow::Silent { nodes } => Answer::NotYet {
+                why: format!(
+                    "the group would lose its quorum: of those that are to vote, node {} is not heard of; start it, or remove it first",
+                    named(&nodes)
+                ),
+            },
             NotNow::Refused(error) => Answer::Declined { why: error.to_string() },
         })
     }
