@@ -308,6 +308,8 @@ pub struct Stall {
     pub group: GroupId,
     /// The entry's op.
     pub op: Op,
+    /// No snapshot will do in its place: an archive wants the entry itself, and another voter may come back with it.
+    pub wants_payload: bool,
 }
 
 /// What sort of thing happened: an oracle says which it wants to see.

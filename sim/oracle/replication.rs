@@ -24,7 +24,7 @@ use super::linearizability::History;
 use super::replication_claims::{self as claims, Said};
 use super::replication_commits::{Group, NewCommit};
 use super::sessions::Sessions;
-use super::shadow::{Broken, DiskShadow};
+use super::shadow::{Broken, DiskShadow, Durable};
 use super::wishes::Wishes;
 use super::{Counts, Observed, Oracle, Stall, Violation};
 use crate::journal::{self, Payload, Proven, Record, RecordKind};
@@ -340,17 +340,20 @@ impl Replication {
     }
 
     /// A group stands still for want of an entry: no voter that runs has it.
-    fn judge_stall(&mut self, group: GroupId, op: u64, halted: &[NodeId]) -> Option<Violation> {
+    fn judge_stall(&mut self, stall: Stall, halted: &[NodeId]) -> Option<Violation> {
+        let (group, op) = (stall.group, stall.op.get());
+        let is_missed = |entry: &Durable| stall.wants_payload && entry.is_covered();
         self.stalls += 1;
         let entries =
             || self.disks.iter().filter_map(|(node, disk)| Some((node, disk.log(group)?.entry(op)?)));
-        let faulty = entries().find(|(_, entry)| entry.may_be_faulty());
+        let faulty = entries().find(|(_, entry)| entry.may_be_faulty() || is_missed(entry));
         let Some((_, lost)) = faulty else {
             let what = format!("it stands still for want of op {op}, which rotted nowhere");
             return Some(Violation::new("Heals", what).of(group));
         };
         let mut running = entries().filter(|(node, _)| !halted.contains(node));
-        let (node, _) = running.find(|(_, entry)| entry.hash == lost.hash && entry.is_whole())?;
+        let (node, _) =
+            running.find(|(_, entry)| entry.hash == lost.hash && entry.is_whole() && !is_missed(entry))?;
         let what = format!("it stands still for want of op {op}, which is whole on the disk of a voter");
         Some(Violation::new("Heals", what).at(node).of(group))
     }
@@ -539,8 +542,8 @@ impl Oracle for Replication {
                 node
             }
             Observed::Stalled { stalls, halted } => {
-                for Stall { group, op } in *stalls {
-                    found.extend(self.judge_stall(*group, op.get(), halted));
+                for stall in *stalls {
+                    found.extend(self.judge_stall(*stall, halted));
                 }
                 self.judge_histories(found);
                 return;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use chronon_core::consensus::{DoViewChange, SuffixEntry, VsrMessage};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId};
 use chronon_core::node::{
-    Effect, HaltReason, Input, Limits, Message, Node, NodeConfig, NodeStatus, Timeouts,
+    Effect, GroupStatus, HaltReason, Input, Limits, Message, Node, NodeConfig, NodeStatus, Timeouts,
 };
 use chronon_core::types::{Blob, EntryHeader, GroupId, NodeId, Now, Op, View};
 
@@ -135,13 +135,36 @@ fn header_of(op: u64, writes: &[(u64, Bytes)]) -> EntryHeader {
 fn a_stall_for_want_of_an_entry_that_somebody_has_is_told() {
     let (mut oracle, writes) = written();
     let stalled = |op, halted: &[NodeId], oracle: &mut Replication| {
-        see(oracle, &Observed::Stalled { stalls: &[Stall { group: GROUP, op: Op::new(op) }], halted })
+        see(
+            oracle,
+            &Observed::Stalled {
+                stalls: &[Stall { group: GROUP, op: Op::new(op), wants_payload: false }],
+                halted,
+            },
+        )
     };
     assert_eq!(stalled(2, &[], &mut oracle), ["Heals"], "it is whole on a disk");
     rot(&mut oracle, &writes);
     see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
     assert_eq!(stalled(2, &[], &mut oracle), [""; 0], "nobody has it any more");
     assert_eq!(stalled(3, &[], &mut oracle), ["Heals"], "op 3 rotted nowhere");
+}
+
+#[test]
+fn a_snapshot_ends_a_stall_unless_an_archive_wants_the_entry_itself() {
+    let (mut oracle, writes) = written();
+    let stalled = |wants_payload, oracle: &mut Replication| {
+        let stalls = &[Stall { group: GROUP, op: Op::new(2), wants_payload }];
+        see(oracle, &Observed::Stalled { stalls, halted: &[] })
+    };
+    let changed = [GroupStatus { saved: Op::new(2), ..primary(GROUP, Op::new(2)) }];
+    let saves = Observed::Step { node: NODE, effects: &[], status: &idle(), changed: &changed };
+    assert_eq!(stalled(true, &mut oracle), ["Heals"], "it is whole on a disk");
+    rot(&mut oracle, &writes);
+    see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
+    see(&mut oracle, &saves);
+    assert_eq!(stalled(false, &mut oracle), ["Heals"], "the snapshot would do");
+    assert_eq!(stalled(true, &mut oracle), [""; 0], "nobody has the payload");
 }
 
 #[test]

@@ -112,6 +112,8 @@ enum Harm {
     Unread(Rotten),
     /// A later process has.
     Read(Rotten),
+    /// A snapshot in force has what came of it: only an archive misses it.
+    Covered,
 }
 
 /// Which bytes are gone.
@@ -129,9 +131,14 @@ impl Durable {
         matches!(self.harm, Harm::Read(_))
     }
 
-    /// Nothing of it rotted.
+    /// Nothing of it rotted, or a snapshot covers it.
     pub(super) fn is_whole(&self) -> bool {
-        self.harm == Harm::None
+        matches!(self.harm, Harm::None | Harm::Covered)
+    }
+
+    /// It rotted, and a snapshot covers it.
+    pub(super) fn is_covered(&self) -> bool {
+        self.harm == Harm::Covered
     }
 
     /// No process that runs now can have read the entry.
@@ -178,7 +185,7 @@ impl DurableLog {
         // What is empty, as the payload of a wake-up, cannot rot.
         if !payload.is_empty() && payload.start < harmed.end && harmed.start < payload.end {
             known.harm = Harm::Unread(Rotten::Payload);
-        } else if head && known.harm == Harm::None {
+        } else if head && known.is_whole() {
             known.harm = Harm::Unread(Rotten::Head);
         }
     }
@@ -232,7 +239,7 @@ impl DiskShadow {
         let log = self.logs.get_mut(group);
         let entries = log.into_iter().flat_map(|log| &mut log.entries);
         for entry in entries.take(usize::try_from(op).unwrap_or(usize::MAX)).flatten() {
-            entry.harm = Harm::None;
+            entry.harm = if entry.harm == Harm::None { Harm::None } else { Harm::Covered };
         }
     }
 

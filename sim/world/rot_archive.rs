@@ -32,7 +32,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for (file, bytes) in self.machines[index].disk.durable().files() {
             let FileId::Archive { group, number } = file else { continue };
             let data = self.machines[index].disk.durable().read(file, 0, bytes as usize);
-            files.extend(data.filter(|data| !data.is_empty()).map(|data| (group, number, data)));
+            files.extend(
+                data.filter(|data| !without_zeros(data).is_empty()).map(|data| (group, number, data)),
+            );
         }
         files.sort_by_key(|(group, number, _)| (std::cmp::Reverse(*number), *group));
         let may_rot =

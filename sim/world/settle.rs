@@ -186,7 +186,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// What stands still, for people.
     fn standstill(&self) -> String {
         let what = |init: &GroupInit| self.difference(init).or_else(|| self.hopeless_change(init));
-        let of_group = |init: &GroupInit| what(init).map(|what| format!("group {}: {what}", init.group));
+        let of_group = |init: &GroupInit| {
+            let lacks = self.missing(init).map(|op| format!(", and op {op} is lacking")).unwrap_or_default();
+            what(init).map(|what| format!("group {}: {what}{lacks}", init.group))
+        };
         let groups = self.config.groups.iter().filter_map(of_group);
         let halted = self.nodes.iter().filter(|node| self.has_halted(**node));
         let halted = halted.map(|node| format!("node {node} has halted over what its disk lost"));
@@ -202,12 +205,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             if self.has_lost_quorum(init) || self.has_lost_state(init) {
                 continue;
             }
-            let members = self.members(init);
-            let statuses = members.iter().filter_map(|member| self.replica(init, *member).ok());
-            let missing = statuses.filter_map(|status| status.missing).min();
-            stalls.push(Stall { group: init.group, op: missing? });
+            let wants_payload = init.archive.is_some() && self.membership(init).voters.len() > 1;
+            stalls.push(Stall { group: init.group, op: self.missing(init)?, wants_payload });
         }
         self.config.beyond_budget.then_some(stalls)
+    }
+
+    /// The first entry that a member says it lacks.
+    fn missing(&self, init: &GroupInit) -> Option<Op> {
+        let statuses = self.members(init).into_iter().filter_map(|member| self.replica(init, member).ok());
+        statuses.filter_map(|status| status.missing).min()
     }
 
     /// Whether a member says that it waits for a snapshot, which has rotted, and no other one has a state that goes as far.
