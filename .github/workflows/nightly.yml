@@ -79,6 +79,19 @@ jobs:
           ./chronon-sim exhaust --nodes 3 --requests 4 --crashes 1
           ./chronon-sim exhaust --nodes 3 --requests 8 --crashes 1 --rot
 
+  beyond-budget:
+    needs: build
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: chronon-sim
+      - name: More rot than the design survives
+        run: |
+          chmod +x chronon-sim
+          ./chronon-sim swarm --beyond-budget --start "${{ needs.build.outputs.start }}" --seeds 5000
+
   together:
     needs: swarm
     runs-on: ubuntu-latest

@@ -98,6 +98,25 @@ fn nodes_join_are_replaced_and_leave() {
     assert_eq!(refused["changes"].as_array().unwrap().len(), 0, "it is no member");
 }
 
+#[test]
+fn a_voter_is_not_removed_where_a_dead_one_would_be_needed_in_its_place() {
+    let folder = Folder::new("no-majority");
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
+    cluster.start_all().unwrap();
+    let alive = cluster.addresses()[..2].to_vec();
+    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    load::open_accounts(&mut load::client(alive.clone()));
+    let paid_in = total(alive.clone());
+    cluster.kill(2);
+    // For so long at least a node counts as alive that is not heard of.
+    std::thread::sleep(Duration::from_secs(2));
+    let refused = cluster_verb(&alive, &["remove", "1", "--patience", "1"]).unwrap_err();
+    assert!(refused.contains("would lose its quorum") && refused.contains("node 3 is not"), "{refused}");
+    assert_eq!(total(alive.clone()), paid_in);
+    cluster_verb(&alive, &["remove", "3"]).unwrap();
+    assert_eq!(members(&alive), vec![vec![(1, true), (2, true)]; 3]);
+}
+
 /// Waits until a node that was started says what it knows of its three groups.
 fn wait_for_answer(node: &[SocketAddr]) {
     let start = Instant::now();
