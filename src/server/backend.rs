@@ -22,16 +22,60 @@ pub enum Backend {
     Sync,
 }
 
+/// There is no io_uring for this process: the kernel is too old, or it is forbidden here, as in most containers.
+#[derive(Debug, thiserror::Error)]
+#[error("the kernel refuses io_uring: {0}")]
+pub struct Refused(io::Error);
+
 impl Backend {
     /// Every one and its word.
     pub const WORDS: [(Self, &'static str); 2] = [(Self::IoUring, "io_uring"), (Self::Sync, "sync")];
 
-    /// Starts the disk of a locked directory; where the kernel refuses io_uring, the log says so and threads do the work.
-    /// Completions wake through `wake`.
+    /// Those of `asked` that the kernel lets this process have; the log names the others.
     ///
     /// # Errors
-    /// When no thread can be started, or the disk cannot flush.
+    /// [`Refused`] when that leaves none.
+    pub fn granted(asked: &[Self]) -> Result<Vec<Self>, Refused> {
+        let mut granted = asked.to_vec();
+        if asked.contains(&Self::IoUring)
+            && let Err(refused) = IoUringDisk::probe().map_err(Refused)
+        {
+            granted.retain(|backend| *backend != Self::IoUring);
+            if granted.is_empty() {
+                return Err(refused);
+            }
+            tracing::warn!("{refused}; it is left out");
+        }
+        Ok(granted)
+    }
+
+    /// Starts the disk of a locked directory, and no other in its place: for who measures or tests it. Completions wake through
+    /// `wake`.
+    ///
+    /// # Errors
+    /// When the kernel refuses io_uring, no thread can be started, or the disk cannot flush.
     pub fn start(self, directory: DataDirectory, wake: Wake) -> io::Result<Box<dyn VirtualDisk>> {
+        self.start_or(directory, wake, |refused| Err(io::Error::other(refused)))
+    }
+
+    /// The same for a node, which is to run anyhow: where the kernel refuses io_uring, the log says so and threads do the work.
+    pub(super) fn start_or_give_way(
+        self,
+        directory: DataDirectory,
+        wake: Wake,
+    ) -> io::Result<Box<dyn VirtualDisk>> {
+        self.start_or(directory, wake, |refused| {
+            tracing::warn!("{refused}; SyncDisk is used");
+            Ok(())
+        })
+    }
+
+    fn start_or(
+        self,
+        directory: DataDirectory,
+        wake: Wake,
+        give_way: impl FnOnce(Refused) -> io::Result<()>,
+    ) -> io::Result<Box<dyn VirtualDisk>> {
         let directory = Arc::new(directory);
         let cannot =
             |what| move |error: io::Error| io::Error::new(error.kind(), format!("cannot {what}: {error}"));
@@ -41,7 +85,7 @@ impl Backend {
         if self == Self::IoUring {
             match IoUringDisk::start(Arc::clone(&directory), wake.clone()) {
                 Ok(disk) => return Ok(self.started(disk)),
-                Err(error) => tracing::warn!(%error, "the kernel refuses io_uring: SyncDisk is used"),
+                Err(error) => give_way(Refused(error))?,
             }
         }
         Ok(Self::Sync.started(SyncDisk::start(directory, wake)?))

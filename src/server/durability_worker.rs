@@ -3,7 +3,7 @@
 //! Files are opened with `O_DSYNC`, so a completed write is durable and a barrier has nothing left to do but to answer
 //! in its turn. It answers `Failed` when a write since the last barrier failed: it must never claim what is not so.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
@@ -24,9 +24,14 @@ use super::wake::Wake;
 /// Handles of open files, shared by the workers of a disk so that an allocation can close what it replaced.
 #[derive(Debug, Default)]
 pub(super) struct OpenFiles {
-    for_writes: Mutex<BTreeMap<FileId, Arc<File>>>,
-    for_reads: Mutex<BTreeMap<FileId, Arc<File>>>,
+    for_writes: Handles,
+    for_reads: Handles,
 }
+
+/// Those that were used last, the latest first. The scrub reads every chunk of an archive, and there may be more of these than a
+/// process may have open.
+#[derive(Debug, Default)]
+struct Handles(Mutex<VecDeque<(FileId, Arc<File>)>>);
 
 /// Performs operations in the order in which they come.
 pub(super) struct DurabilityWorker {
@@ -239,33 +244,34 @@ impl Drop for Worker {
 
 impl OpenFiles {
     fn for_writes(&self, directory: &DataDirectory, file: FileId) -> io::Result<Arc<File>> {
-        cached(&self.for_writes, file, || directory.open_for_writes(file))
+        self.for_writes.get(file, || directory.open_for_writes(file))
     }
 
     fn for_reads(&self, directory: &DataDirectory, file: FileId) -> io::Result<Arc<File>> {
-        cached(&self.for_reads, file, || directory.open_for_reads(file))
+        self.for_reads.get(file, || directory.open_for_reads(file))
     }
 
     /// Forgets the handles of a file that was replaced.
     fn close(&self, file: FileId) {
-        for handles in [&self.for_writes, &self.for_reads] {
-            handles.lock().unwrap_or_else(PoisonError::into_inner).remove(&file);
+        for Handles(handles) in [&self.for_writes, &self.for_reads] {
+            handles.lock().unwrap_or_else(PoisonError::into_inner).retain(|(open, _)| *open != file);
         }
     }
 }
 
-fn cached(
-    handles: &Mutex<BTreeMap<FileId, Arc<File>>>,
-    file: FileId,
-    open: impl FnOnce() -> io::Result<File>,
-) -> io::Result<Arc<File>> {
-    let mut handles = handles.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(handle) = handles.get(&file) {
-        return Ok(Arc::clone(handle));
+impl Handles {
+    /// A file is opened under the lock: one that is replaced meanwhile is closed afterwards, and its old handle never stays.
+    fn get(&self, file: FileId, open: impl FnOnce() -> io::Result<File>) -> io::Result<Arc<File>> {
+        let mut handles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = handles.iter().position(|(open, _)| *open == file);
+        let handle = match place.and_then(|place| handles.remove(place)) {
+            Some((_, handle)) => handle,
+            None => Arc::new(open()?),
+        };
+        handles.truncate(HANDLES_MAX - 1);
+        handles.push_front((file, Arc::clone(&handle)));
+        Ok(handle)
     }
-    let handle = Arc::new(open()?);
-    handles.insert(file, Arc::clone(&handle));
-    Ok(handle)
 }
 
 fn writes(run: &[Pending]) -> impl DoubleEndedIterator<Item = &Write> {
@@ -328,6 +334,8 @@ const LONG_LOOK_BYTES: usize = 8 << 20;
 const HURRIED_WITHIN: Duration = Duration::from_millis(250);
 /// Operations that a worker holds at most; more than that wait elsewhere for their turn.
 pub(super) const OPERATIONS_IN_FLIGHT_MAX: usize = 1024;
+/// Files that are kept open for reads, and as many for writes: a small part of what `open_files.rs` keeps from connections.
+pub(super) const HANDLES_MAX: usize = 32;
 /// Bytes that are copied for one system call; a multiple of the block.
 const COPY_BYTES: usize = 4 << 20;
 /// Bytes that go to the disk together, unless they are one write.

@@ -113,6 +113,11 @@ impl IoUringDisk {
         })
     }
 
+    /// Whether the kernel gives this process a ring such as a disk needs.
+    pub(super) fn probe() -> io::Result<()> {
+        Ring::new(FILES_MAX + 1, &Wake::new()?).map(drop)
+    }
+
     fn enter(&mut self) {
         if let Err(error) = self.ring.enter() {
             // What is on its way may be lost, and nothing that waits for it would ever hear.
@@ -296,7 +301,7 @@ enum Direction {
     Write,
 }
 
-/// Which files are in the ring's table. A file is opened once for reads and once for writes.
+/// Which files are in the ring's table, where they take no descriptor. A file is opened once for reads and once for writes.
 #[derive(Default)]
 struct RingFiles {
     slots: BTreeMap<(FileId, Direction), FileSlot>,
@@ -401,4 +406,4 @@ pub(super) const FILES_MAX: u32 = 256;
 const BUFFERS: usize = 16;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Reads of this length and more are long.
-const LONG_READ_BYTES: usize = 2 << 20;
+pub(super) const LONG_READ_BYTES: usize = 2 << 20;

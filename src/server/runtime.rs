@@ -172,7 +172,7 @@ impl<A: ChrApplication> Runtime<A> {
         let patience = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
         let webhooks = Webhooks::new(config.node.cluster, config.webhooks, patience, wake.clone())
             .map_err(io("start webhooks"))?;
-        let disk = config.disk.start(directory, wake).map_err(io("start the disk"))?;
+        let disk = config.disk.start_or_give_way(directory, wake).map_err(io("start the disk"))?;
         let requests = listeners.requests.local_addr().map_err(io("tell where it listens"))?;
         let peer_listener = listen(listeners.peers, PEER_LISTENER, &poll)?;
         let request_listener = listen(listeners.requests, REQUEST_LISTENER, &poll)?;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, VirtualDisk};
-use chronon_core::types::Blob;
+use chronon_core::types::{Blob, GroupId};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Backend;
 use crate::server::disk::DataDirectory;
-use crate::server::durability_worker::OPERATIONS_IN_FLIGHT_MAX;
-use crate::server::io_uring_disk::FILES_MAX;
+use crate::server::durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
+use crate::server::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
 use crate::server::wake::Wake;
 
 const SEGMENT: FileId = FileId::Segment(3);
@@ -19,7 +19,7 @@ struct Bench {
     disk: Box<dyn VirtualDisk>,
     wake: Wake,
     /// On a real filesystem: a tmpfs says nothing about `O_DIRECT`.
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl Bench {
@@ -28,7 +28,7 @@ impl Bench {
         let folder = tempfile::tempdir_in(beside).unwrap();
         let data = DataDirectory::create(&folder.path().join("node")).unwrap();
         let wake = Wake::new().unwrap();
-        Self { disk: backend.start(data, wake.clone()).unwrap(), wake, _folder: folder }
+        Self { disk: backend.start(data, wake.clone()).unwrap(), wake, folder }
     }
 
     fn submit(&mut self, op: DiskOp) {
@@ -57,9 +57,13 @@ impl Bench {
 
 /// The same on each disk.
 fn on_both(test: impl Fn(&mut Bench)) {
-    for (backend, _) in Backend::WORDS {
+    for backend in granted() {
         test(&mut Bench::new(backend));
     }
+}
+
+fn granted() -> Vec<Backend> {
+    Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
 }
 
 fn allocate(id: u64, blocks: u64) -> DiskOp {
@@ -165,8 +169,27 @@ fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
 }
 
 #[test]
+fn however_many_chunks_are_read_few_stay_open() {
+    on_both(|disk| {
+        let path = disk.folder.path().canonicalize().unwrap().join("node");
+        for number in 0..3 * HANDLES_MAX as u64 {
+            let file = FileId::Archive { group: GroupId::new(1), number };
+            let chunk = std::fs::File::create(DataDirectory::place(&path, file)).unwrap();
+            chunk.set_len(LONG_READ_BYTES as u64).unwrap();
+            for bytes in [BLOCK_BYTES as u32, LONG_READ_BYTES as u32] {
+                let read = disk.one(DiskOp::Read { id: DiskOpId(number), file, offset: 0, bytes });
+                assert!(matches!(read, DiskOutcome::Read(_)), "{read}");
+            }
+        }
+        let descriptors = std::fs::read_dir("/proc/self/fd").unwrap();
+        let files = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.ok()?.path()).ok());
+        assert_eq!(files.filter(|file| file.starts_with(path.join("archive"))).count(), HANDLES_MAX);
+    });
+}
+
+#[test]
 fn a_start_removes_files_that_were_never_finished() {
-    for (backend, _) in Backend::WORDS {
+    for backend in granted() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node");
         let data = DataDirectory::create(&path).unwrap();
