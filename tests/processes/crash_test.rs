@@ -3,6 +3,7 @@
 
 use std::process::{Command, Output};
 
+use chronon::server::backend::Backend;
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
@@ -20,10 +21,9 @@ fn what_was_acknowledged_survives_kills_on_either_disk() {
     let (output, said) = crash_test(&["test", "--dir", dir, "--rounds", "3"]);
     assert!(output.status.success(), "{output:?}");
     let disks = said["disks"].as_array().unwrap();
-    assert_eq!(
-        disks.iter().map(|disk| disk["disk"].as_str().unwrap()).collect::<Vec<_>>(),
-        ["io_uring", "sync"]
-    );
+    let tested: Vec<Backend> =
+        disks.iter().map(|disk| disk["disk"].as_str().unwrap().parse().unwrap()).collect();
+    assert_eq!(tested, Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap());
     for disk in disks {
         assert!(disk["acknowledged"].as_u64().unwrap() > 0, "{disk}");
         let in_flight = disk["survived"].as_u64().unwrap() + disk["gone"].as_u64().unwrap();
@@ -39,10 +39,13 @@ fn a_flipped_bit_is_told_or_made_up_for() {
     // What a bit hits depends on how much was written until the kill.
     let is_told = |seed: u64| {
         let how = ["--rounds", "4", "--disk", "sync", "--fault", "flip-bit", "--seed", &seed.to_string()];
-        let (output, said) = crash_test(&[&["test", "--dir", dir], &how[..]].concat());
+        let output =
+            Command::new(CHRONON).args(["crash-test", "test", "--dir", dir]).args(how).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        let count = |what: &str| said["disks"][0][what].as_u64().unwrap();
-        count("damaged") >= 2 && count("told") >= 1
+        let said = String::from_utf8(output.stdout).unwrap();
+        let is_told = said.contains("said so and was formatted anew");
+        assert_ne!(said.contains("none lost"), is_told, "{said}");
+        is_told
     };
     assert!((1..=5).any(is_told), "no damage was told in twenty rounds");
 }

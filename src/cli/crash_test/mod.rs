@@ -31,7 +31,7 @@ use damage::Damage;
 use draw::Draw;
 use kill::{Kill, Moment};
 use notes::Notes;
-use work::Found;
+use work::{Found, Loss};
 
 /// Kill a node in the middle of writes, and see what it recovers.
 #[derive(Debug, Subcommand)]
@@ -69,7 +69,7 @@ pub(super) struct TestArgs {
     /// A directory on the disk to be tested; a new one in it is used, and removed when all held.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// What drives the disk, one test each: io_uring, sync.
+    /// What drives the disk, one test each: io_uring, sync. What the kernel refuses is left out.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]
     disk: Vec<Backend>,
     /// Times that the node is killed, on each.
@@ -79,7 +79,7 @@ pub(super) struct TestArgs {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// What is done to the node's files before each recovery. What was acknowledged must then be there, or the node must
-    /// say what is lost.
+    /// say what is lost, and that must be what was damaged.
     #[arg(long, value_enum)]
     fault: Option<Damage>,
     /// Where the node keeps its data, such as the top of a filesystem of its own; it must be empty. By default within the
@@ -142,15 +142,15 @@ enum Recovered {
     /// Everything that was acknowledged.
     All(Tally),
     /// Not everything, and the node said so.
-    Told(String),
+    Told(Loss),
 }
 
 fn test(args: &TestArgs) -> anyhow::Result<Answer> {
     let mut lines = Vec::new();
     let mut results = Vec::new();
-    for backend in &args.disk {
+    for backend in Backend::granted(&args.disk)? {
         let summary =
-            if args.power_cut { on_loop_disk(args, *backend)? } else { on_disk_of_dir(args, *backend)? };
+            if args.power_cut { on_loop_disk(args, backend)? } else { on_disk_of_dir(args, backend)? };
         lines.push(summary.to_string());
         results.push(summary.as_json());
     }
@@ -201,7 +201,10 @@ struct Summary {
     acknowledged: u64,
     unacknowledged: Tally,
     damaged: u64,
+    /// Times that the node told of a loss, and was formatted anew.
     told: u64,
+    /// Writes that it had acknowledged since it was last read then: nobody knows how many of them were left.
+    unread: u64,
     took: Duration,
 }
 
@@ -221,14 +224,18 @@ fn rounds(
         unacknowledged: Tally::default(),
         damaged: 0,
         told: 0,
+        unread: 0,
         took: Duration::ZERO,
     };
     clean(dir, data)?;
     let mut notes = Notes::read(dir)?;
+    // What the node has made up for may lie on its disk still, and cost something together with what is done later.
+    let mut damages = Vec::new();
     for round in 1..=args.rounds {
         let place = || format!("round {round}");
         let mut draw = Draw::new(args.seed, round);
-        summary.acknowledged += write(dir, backend, &mut draw, kill, &mut notes).with_context(place)?;
+        let written = write(dir, backend, &mut draw, kill, &mut notes).with_context(place)?;
+        summary.acknowledged += written;
         let damage = match args.fault {
             Some(damage) => {
                 damage.apply(&data_dir(dir), notes.acknowledged_op(), &mut draw).with_context(place)?
@@ -236,24 +243,24 @@ fn rounds(
             None => None,
         };
         summary.damaged += u64::from(damage.is_some());
-        let place = || match &damage {
-            Some(what) => format!("round {round}, after damage to {what}"),
+        let place = match &damage {
+            Some(damage) => format!("round {round}, after damage to {}", damage.what),
             None => place(),
         };
-        match recover(dir, backend, &mut notes).with_context(place)? {
+        damages.extend(damage);
+        match recover(dir, backend, &mut notes).with_context(|| place.clone())? {
             Recovered::All(tally) => {
                 summary.unacknowledged.survived += tally.survived;
                 summary.unacknowledged.gone += tally.gone;
             }
             Recovered::Told(what) => {
-                // It had reason to, or it is a loss all the same.
-                let reason = damage.is_some() && args.fault != Some(Damage::TornBatch);
                 anyhow::ensure!(
-                    reason,
-                    "{}: nothing durable was damaged, and the node says: {what}",
-                    place()
+                    damages.iter().any(|damage| damage.explains(&what)),
+                    "{place}: the node has lost something that was not damaged: {what}"
                 );
                 summary.told += 1;
+                summary.unread += written;
+                damages.clear();
                 clean(dir, data)?;
                 notes = Notes::read(dir)?;
             }
@@ -271,18 +278,24 @@ fn rounds(
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { backend, by_power_cut, rounds, acknowledged, unacknowledged, damaged, told, took } = self;
+        let Self { backend, by_power_cut, rounds, acknowledged, unacknowledged, damaged, told, unread, took } =
+            self;
         let killed = if *by_power_cut { "power cut" } else { "killed" };
+        let lost = if *told == 0 { "none lost" } else { "no loss that the node did not tell" };
         write!(
             f,
-            "{backend}: {killed} {rounds} times in {:.0} s; {acknowledged} writes acknowledged, none lost, nothing invented; \
+            "{backend}: {killed} {rounds} times in {:.0} s; {acknowledged} writes acknowledged, {lost}, nothing invented; \
              of those in flight, {unacknowledged}",
             took.as_secs_f64()
         )?;
         if *damaged > 0 {
+            write!(f, "; files damaged {damaged} times")?;
+        }
+        if *told > 0 {
             write!(
                 f,
-                "; files damaged {damaged} times, of which the node told {told} and made up for the rest"
+                "; {told} times the node had lost what was damaged, said so and was formatted anew: {unread} acknowledged \
+                 writes were never read back"
             )?;
         }
         Ok(())
@@ -295,7 +308,8 @@ impl Summary {
             "disk": self.backend.to_string(), "power_cut": self.by_power_cut, "rounds": self.rounds,
             "acknowledged": self.acknowledged,
             "survived": self.unacknowledged.survived, "gone": self.unacknowledged.gone,
-            "damaged": self.damaged, "told": self.told, "seconds": self.took.as_secs_f64(),
+            "damaged": self.damaged, "told": self.told, "unread": self.unread,
+            "seconds": self.took.as_secs_f64(),
         })
     }
 }
@@ -342,6 +356,7 @@ fn write(
         }
         Moment::AmongWrites(patience) => {
             cluster.wait_ready(READY_WAIT)?;
+            runs_on(&cluster, backend)?;
             work::write(&mut cluster, patience, kill, notes)
         }
     };
@@ -356,6 +371,7 @@ fn recover(dir: &Path, backend: Backend, notes: &mut Notes) -> anyhow::Result<Re
     let mut cluster = start(dir, backend)?;
     match work::read(&mut cluster, READY_WAIT)? {
         Found::Values(values) => {
+            runs_on(&cluster, backend)?;
             let tally = notes.judge(&values)?;
             notes.save(dir)?;
             Ok(Recovered::All(tally))
@@ -368,6 +384,20 @@ fn start(dir: &Path, backend: Backend) -> anyhow::Result<LocalCluster> {
     let mut cluster = LocalCluster::at(&program()?, dir, 1)?.on(backend);
     cluster.start(0)?;
     Ok(cluster)
+}
+
+/// A node that is refused io_uring goes on with threads, and what it shows then says nothing of the disk that was asked for.
+fn runs_on(cluster: &LocalCluster, backend: Backend) -> anyhow::Result<()> {
+    if backend == Backend::IoUring {
+        let folder = format!("/proc/{}/fd", cluster.process(0).context("the node does not run")?);
+        let descriptors = std::fs::read_dir(&folder).with_context(|| format!("cannot list {folder}"))?;
+        let mut files = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.ok()?.path()).ok());
+        anyhow::ensure!(
+            files.any(|file| file == Path::new("anon_inode:[io_uring]")),
+            "the kernel refuses io_uring to the node, which runs on sync instead: test that with --disk sync"
+        );
+    }
+    Ok(())
 }
 
 fn data_dir(dir: &Path) -> PathBuf {

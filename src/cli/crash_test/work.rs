@@ -1,5 +1,6 @@
 //! What the test asks a node: writes in the middle of which it is killed, and reads of what is there afterwards.
 
+use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use chronon_core::codec;
 use chronon_core::register::{RegisterAnswer, RegisterCommand};
-use chronon_core::types::{Blob, GroupId};
+use chronon_core::types::{Blob, GroupId, Op};
 
 use super::kill::Kill;
 use super::notes::{KEYS, Notes, value};
@@ -19,7 +20,25 @@ pub(super) enum Found {
     /// The value of each key.
     Values(Vec<Option<Vec<u8>>>),
     /// It says that it lost something, and what.
-    Told(String),
+    Told(Loss),
+}
+
+/// What a node says that it has lost.
+#[derive(Debug)]
+pub(super) enum Loss {
+    /// So much that it cannot start: its last words.
+    Directory(String),
+    /// An entry, for which its group waits.
+    Entry(GroupId, Op),
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Directory(words) => f.write_str(words),
+            Self::Entry(group, op) => write!(f, "group {group} wants op {op}, which no replica has"),
+        }
+    }
 }
 
 /// Writes, and kills the node in the middle of it, `patience` after the first answer; how many writes were acknowledged.
@@ -114,18 +133,18 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
 }
 
 /// What the node says is lost: with its last words, or in its status.
-fn told(cluster: &mut LocalCluster) -> anyhow::Result<Option<String>> {
+fn told(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
     if cluster.ended(0).is_some() {
         let log = cluster.log(0);
         let text = std::fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))?;
         let last = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
         // Any other end is none of its own choice.
         anyhow::ensure!(last.contains("the data directory cannot be used"), "the node ended with: {last}");
-        return Ok(Some(last.to_owned()));
+        return Ok(Some(Loss::Directory(last.to_owned())));
     }
     let Ok(report) = client::status(cluster.addresses()[0], Duration::from_secs(1)) else { return Ok(None) };
     let missing = report.groups.iter().find_map(|group| Some((group.group, group.missing?)));
-    Ok(missing.map(|(group, op)| format!("group {group} wants op {op}, which no replica has")))
+    Ok(missing.map(|(group, op)| Loss::Entry(GroupId::new(group), Op::new(op))))
 }
 
 fn pool(cluster: &LocalCluster, patience: Duration) -> anyhow::Result<SessionPool> {
