@@ -7,17 +7,14 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
 use chronon::cli::loop_disk::LoopDisk;
-use chronon::client;
 use chronon::server::backend::Backend;
-use chronon::server::status::StatusReport;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
 use crate::series::{
-    LONG, SHORT, Series, assert_halts_for_an_io_error, client, start_new, start_sound, wait_until,
+    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start_new, start_sound, wait_until,
 };
 
 #[test]
@@ -30,8 +27,8 @@ fn what_was_acknowledged_survives_power_cuts_on_either_disk() {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let said: Value = serde_json::from_slice(&output.stdout).unwrap();
-    for (disk, backend) in said["disks"].as_array().unwrap().iter().zip(["io_uring", "sync"]) {
-        assert_eq!((&disk["disk"], &disk["rounds"]), (&Value::from(backend), &Value::from(6)));
+    for (disk, backend) in said["disks"].as_array().unwrap().iter().zip(granted()) {
+        assert_eq!((&disk["disk"], &disk["rounds"]), (&Value::from(backend.to_string()), &Value::from(6)));
         assert!(disk["acknowledged"].as_u64().unwrap() > 0, "{disk}");
     }
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "it tidies up");
@@ -41,8 +38,8 @@ fn what_was_acknowledged_survives_power_cuts_on_either_disk() {
 
 #[test]
 fn a_node_whose_disk_goes_away_halts_and_says_so_on_either_disk() {
-    for (backend, word) in Backend::WORDS {
-        let folder = Folder::new(&format!("disk-gone-{word}"));
+    for backend in granted() {
+        let folder = Folder::new(&format!("disk-gone-{backend}"));
         let disk = loop_disk(&folder);
         let mut series = Series::default();
         let mut node = start_new(folder.path(), backend, &mut series);
@@ -53,7 +50,7 @@ fn a_node_whose_disk_goes_away_halts_and_says_so_on_either_disk() {
             });
             series.write_until_silence(&node, SHORT)
         });
-        assert_halts_for_an_io_error(&mut node);
+        assert_halts_for(&mut node, IO_ERROR);
         drop(node);
         disk.restore().unwrap();
         series.assert_kept(&start_sound(folder.path(), backend));
@@ -62,8 +59,8 @@ fn a_node_whose_disk_goes_away_halts_and_says_so_on_either_disk() {
 
 #[test]
 fn a_node_on_a_full_disk_refuses_and_goes_on_once_there_is_space_on_either_disk() {
-    for (backend, word) in Backend::WORDS {
-        let folder = Folder::new(&format!("disk-full-{word}"));
+    for backend in granted() {
+        let folder = Folder::new(&format!("disk-full-{backend}"));
         let disk = loop_disk(&folder);
         let mut series = Series::default();
         let node = start_new(folder.path(), backend, &mut series);
@@ -93,8 +90,8 @@ fn loop_disk(folder: &Folder) -> LoopDisk {
     disk
 }
 
-fn report(node: &LocalCluster) -> StatusReport {
-    client::status(node.addresses()[0], Duration::from_secs(5)).unwrap()
+fn granted() -> Vec<Backend> {
+    Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
 }
 
 /// Leaves less space than a segment takes.

@@ -5,8 +5,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use chronon::cli::local_cluster::LocalCluster;
-use chronon::client::{Client, ClientConfig, ClientError};
+use chronon::client::{self, Client, ClientConfig, ClientError};
 use chronon::server::backend::Backend;
+use chronon::server::status::StatusReport;
 use chronon_core::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId};
 
@@ -32,6 +33,10 @@ pub fn client(cluster: &LocalCluster, patience: Duration) -> Client {
     Client::new(ClientConfig { request_timeout: patience, ..config })
 }
 
+pub fn report(node: &LocalCluster) -> StatusReport {
+    client::status(node.addresses()[0], Duration::from_secs(5)).unwrap()
+}
+
 /// Formats a node, and starts it; once it has written a little, and made all files that it wants for now.
 pub fn start_new(folder: &Path, disk: Backend, series: &mut Series) -> LocalCluster {
     LocalCluster::format(Path::new(CHRONON), folder, 1).unwrap();
@@ -53,12 +58,12 @@ pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 /// Waits until the node has ended by itself, and looks into its log for why.
-pub fn assert_halts_for_an_io_error(cluster: &mut LocalCluster) {
+pub fn assert_halts_for(cluster: &mut LocalCluster, cause: &str) {
     wait_until("the node has halted", || cluster.ended(0).is_some());
     let words = log_of(cluster, 0);
     let last = words.trim().lines().last().unwrap_or_default();
     assert!(last.contains("the node has halted: a disk operation failed"), "{words}");
-    let is_named = words.lines().any(|line| line.contains("ERROR") && line.contains("Input/output error"));
+    let is_named = words.lines().any(|line| line.contains("ERROR") && line.contains(cause));
     assert!(is_named, "{words}");
 }
 
@@ -103,6 +108,8 @@ impl Series {
     }
 }
 
+/// What the log says of `EIO`.
+pub const IO_ERROR: &str = "Input/output error";
 /// Bytes of a write of which a segment holds few.
 pub const LONG: usize = 60 << 10;
 /// Bytes of one that is none of these.
