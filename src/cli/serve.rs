@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use chronon_core::builtin::Builtin;
-use chronon_core::engine::EngineConfig;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use chronon_core::types::{GroupInit, NodeId};
@@ -90,6 +89,12 @@ pub(super) struct ServeArgs {
     /// Milliseconds that a node's wall clock may be off: a majority of clocks must agree within twice this [default: 500].
     #[arg(long, env = "CHRONON_CLOCK_TOLERANCE_MS")]
     clock_tolerance_ms: Option<String>,
+    /// Flushes of the journal that may be on their way at once, up to 16: more are for long entries on a fast disk [default: 1].
+    #[arg(long, env = "CHRONON_FLUSHES_IN_FLIGHT")]
+    flushes_in_flight: Option<String>,
+    /// Mebibytes of each new file of the journal, from 32 to 128; of longer ones fewer are kept [default: 32].
+    #[arg(long, env = "CHRONON_SEGMENT_MIB")]
+    segment_mib: Option<String>,
 }
 
 /// What a node serves.
@@ -146,7 +151,7 @@ pub(super) fn run<A: ChrApplication>(
     let node = NodeConfig {
         cluster: config.cluster,
         node: config.node,
-        engine: EngineConfig::default(),
+        engine: config.engine,
         limits: Limits::default(),
         timeouts: Timeouts { clock_tolerance: config.clock_tolerance, ..Timeouts::default() },
     };
@@ -246,8 +251,9 @@ fn settings(given: &ArgMatches) -> Settings {
 fn dev_config(mut settings: Settings, groups: &[(u32, &str)]) -> anyhow::Result<ServeConfig> {
     // Variables meant for a member of a cluster mean nothing here.
     settings.retain(|key, _| {
-        let keys = ["data_dir", "disk", "requests", "http", "webhooks", "webhook_ca", "clock_tolerance_ms"];
-        keys.contains(key) || key.starts_with("grpc")
+        let keys = ["data_dir", "requests", "http", "webhooks", "webhook_ca", "clock_tolerance_ms"];
+        let of_the_disk = ["disk", "flushes_in_flight", "segment_mib"];
+        keys.contains(key) || of_the_disk.contains(key) || key.starts_with("grpc")
     });
     let mut rest = Settings::new();
     let mut default = |key, text: String| rest.insert(key, Given { text, source: Source::Default });

@@ -17,6 +17,7 @@ mod lost_disk;
 mod membership;
 mod nemesis;
 mod rot;
+mod segments;
 mod silent;
 mod standstill;
 mod support;
