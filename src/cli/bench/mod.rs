@@ -36,6 +36,9 @@ pub(super) enum BenchVerb {
     Cluster(ClusterArgs),
     /// The journal of one node: appends a second, bytes a second, processor time and recovery, each beside the raw limit.
     Journal(journal::JournalArgs),
+    /// What `bench journal` has a new process do.
+    #[command(hide = true, subcommand)]
+    JournalTurn(journal::recovery::Turn),
     /// From the death of a primary to the next acknowledged write.
     Failover(failover::FailoverArgs),
     /// Three processes on this machine: events a second that a quorum has on disk before each answer, and deliveries a second.
@@ -81,6 +84,7 @@ pub(super) fn run(verb: &BenchVerb) -> anyhow::Result<Answer> {
     match verb {
         BenchVerb::Cluster(args) => cluster(args),
         BenchVerb::Journal(args) => journal::run(args),
+        BenchVerb::JournalTurn(turn) => journal::recovery::take(turn),
         BenchVerb::Failover(args) => failover::run(args),
         BenchVerb::Publish(args) => publish::run(args),
         BenchVerb::Effects(args) => effects::run(args),

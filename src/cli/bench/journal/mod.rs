@@ -3,6 +3,7 @@
 mod in_turns;
 mod null_disk;
 mod raw;
+pub(super) mod recovery;
 
 use std::fmt;
 use std::hint::black_box;
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use chronon_core::engine::{self, EngineConfig, FileId, InspectedSegment, VirtualDisk};
+use chronon_core::engine::{self, EngineConfig, VirtualDisk};
 use chronon_core::types::{Archiving, Hash};
 use clap::Args;
 use comfy_table::Table;
@@ -22,7 +23,8 @@ use super::flush_rate::Flushes;
 use super::surroundings::Watch;
 use super::{Answer, Folder};
 use crate::server::backend::Backend;
-use crate::server::disk::{DataDirectory, inspect};
+use crate::server::config::engine_config;
+use crate::server::disk::DataDirectory;
 use crate::server::lone_engine::{LoneEngine, identity};
 use crate::server::sync_disk;
 use crate::server::wake::Wake;
@@ -36,10 +38,10 @@ pub(in crate::cli) struct JournalArgs {
     /// Seconds to measure each figure.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// What drives the disk.
+    /// What drives the disk; what the kernel refuses is left out.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]
     disk: Vec<Backend>,
-    /// Flushes that may be on their way at once.
+    /// Flushes that may be on their way at once, as with `serve --flushes-in-flight`.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=16))]
     flushes: u32,
     /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
@@ -64,16 +66,14 @@ enum Unit {
 }
 
 pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
+    let backends = Backend::granted(&args.disk)?;
     let folder = Folder::create(&args.dir)?;
     let span = Duration::from_secs(args.seconds);
     let watch = Watch::begin(&folder.0)?;
     let mut rows = processor(span)?;
     let mut sequential = RawWrites::sequential(&folder.0)?;
     let mut durable = RawWrites::durable(&folder.0, args.flushes)?;
-    // Of long segments fewer are kept, so that the journal is as long as usual.
-    let EngineConfig { segment_bytes, sealed_segments_target, .. } = EngineConfig::default();
-    let kept = u32::try_from(segment_bytes * u64::from(sealed_segments_target) / LONG_SEGMENT_BYTES)?;
-    for backend in &args.disk {
+    for backend in &backends {
         eprintln!("{backend} ...");
         let row = |what: String, unit, Paired { figure, raw, ratio }| Row {
             what: format!("{backend}: {what}"),
@@ -84,28 +84,39 @@ pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
         let single = single_appends(*backend, &folder.0, span)?;
         rows.push(row(format!("appends of {SHORT_BYTES} B, one in flight"), Unit::PerSecond, single));
         let appends = |config: EngineConfig, archive, waiting, raw: &mut RawWrites| {
-            let config = EngineConfig { flushes_in_flight_max: args.flushes, ..config };
             large_appends(*backend, &folder.0, (config, archive), (waiting, span), raw)
         };
-        let (large, directory) =
-            appends(EngineConfig::default(), None, u64::from(args.flushes), &mut durable)?;
+        let usual = EngineConfig::default();
+        let (large, directory) = appends(usual, None, WAITING, &mut sequential)?;
+        let what = format!(
+            "appends of 1 MiB, {WAITING} waiting, as a node does by default: {} in flight, segments of {} MiB; raw: {SEQUENTIAL}",
+            usual.flushes_in_flight_max,
+            usual.segment_bytes >> 20
+        );
+        rows.push(row(what, Unit::BytesPerSecond, large));
+        std::fs::remove_dir_all(&directory)?;
+        let overlapping = EngineConfig { flushes_in_flight_max: args.flushes, ..usual };
+        let (large, directory) = appends(overlapping, None, u64::from(args.flushes), &mut durable)?;
         let what = format!("appends of 1 MiB, {} in flight; raw: as many, each durable", args.flushes);
         rows.push(row(what, Unit::BytesPerSecond, large));
         let what =
             "recovery of what this left, into memory that was used before; raw: into one MiB".to_owned();
-        rows.push(row(what, Unit::BytesPerSecond, recovery(*backend, &directory, raw::sequential_reads)?));
+        rows.push(row(
+            what,
+            Unit::BytesPerSecond,
+            recovery::here(*backend, &directory, raw::sequential_reads)?,
+        ));
         let what = "the same; raw: into memory that keeps it all".to_owned();
-        rows.push(row(what, Unit::BytesPerSecond, recovery(*backend, &directory, raw::kept_reads)?));
+        rows.push(row(what, Unit::BytesPerSecond, recovery::here(*backend, &directory, raw::kept_reads)?));
+        let what =
+            "recovery in a new process, as a node starts; raw: in a new process that keeps it all".to_owned();
+        rows.push(row(what, Unit::BytesPerSecond, recovery::in_new_processes(*backend, &directory)?));
         std::fs::remove_dir_all(&directory)?;
-        let long = EngineConfig {
-            segment_bytes: LONG_SEGMENT_BYTES,
-            sealed_segments_target: kept,
-            ..EngineConfig::default()
-        };
+        let long = engine_config(args.flushes, LONG_SEGMENT_MIB);
         let (large, directory) = appends(long, None, WAITING, &mut sequential)?;
         let what = format!(
-            "appends of 1 MiB, {WAITING} waiting, in segments of {} MiB; raw: one at a time, a sync for 256 MiB",
-            LONG_SEGMENT_BYTES >> 20
+            "appends of 1 MiB, {WAITING} waiting, {} in flight, segments of {LONG_SEGMENT_MIB} MiB; raw: {SEQUENTIAL}",
+            args.flushes
         );
         rows.push(row(what, Unit::BytesPerSecond, large));
         std::fs::remove_dir_all(&directory)?;
@@ -249,35 +260,6 @@ fn wait_until(
     Ok(())
 }
 
-/// Bytes of the journal that a start goes through a second, and what reading them alone gives. Each start goes on behind the
-/// end that the one before has found. The allocator has the memory of earlier starts; a new process gets it from the system, which may take
-/// longer than all the rest.
-fn recovery(
-    backend: Backend,
-    directory: &Path,
-    raw: fn(&[raw::Place]) -> anyhow::Result<f64>,
-) -> anyhow::Result<Paired> {
-    let places = || {
-        let place = |segment: InspectedSegment| {
-            let path = DataDirectory::place(directory, FileId::Segment(segment.slot));
-            (path, segment.from..segment.end.unwrap_or(segment.bytes))
-        };
-        Ok::<Vec<_>, anyhow::Error>(inspect(directory)?.segments.into_iter().map(place).collect())
-    };
-    Paired::measure(
-        STARTS,
-        || raw(&places()?),
-        || {
-            let bytes: u64 = places()?.iter().map(|(_, place)| place.end - place.start).sum();
-            let began = Instant::now();
-            let opened = open(backend, directory, EngineConfig::default())?;
-            let took = began.elapsed();
-            drop(opened);
-            Ok(bytes as f64 / took.as_secs_f64())
-        },
-    )
-}
-
 fn open(backend: Backend, directory: &Path, config: EngineConfig) -> anyhow::Result<(LoneEngine, Wake)> {
     let wake = Wake::new().context("cannot make an event counter")?;
     let disk = backend.start(DataDirectory::open(directory)?, wake.clone())?;
@@ -340,7 +322,8 @@ const WARM_UP: Duration = Duration::from_secs(3);
 const TURNS: u32 = 12;
 /// The same with the archive, which is to catch up each time: these turns are long, for what it sustains is asked.
 const TURNS_ARCHIVED: u32 = 3;
-const STARTS: u32 = 9;
 /// The next segment is made by a few operations, one after the other, that queue behind whatever is on its way: at full speed a short
 /// segment would be full before.
-const LONG_SEGMENT_BYTES: u64 = 128 << 20;
+const LONG_SEGMENT_MIB: u32 = 128;
+/// How [`RawWrites::sequential`] writes.
+const SEQUENTIAL: &str = "one at a time, a sync for 256 MiB";
