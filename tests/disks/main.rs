@@ -1,8 +1,10 @@
 //! One suite for every disk: the same operations, with crashes, on the simulated disk and on the real ones. What a disk
 //! shows must be what the model allows, so that what the simulator proves holds of what runs in production.
 //!
-//! A crash of a real disk here is the end of its process; power cuts are not this suite's.
+//! A crash of a real disk here is a disk that is dropped, or a process that is killed with operations in flight; power cuts are not this suite's.
 
+mod image;
+mod killed;
 mod model;
 mod recording;
 mod replay;
@@ -11,6 +13,7 @@ mod subjects;
 
 use chronon::server::backend::Backend;
 
+use killed::Killed;
 use model::Model;
 use script::{Step, script};
 use subjects::{Lying, Real, Simulated, Subject};
@@ -26,7 +29,9 @@ fn judge(subject: &mut dyn Subject, steps: &[Step]) -> Result<Model, String> {
             }
             Step::Settle => settle(subject, &mut model)?,
             Step::Crash => {
-                subject.crash();
+                for done in subject.crash() {
+                    model.complete(&done)?;
+                }
                 for op in model.crash() {
                     model.submit(&op);
                     subject.submit(op);
@@ -52,6 +57,11 @@ fn settle(subject: &mut dyn Subject, model: &mut Model) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Says so where a disk cannot be tested.
+fn is_granted(backend: Backend) -> bool {
+    Backend::granted(&[backend]).inspect_err(|refused| eprintln!("skipped: {refused}")).is_ok()
 }
 
 fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
@@ -86,7 +96,25 @@ fn the_synchronous_disk_conforms() {
 
 #[test]
 fn the_disk_on_io_uring_conforms() {
-    conforms(|_| Box::new(Real::new(Backend::IoUring)));
+    if is_granted(Backend::IoUring) {
+        conforms(|_| Box::new(Real::new(Backend::IoUring)));
+    }
+}
+
+#[test]
+fn what_a_killed_process_leaves_conforms_on_either_disk() {
+    killed::die_if_ordered();
+    for backend in [Backend::IoUring, Backend::Sync].into_iter().filter(|backend| is_granted(*backend)) {
+        let (mut survived, mut lost) = (0, 0);
+        for seed in 1..=KILLED_SEEDS {
+            let judged = judge(&mut Killed::new(backend, seed), &script(seed));
+            let model = judged.unwrap_or_else(|what| panic!("{backend}, script {seed}: {what}"));
+            survived += model.survived;
+            lost += model.lost;
+        }
+        eprintln!("{backend}: after kills {survived} speculative sectors were there, {lost} were not");
+        assert!(survived > 0 && lost > 0, "{backend} was never killed in the middle of writes");
+    }
 }
 
 #[test]
@@ -102,3 +130,4 @@ fn a_disk_that_answers_a_barrier_before_its_writes_is_told() {
 }
 
 const SEEDS: u64 = 12;
+const KILLED_SEEDS: u64 = 4;

@@ -1,9 +1,11 @@
 //! Durability proved by replay: what a journal asked of a real disk is recorded; at every moment of it the power fails, the
-//! disk keeps any subset of the sectors that no barrier covers, and what a start would then read is held against what was
-//! acknowledged by then.
+//! disk keeps any subset of the sectors that no barrier covers, and what is then on it is held against what was
+//! acknowledged by then: as an inspection reads it, and as an engine does that is started on it.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use chronon::server::backend::Backend;
@@ -12,11 +14,14 @@ use chronon::server::lone_engine::{GROUP, LoneEngine, identity};
 use chronon::server::sync_disk;
 use chronon::server::wake::Wake;
 use chronon_core::engine::{
-    Damage, DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId, ReadFile, RecoveredEntry, inspect,
+    Damage, DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId, ReadFile, RecoveredEntry,
+    RecoveredLog, inspect,
 };
-use chronon_core::types::{Archiving, EntryHeader, Nanos, Op};
+use chronon_core::types::{Archiving, EntryHeader, GroupId, Nanos, Op};
 use chronon_sim::random::{Draw, Purpose, Randomness};
 
+use crate::image::{self, Image, ImageDisk};
+use crate::is_granted;
 use crate::recording::{Event, Log, Recording};
 
 /// A run that was recorded.
@@ -41,20 +46,23 @@ fn record(backend: Backend) -> Run {
     Run { files: BTreeMap::from([(FileId::Manifest, manifest)]), events, entries }
 }
 
-fn write(backend: Backend, path: &Path) -> (Log, Vec<EntryHeader>) {
-    let config = EngineConfig {
+fn config() -> EngineConfig {
+    EngineConfig {
         segment_bytes: 64 << 10,
         flush_bytes_max: 16 << 10,
         flushes_in_flight_max: 2,
         sealed_segments_target: 2,
         idle_mark_after: Nanos::from_millis(1),
         ..EngineConfig::default()
-    };
+    }
+}
+
+fn write(backend: Backend, path: &Path) -> (Log, Vec<EntryHeader>) {
     let (log, wake) = (Log::default(), Wake::new().expect("there are files left"));
     let directory = DataDirectory::open(path).expect("it was formatted");
     let disk = backend.start(directory, wake.clone()).expect("it starts");
     let disk = Box::new(Recording { disk, log: log.clone() });
-    let (mut lone, _) = LoneEngine::open(config, disk, &mut || wake.wait()).expect("it opens");
+    let (mut lone, _) = LoneEngine::open(config(), disk, &mut || wake.wait()).expect("it opens");
     let mut draw = Randomness::new(7, 0).draw(Purpose::Workload, 0, &[]);
     let mut entries = Vec::new();
     for flush in 0..FLUSHES {
@@ -76,7 +84,7 @@ fn write(backend: Backend, path: &Path) -> (Log, Vec<EntryHeader>) {
 
 /// What is known of the disk at a moment of the run.
 struct Moment {
-    files: BTreeMap<FileId, Bytes>,
+    files: Image,
     /// Writes that no barrier covers, in the order of their submission.
     uncovered: Vec<(u64, FileId, usize, Bytes)>,
     allocating: BTreeMap<DiskOpId, (FileId, usize)>,
@@ -133,7 +141,9 @@ impl Moment {
                         return Err(format!("barrier {} completes before write {}", id.0, write.0));
                     }
                     let covered = self.uncovered.extract_if(.., |(at, ..)| *at < before).collect::<Vec<_>>();
-                    covered.iter().for_each(|(_, file, offset, data)| self.put(*file, *offset, data));
+                    for (_, file, offset, data) in covered {
+                        image::write(&mut self.files, file, offset, &data);
+                    }
                 }
                 if let Some((file, bytes)) = self.allocating.remove(id) {
                     self.files.insert(file, Bytes::from(vec![0; bytes]));
@@ -146,12 +156,6 @@ impl Moment {
         Ok(())
     }
 
-    fn put(&mut self, file: FileId, offset: usize, data: &[u8]) {
-        let mut bytes = self.files[&file].to_vec();
-        bytes[offset..offset + data.len()].copy_from_slice(data);
-        self.files.insert(file, Bytes::from(bytes));
-    }
-
     /// The sectors that the power's failure may keep or lose: of which write, and which of it.
     fn sectors(&self) -> Vec<(usize, usize)> {
         let of = |(index, (_, _, _, data)): (usize, &(u64, FileId, usize, Bytes))| {
@@ -161,7 +165,7 @@ impl Moment {
     }
 
     /// The disk as the power's failure leaves it.
-    fn image(&self, keeps: impl Fn(usize) -> bool, draw: &mut Draw) -> BTreeMap<FileId, Bytes> {
+    fn image(&self, keeps: impl Fn(usize) -> bool, draw: &mut Draw) -> Image {
         let mut image: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
         for (_, (index, sector)) in self.sectors().into_iter().enumerate().filter(|(unit, _)| keeps(*unit)) {
             let (_, file, offset, data) = &self.uncovered[index];
@@ -183,8 +187,25 @@ impl Moment {
     }
 }
 
-/// Holds what a start would read against what was acknowledged and what was ever appended.
-fn judge(image: &BTreeMap<FileId, Bytes>, acknowledged: Op, entries: &[EntryHeader]) -> Result<(), String> {
+/// Starts an engine on the image, which believes checksums, reads again what is doubtful and records where the journal ended. What it
+/// finds is judged, and so is what it leaves.
+fn judge_start(image: Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<(), String> {
+    let files = Rc::new(RefCell::new(image));
+    let (_, opened) = LoneEngine::open(config(), Box::new(ImageDisk::new(&files)), &mut || Ok(()))
+        .map_err(|error| format!("a start fails: {error}"))?;
+    if let Some(op) = opened.lost.get(&GROUP) {
+        return Err(format!("a start finds the snapshot of op {op}, which is not whole"));
+    }
+    let found = opened.logs.get(&GROUP).and_then(|log| log.entries.keys().next_back().copied());
+    // What a start has found, its node may acknowledge.
+    let acknowledged = acknowledged.max(found.unwrap_or_default());
+    let covered =
+        judge(&files.borrow(), acknowledged, entries).map_err(|what| format!("after a start: {what}"))?;
+    judge_log(&opened.logs, covered, acknowledged, entries).map_err(|what| format!("in a start: {what}"))
+}
+
+/// Inspects the image; up to which op snapshot and archive stand for the log.
+fn judge(image: &Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<Op, String> {
     let read = |file| image.get(&file).map(|bytes| ReadFile { bytes: bytes.clone(), unreadable: Vec::new() });
     let inspection = inspect(read)?;
     if let Some(rotten) = inspection.findings.iter().find(|finding| finding.damage != Damage::Torn) {
@@ -203,7 +224,17 @@ fn judge(image: &BTreeMap<FileId, Bytes>, acknowledged: Op, entries: &[EntryHead
     }
     let covered =
         inspection.snapshots.iter().map(|snapshot| snapshot.op).max().unwrap_or_default().min(archived);
-    let logs = inspection.logs?;
+    judge_log(&inspection.logs?, covered, acknowledged, entries)?;
+    Ok(covered)
+}
+
+/// Holds a log against what was acknowledged and what was ever appended.
+fn judge_log(
+    logs: &BTreeMap<GroupId, RecoveredLog>,
+    covered: Op,
+    acknowledged: Op,
+    entries: &[EntryHeader],
+) -> Result<(), String> {
     let held = logs.get(&GROUP).map(|log| &log.entries);
     let hash = |op: u64| match held.and_then(|held| held.get(&Op::new(op))) {
         Some((_, RecoveredEntry::Whole(entry))) => Some(entry.hash()),
@@ -230,6 +261,7 @@ struct Tried {
     moments: u64,
     exhausted: u64,
     images: u64,
+    starts: u64,
 }
 
 /// Lets the power fail at every moment of the run.
@@ -256,7 +288,13 @@ fn replay(run: &Run) -> Result<Tried, String> {
             }
             tried.images += 1;
             let image = moment.image(|unit| keep[unit], &mut draw);
-            judge(&image, moment.acknowledged, &run.entries).map_err(|what| {
+            let judged = if draw.below(STARTED_ONE_IN) == 0 {
+                tried.starts += 1;
+                judge_start(image, moment.acknowledged, &run.entries)
+            } else {
+                judge(&image, moment.acknowledged, &run.entries).map(drop)
+            };
+            judged.map_err(|what| {
                 format!("after event {index}, sample {sample} of {sectors} sectors: {what}")
             })?;
         }
@@ -268,7 +306,10 @@ fn holds(backend: Backend) {
     let run = record(backend);
     let tried = replay(&run).unwrap_or_else(|what| panic!("{backend}: {what}"));
     eprintln!("{backend}: {tried:?}, {} entries", run.entries.len());
-    assert!(tried.images > 10_000 && tried.exhausted > 100, "too little was tried: {tried:?}");
+    assert!(
+        tried.images > 10_000 && tried.starts > 2_000 && tried.exhausted > 100,
+        "too little was tried: {tried:?}"
+    );
     let recycled = run.events.iter().filter(|event| {
         let Event::Submitted(DiskOp::Write { file: FileId::Segment(_), offset: 0, data, .. }) = event else {
             return false;
@@ -284,7 +325,9 @@ fn holds(backend: Backend) {
 
 #[test]
 fn what_was_acknowledged_survives_any_power_failure_on_io_uring() {
-    holds(Backend::IoUring);
+    if is_granted(Backend::IoUring) {
+        holds(Backend::IoUring);
+    }
 }
 
 #[test]
@@ -320,3 +363,5 @@ const SECTOR_BYTES: usize = 512;
 const EXHAUSTIVE_SECTORS_MAX: usize = 8;
 /// Images of other moments.
 const SAMPLES: u64 = 24;
+/// An engine is started on one image in so many; the others are inspected alone, which takes less.
+const STARTED_ONE_IN: u64 = 8;

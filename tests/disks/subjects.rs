@@ -1,6 +1,7 @@
 //! The disks that are judged, and some that must be found out.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use chronon::server::backend::Backend;
@@ -15,7 +16,8 @@ use chronon_sim::time::WorldTime;
 pub trait Subject {
     fn submit(&mut self, op: DiskOp);
     fn poll(&mut self) -> Vec<DiskDone>;
-    fn crash(&mut self);
+    /// What was heard to complete right before.
+    fn crash(&mut self) -> Vec<DiskDone>;
 }
 
 /// The simulated disk.
@@ -49,9 +51,10 @@ impl Subject for Simulated {
         self.disk.complete(id).into_iter().collect()
     }
 
-    fn crash(&mut self) {
+    fn crash(&mut self) -> Vec<DiskDone> {
         self.agenda.clear();
         self.disk.crash();
+        Vec::new()
     }
 }
 
@@ -72,6 +75,17 @@ impl Real {
         let disk = backend.start(directory, Wake::new().expect("there are files left"));
         Self { folder, backend, disk: Some(disk.expect("it starts")) }
     }
+
+    /// Drops the disk, which waits for what it has begun; lets somebody else have the directory; and starts again.
+    pub fn restart_after<T>(&mut self, meanwhile: impl FnOnce(Backend, &Path) -> T) -> T {
+        self.disk = None;
+        let path = self.folder.path().join("node");
+        let outcome = meanwhile(self.backend, &path);
+        let directory = DataDirectory::open(&path).expect("it is there");
+        let disk = self.backend.start(directory, Wake::new().expect("there are files left"));
+        self.disk = Some(disk.expect("it starts"));
+        outcome
+    }
 }
 
 impl Subject for Real {
@@ -89,11 +103,8 @@ impl Subject for Real {
         done
     }
 
-    fn crash(&mut self) {
-        self.disk = None;
-        let directory = DataDirectory::open(&self.folder.path().join("node")).expect("it is there");
-        let disk = self.backend.start(directory, Wake::new().expect("there are files left"));
-        self.disk = Some(disk.expect("it starts"));
+    fn crash(&mut self) -> Vec<DiskDone> {
+        self.restart_after(|_, _| Vec::new())
     }
 }
 
@@ -139,8 +150,8 @@ impl Subject for Lying {
         done
     }
 
-    fn crash(&mut self) {
+    fn crash(&mut self) -> Vec<DiskDone> {
         self.swallowed.clear();
-        self.disk.crash();
+        self.disk.crash()
     }
 }
