@@ -455,7 +455,7 @@ fn every_expectation_that_is_not_met_is_told_and_each_is_explained_for_itself() 
 
 #[test]
 fn more_operations_than_there_is_time_for_are_no_standstill() {
-    let text = format!("operations_min = 100000\nheal = \"5s\"\n{HEAD}");
+    let text = format!("operations_min = 100000\nheal = \"5s\"\n{HEAD}[clients]\nthink = \"50ms\"\n");
     let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").config;
     let report = standard::simulation().run(config, None);
     let cause = report.cause.expect("clients take their time").to_string();

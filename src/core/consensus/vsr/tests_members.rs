@@ -339,6 +339,8 @@ fn leader_of_a_learner() -> Stage {
 impl Stage {
     fn changes(&mut self, change: &MembershipChange) -> (Result<Op, NotNow>, Vec<(u64, VsrMessage)>) {
         self.agree();
+        let now = Monotonic::from_nanos(self.now);
+        self.heard.extend(self.replica.membership().members().map(|node| (node, now)));
         self.turn(|replica, turn| {
             let timestamp = replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
             replica.propose_change(turn, timestamp.expect("a majority of clocks agrees"), change)
