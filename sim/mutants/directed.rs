@@ -8,15 +8,8 @@ use std::time::Instant;
 use super::mutant::Mutant;
 use super::process::{Ended, Running};
 use super::programs::Program;
-use super::trial::{Hunt, Trial, record_of};
+use super::trial::{Hunt, Trial, Way, record_of};
 use crate::run::ALL_HELD;
-
-/// What gave the verdict.
-pub(super) enum Way<'m> {
-    Swarm,
-    Scenario(&'m str),
-    Exhaust,
-}
 
 impl Trial<'_> {
     /// Looks for a mutant in the way that its file says, else by a swarm, and by every crash there can be if that finds nothing.

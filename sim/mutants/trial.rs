@@ -8,7 +8,6 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::directed::Way;
 use super::mutant::Mutant;
 use super::process::{BETWEEN_LOOKS, Ended, Running, go_on};
 use super::programs::{Program, Programs};
@@ -25,6 +24,13 @@ pub struct Budget {
     pub seeds: u64,
     /// Time of the swarm.
     pub time: Duration,
+}
+
+/// What gave the verdict.
+pub(super) enum Way<'m> {
+    Swarm,
+    Scenario(&'m str),
+    Exhaust,
 }
 
 /// What mutants are tried in.

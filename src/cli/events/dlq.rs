@@ -1,9 +1,9 @@
 //! `chronon dlq`.
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::letters::{check_found, letter_name};
 use super::redrive::{RedriveArgs, redrive};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::cli::Answer;
@@ -131,21 +131,4 @@ fn row(letter: &ext::DeadLetter) -> Value {
     });
     put_payload(&event.payload, &mut row);
     row
-}
-
-/// Whoever names letters is told when some are none.
-pub(super) fn check_found(letters: &[String], found: u32) -> anyhow::Result<()> {
-    let named = letters.len();
-    anyhow::ensure!(
-        named <= found as usize,
-        "of the {named} letters that were named {found} were dead letters of this group, and that was done with these"
-    );
-    Ok(())
-}
-
-pub(super) fn letter_name(text: &str) -> anyhow::Result<ext::LetterName> {
-    let parts = text.split_once(':').and_then(|(partition, seq)| {
-        Some(ext::LetterName { partition_id: partition.parse().ok()?, ready_seq: seq.parse().ok()? })
-    });
-    parts.with_context(|| format!("a letter is PARTITION:SEQUENCE, as in 1000:7, and not {text:?}"))
 }

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 
-use super::dlq::{check_found, letter_name};
+use super::letters::{check_found, letter_name};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, span_millis, text, time};
 use crate::cli::Answer;
 use crate::gateway::proto::cronos_db as pb;

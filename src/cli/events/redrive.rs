@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use clap::Args;
 use serde_json::json;
 
-use super::dlq::{check_found, letter_name};
+use super::letters::{check_found, letter_name};
 use super::progress::Progress;
 use super::publish::pair;
 use super::{millis_of, parse_time};

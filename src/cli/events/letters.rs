@@ -1,0 +1,22 @@
+//! Dead letters as a command line names them.
+
+use anyhow::Context as _;
+
+use crate::gateway::proto::ext;
+
+/// Whoever names letters is told when some are none.
+pub(super) fn check_found(letters: &[String], found: u32) -> anyhow::Result<()> {
+    let named = letters.len();
+    anyhow::ensure!(
+        named <= found as usize,
+        "of the {named} letters that were named {found} were dead letters of this group, and that was done with these"
+    );
+    Ok(())
+}
+
+pub(super) fn letter_name(text: &str) -> anyhow::Result<ext::LetterName> {
+    let parts = text.split_once(':').and_then(|(partition, seq)| {
+        Some(ext::LetterName { partition_id: partition.parse().ok()?, ready_seq: seq.parse().ok()? })
+    });
+    parts.with_context(|| format!("a letter is PARTITION:SEQUENCE, as in 1000:7, and not {text:?}"))
+}
