@@ -297,7 +297,9 @@ fn in_file(file: FileId, bytes: Option<Bytes>) -> Vec<Placed> {
         let head = Fields(bytes.get(offset..)?);
         let is_flush = head.array::<8>(0).ok()? == b"CHRNFLSH";
         let data = bytes.get(offset..offset.checked_add(head.usize(112).ok()?)?).filter(|_| is_flush)?;
-        let (generation, number, barrier) = (head.u64(8).ok()?, head.u64(56).ok()?, head.u64(96).ok()?);
+        // It stands there twice. Where rot has raised one, all flushes behind this one would pass for ghosts.
+        let generation = head.u64(8).ok()?.min(head.u64(48).ok()?);
+        let (number, barrier) = (head.u64(56).ok()?, head.u64(96).ok()?);
         let (offset, data) = (offset as u64, bytes.slice_ref(data));
         Some(Placed { file, offset, generation, number, barrier, data })
     };
