@@ -140,7 +140,7 @@ impl History {
         }
     }
 
-    /// The order of the log, with each read behind the op that it is said to reflect.
+    /// The order of the log, with each read behind the op that it is said to reflect, and behind the reads of that op that began before it.
     fn whole_order(&self) -> Vec<u64> {
         let place = |(number, read): (&u64, &Read)| {
             let (_, op, _) = read.returned.as_ref()?;
@@ -148,7 +148,7 @@ impl History {
         };
         let mut order = self.order.clone();
         order.extend(self.reads.iter().filter_map(place));
-        order.sort_by_key(|(op, number)| (*op, number & READS));
+        order.sort_by_key(|(op, number)| (*op, self.reads.get(number).map(|read| read.invoked)));
         order.into_iter().map(|(_, number)| number).collect()
     }
 

@@ -221,6 +221,27 @@ fn who_stops_for_want_of_space_is_told() {
 }
 
 #[test]
+fn on_a_full_disk_a_node_may_stop_over_rot_alone() {
+    let told = |what: &str, has_rotted: bool| {
+        let mut oracle = FailStop::default();
+        if has_rotted {
+            let flush = &Bytes::new();
+            see(
+                &mut oracle,
+                &Observed::Rot { node: NODE, what: "a flush", file: FILE, offset: 0, flush, harmed: 0..1 },
+            );
+        }
+        let input = Input::Disk(DiskDone { id: DiskOpId(1), outcome: DiskOutcome::Full });
+        see(&mut oracle, &Observed::Input { node: NODE, boot: 1, now: Now::default(), input: &input });
+        let effects = &[Effect::Halt(HaltReason::Storage { what: what.into() })];
+        see(&mut oracle, &Observed::Step { node: NODE, effects, status: &idle(), changed: &[] })
+    };
+    assert_eq!(told("flush 3 is rotten", true), [""; 0]);
+    assert_eq!(told("flush 3 is rotten", false), ["FullDiskPrefix"]);
+    assert_eq!(told("no space is left", true), ["FullDiskPrefix"]);
+}
+
+#[test]
 fn who_goes_on_after_a_disk_operation_failed_is_told() {
     let status = idle();
     let go_on = [Effect::Disk(DiskOp::Barrier { id: DiskOpId(9) })];

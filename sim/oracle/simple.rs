@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::Outcome;
-use chronon_core::node::{Answer, Effect, GroupStatus, Input, Limits, Message, Role};
+use chronon_core::node::{Answer, Effect, GroupStatus, HaltReason, Input, Limits, Message, Role};
 use chronon_core::types::{GroupId, NodeId, Op, View};
 
 use super::few::Few;
@@ -195,6 +195,8 @@ pub struct FailStop {
     failed: Few<NodeId, bool>,
     /// An allocation of this process found no space.
     full: Few<NodeId, bool>,
+    /// Something has rotted on its disk: whether it may stop over that is the world's to judge, by what it names.
+    rotted: Few<NodeId, bool>,
     compared: u64,
     compared_full: u64,
 }
@@ -209,6 +211,9 @@ impl Oracle for FailStop {
             }
             Observed::DiskSubmitted { node, op: DiskOp::Read { id, .. } } => {
                 self.reads.or_default(*node).push(*id);
+            }
+            Observed::Rot { node, .. } => {
+                self.rotted.insert(*node, true);
             }
             // When the node hears of it: a paused one may do so late.
             Observed::Input { node, input: Input::Disk(done), .. } => {
@@ -230,7 +235,13 @@ impl Oracle for FailStop {
                 }
             }
             Observed::Step { node, effects, .. } if self.full.get(*node) == Some(&true) => {
-                if let Some(effect) = effects.iter().find(|effect| matches!(effect, Effect::Halt(_))) {
+                let is_for_space = |effect: &&Effect| match effect {
+                    Effect::Halt(HaltReason::Storage { what }) if !what.contains("space") => {
+                        self.rotted.get(*node) != Some(&true)
+                    }
+                    effect => matches!(effect, Effect::Halt(_)),
+                };
+                if let Some(effect) = effects.iter().find(is_for_space) {
                     let what = format!("{effect}, although all that it lacks is space");
                     found.push(Violation::new("FullDiskPrefix", what).at(*node));
                 }
