@@ -262,6 +262,7 @@ impl WorldConfig {
         let (count, clients) = draw_clients(&mut draw, group_count, faults_ns);
         let (mut engine, limits) = (draw_engine(&mut draw), draw_limits(&mut draw));
         draw_snapshots(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[SNAPSHOTS]));
+        draw_hurry(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[HURRY]));
         // Some journals write as little at once as the bounds allow, so that one step's records take several flushes.
         if randomness.draw(Purpose::Config, 0, &[FLUSH]).below(4) == 0 {
             engine.flush_bytes_max = flush_bytes_least(&limits) as u32;
@@ -458,6 +459,19 @@ fn draw_snapshots(engine: &mut EngineConfig, draw: &mut Draw) {
     engine.snapshot_chunk_bytes = *draw.pick(&[4 << 10, 4 << 10, 8 << 10, 64 << 10]);
 }
 
+/// Clients of a simulated world are slow, and their commands short: in a third of the worlds their pace counts as a hurry, and in a
+/// third a few of their commands as a long flush.
+fn draw_hurry(engine: &mut EngineConfig, draw: &mut Draw) {
+    let within_ms = *draw.pick(&[0, 0, 0, 0, 0, 0, 500, 2_000, 10_000]);
+    engine.segment_hurried_within = Nanos::from_millis(within_ms);
+    if within_ms > 0 {
+        engine.segment_calm_after = Nanos::from_millis(within_ms * draw.between(2, 12));
+    }
+    if draw.below(3) == 0 {
+        engine.long_flush_bytes = *draw.pick(&[1, 64, 256]);
+    }
+}
+
 fn draw_limits(draw: &mut Draw) -> Limits {
     let side_effects_max = *draw.pick(&[1, 4, 64]);
     Limits {
@@ -583,6 +597,8 @@ fn draw_clocks(draw: &mut Draw) -> ClockModel {
 const ALLOCATION: u64 = 1;
 /// Keys the draw of what becomes of snapshots.
 const SNAPSHOTS: u64 = 4;
+/// Keys the draw of what counts as a hurry.
+const HURRY: u64 = 17;
 /// Keys the draw of how much a flush holds.
 const FLUSH: u64 = 2;
 /// Keys the draw of whether the run goes beyond its fault budget.

@@ -198,6 +198,8 @@ pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
         .collect();
     config.engine = chronon_core::engine::EngineConfig {
         segment_bytes: 1 << 20,
+        // Segments as short as these are full so soon that no hurry follows from it.
+        segment_hurried_within: chronon_core::types::Nanos::default(),
         flush_bytes_max: 128 << 10,
         ..chronon_core::engine::EngineConfig::default()
     };

@@ -91,8 +91,17 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &World
 fn write_node(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldConfig) -> fmt::Result {
     let (engine, u) = (&config.engine, &usual.engine);
     put(f, "segment_bytes", engine.segment_bytes, u.segment_bytes, plain)?;
+    put(
+        f,
+        "hurried_within",
+        engine.segment_hurried_within.as_nanos(),
+        u.segment_hurried_within.as_nanos(),
+        span,
+    )?;
+    put(f, "calm_after", engine.segment_calm_after.as_nanos(), u.segment_calm_after.as_nanos(), span)?;
     put(f, "flush_bytes_max", engine.flush_bytes_max, u.flush_bytes_max, plain)?;
     put(f, "flushes_in_flight", engine.flushes_in_flight_max, u.flushes_in_flight_max, plain)?;
+    put(f, "long_flush_bytes", engine.long_flush_bytes, u.long_flush_bytes, plain)?;
     put(f, "sealed_segments", engine.sealed_segments_target, u.sealed_segments_target, plain)?;
     put(f, "sealed_segments_max", engine.sealed_segments_max, u.sealed_segments_max, plain)?;
     put(f, "snapshot_chunk_bytes", engine.snapshot_chunk_bytes, u.snapshot_chunk_bytes, plain)?;

@@ -76,8 +76,11 @@ pub(super) struct ClusterShape {
     drift_ppm: Option<Drift>,
     wall_offset: Option<Ns>,
     segment_bytes: Option<u64>,
+    hurried_within: Option<Ns>,
+    calm_after: Option<Ns>,
     flush_bytes_max: Option<u32>,
     flushes_in_flight: Option<Count>,
+    long_flush_bytes: Option<u32>,
     sealed_segments: Option<u32>,
     sealed_segments_max: Option<u32>,
     snapshot_chunk_bytes: Option<u32>,
@@ -234,6 +237,9 @@ impl ClusterShape {
         put(&mut config.clocks.drift_ppm, self.drift_ppm.map(Drift::get));
         put(&mut config.clocks.offset_ns, self.wall_offset.map(|ns| ns.0));
         put(&mut config.engine.segment_bytes, self.segment_bytes);
+        put(&mut config.engine.segment_hurried_within, self.hurried_within.map(Ns::nanos));
+        put(&mut config.engine.segment_calm_after, self.calm_after.map(Ns::nanos));
+        put(&mut config.engine.long_flush_bytes, self.long_flush_bytes);
         put(&mut config.engine.flush_bytes_max, self.flush_bytes_max);
         put(&mut config.engine.flushes_in_flight_max, self.flushes_in_flight.map(Count::get));
         put(&mut config.engine.sealed_segments_target, self.sealed_segments);

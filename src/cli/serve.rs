@@ -89,12 +89,9 @@ pub(super) struct ServeArgs {
     /// Milliseconds that a node's wall clock may be off: a majority of clocks must agree within twice this [default: 500].
     #[arg(long, env = "CHRONON_CLOCK_TOLERANCE_MS")]
     clock_tolerance_ms: Option<String>,
-    /// Flushes of the journal that may be on their way at once, up to 16: more are for long entries on a fast disk [default: 1].
+    /// Short flushes of the journal that may be on their way at once, up to 16; long ones overlap anyway [default: 1].
     #[arg(long, env = "CHRONON_FLUSHES_IN_FLIGHT")]
     flushes_in_flight: Option<String>,
-    /// Mebibytes of each new file of the journal, from 32 to 128; of longer ones fewer are kept [default: 32].
-    #[arg(long, env = "CHRONON_SEGMENT_MIB")]
-    segment_mib: Option<String>,
 }
 
 /// What a node serves.
@@ -252,7 +249,7 @@ fn dev_config(mut settings: Settings, groups: &[(u32, &str)]) -> anyhow::Result<
     // Variables meant for a member of a cluster mean nothing here.
     settings.retain(|key, _| {
         let keys = ["data_dir", "requests", "http", "webhooks", "webhook_ca", "clock_tolerance_ms"];
-        let of_the_disk = ["disk", "flushes_in_flight", "segment_mib"];
+        let of_the_disk = ["disk", "flushes_in_flight"];
         keys.contains(key) || of_the_disk.contains(key) || key.starts_with("grpc")
     });
     let mut rest = Settings::new();

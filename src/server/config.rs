@@ -65,7 +65,7 @@ pub struct TlsFiles {
 }
 
 /// Every key, and what it may be. The names of flags and variables derive from the keys.
-pub const KEYS: [(&str, &str); 18] = [
+pub const KEYS: [(&str, &str); 17] = [
     ("data_dir", "the path of a formatted data directory"),
     ("disk", "io_uring or sync"),
     ("cluster", "a cluster id: up to 32 hex digits"),
@@ -86,7 +86,6 @@ pub const KEYS: [(&str, &str); 18] = [
     ("webhook_ca", AUTHORITY),
     ("clock_tolerance_ms", "milliseconds from 1 to 60000"),
     ("flushes_in_flight", "a number from 1 to 16"),
-    ("segment_mib", "mebibytes from 32 to 128"),
 ];
 
 const AUTHORITY: &str = "the path of an authority's certificate in PEM";
@@ -242,14 +241,12 @@ impl ServeConfig {
         Ok(Self {
             data_dir: get(&settings, "data_dir", parse_path)?,
             disk: get(&settings, "disk", |text| text.parse().ok())?,
-            engine: engine_config(
-                get(&settings, "flushes_in_flight", |text| {
+            engine: EngineConfig {
+                flushes_in_flight_max: get(&settings, "flushes_in_flight", |text| {
                     text.parse().ok().filter(|flushes| (1..=16).contains(flushes))
                 })?,
-                get(&settings, "segment_mib", |text| {
-                    text.parse().ok().filter(|mib| (32..=128).contains(mib))
-                })?,
-            ),
+                ..EngineConfig::default()
+            },
             cluster: get(&settings, "cluster", parse_cluster)?,
             node: get(&settings, "node", parse_node)?,
             requests: get(&settings, "requests", |text| text.parse().ok())?,
@@ -263,22 +260,6 @@ impl ServeConfig {
             webhook_ca: path(&settings, "webhook_ca")?,
             clock_tolerance: get(&settings, "clock_tolerance_ms", parse_tolerance)?,
         })
-    }
-}
-
-/// The engine of a node with these keys. Of longer segments fewer are kept: the log that they hold is in memory too, and a start
-/// applies it.
-pub(crate) fn engine_config(flushes_in_flight: u32, segment_mib: u32) -> EngineConfig {
-    let (usual, segment_bytes) = (EngineConfig::default(), u64::from(segment_mib) << 20);
-    let as_long_as = |segments: u32| {
-        u32::try_from(usual.segment_bytes * u64::from(segments) / segment_bytes).unwrap_or(u32::MAX)
-    };
-    EngineConfig {
-        segment_bytes,
-        flushes_in_flight_max: flushes_in_flight,
-        sealed_segments_target: as_long_as(usual.sealed_segments_target),
-        sealed_segments_max: as_long_as(usual.sealed_segments_max),
-        ..usual
     }
 }
 
@@ -374,7 +355,7 @@ fn position(text: &str, offset: usize) -> (usize, usize) {
     (line, column)
 }
 
-const DEFAULTS: [(&str, &str); 11] = [
+const DEFAULTS: [(&str, &str); 10] = [
     ("disk", "io_uring"),
     ("requests", "127.0.0.1:9100"),
     ("peers_listen", "127.0.0.1:9200"),
@@ -385,7 +366,6 @@ const DEFAULTS: [(&str, &str); 11] = [
     ("webhooks", ""),
     ("clock_tolerance_ms", "500"),
     ("flushes_in_flight", "1"),
-    ("segment_mib", "32"),
 ];
 
 #[cfg(test)]

@@ -9,17 +9,20 @@
 //!
 //! The directory itself is locked for as long as a process uses it: two nodes on one journal would destroy it.
 
+mod new_files;
+
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile};
+pub(super) use new_files::{Pace, Unfinished};
 use rustix::fs::{Access, OFlags};
 
-use super::aligned::{AlignedBuffer, is_aligned};
+use super::aligned::AlignedBuffer;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -256,68 +259,6 @@ impl DataDirectory {
         }
         Some(ReadFile { bytes: buffer.into_bytes().slice(..bytes), unreadable })
     }
-
-    /// Makes `file` exist with `bytes` zeros, durably. Until all of that is true, what was there before is untouched. A file
-    /// that is to be empty is cut where it lies: on a full disk there is no space for another one, however short.
-    pub(super) fn allocate(&self, file: FileId, bytes: u64, pace: Pace) -> io::Result<()> {
-        let path = self.path_of(file);
-        if let (0, FileId::Archive { number, .. }) = (bytes, file) {
-            // Its name is never used again, but the next chunk may use its blocks, and makes this durable with its own name. Should
-            // the power fail before, it is let go of once more.
-            return match fs::rename(&path, self.spare_chunk(number % SPARE_CHUNKS)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                Ok(()) | Err(_) => Ok(()),
-            };
-        }
-        if bytes == 0 {
-            return match OpenOptions::new().write(true).open(&path) {
-                Ok(file) => file.set_len(0).and_then(|()| file.sync_all()),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                Err(error) => Err(error),
-            };
-        }
-        let zeros = AlignedBuffer::new(LATE_PIECE_BYTES);
-        self.replace(&path, |unfinished| {
-            write_whole(unfinished, bytes, pace, |_, most| &zeros.as_slice()[..most.min(LATE_PIECE_BYTES)])
-        })
-    }
-
-    /// Makes `file` hold `data` and nothing else, durably. Until all of that is true, what was there before is untouched.
-    pub(super) fn put(&self, file: FileId, data: &[u8], pace: Pace) -> io::Result<()> {
-        let mut copy = AlignedBuffer::new(if is_aligned(data) { 0 } else { data.len() });
-        let data = if is_aligned(data) {
-            data
-        } else {
-            copy.as_mut_slice().copy_from_slice(data);
-            copy.as_slice()
-        };
-        self.replace(&self.path_of(file), |unfinished| {
-            if matches!(file, FileId::Archive { .. }) {
-                // To write over blocks that are there takes a third of the time. Without a spare the file is made.
-                let _ =
-                    (0..SPARE_CHUNKS).find(|spare| fs::rename(self.spare_chunk(*spare), unfinished).is_ok());
-            }
-            write_whole(unfinished, data.len() as u64, pace, |at, most| &data[at..at + most])
-        })
-    }
-
-    fn replace(&self, path: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-        let unfinished = path.with_extension(UNFINISHED);
-        if let Err(error) = write(&unfinished).and_then(|()| fs::rename(&unfinished, path)) {
-            // Best effort: what is left over is never read, and the next one writes over it. There may be no space.
-            let _ = fs::remove_file(&unfinished);
-            for spare in 0..SPARE_CHUNKS {
-                let _ = fs::remove_file(self.spare_chunk(spare));
-            }
-            return Err(error);
-        }
-        sync_directory(path.parent().unwrap_or(&self.path))
-    }
-
-    /// A chunk that was kept no more.
-    fn spare_chunk(&self, spare: u64) -> PathBuf {
-        self.path.join(ARCHIVE).join(format!("spare-{spare}"))
-    }
 }
 
 /// Reads the data directory at `path` as a start would, while no process uses it; nothing is written.
@@ -344,50 +285,6 @@ pub enum InspectError {
         /// What is wrong with it.
         what: String,
     },
-}
-
-/// How a file is made beside the flushes of the journal, each of which waits until the device has made durable whatever it
-/// took before.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Pace {
-    /// As fast as the device takes it.
-    Hurried,
-    /// In short pieces, so that a flush waits for one of them; in longer ones while that is slower than [`YIELDING_BYTES_A_MS`]. Each is
-    /// durable before the next one: what a device was given and has not made durable, the next flush has to wait for.
-    Yielding,
-}
-
-/// Makes a file of so many bytes, and syncs it. `piece` has those from an offset on, so many at most, where a device takes them. Past
-/// the page cache, which would copy every byte.
-fn write_whole<'a>(
-    path: &Path,
-    bytes: u64,
-    pace: Pace,
-    piece: impl Fn(usize, usize) -> &'a [u8],
-) -> io::Result<()> {
-    let mut options = OpenOptions::new();
-    let options = options.write(true).create(true).truncate(false);
-    let mut file = open_direct(options, OFlags::empty(), path)?;
-    let (began, whole) = (Instant::now(), usize::try_from(bytes).unwrap_or(usize::MAX));
-    let mut at = 0;
-    while at < whole {
-        let due = Duration::from_millis(((at + SHORT_PIECE_BYTES) / YIELDING_BYTES_A_MS) as u64);
-        let most = match pace {
-            Pace::Hurried => LONG_PIECE_BYTES,
-            Pace::Yielding if began.elapsed() <= due => SHORT_PIECE_BYTES,
-            Pace::Yielding => LATE_PIECE_BYTES,
-        };
-        let piece = piece(at, most.min(whole - at));
-        file.write_all(piece)?;
-        if pace == Pace::Yielding {
-            file.sync_data()?;
-        }
-        at += piece.len();
-    }
-    if file.metadata()?.len() > bytes {
-        file.set_len(bytes)?;
-    }
-    file.sync_all()
 }
 
 /// Reads up to the end of `room` or of the file.
@@ -464,25 +361,12 @@ const SNAPSHOTS: &str = "snapshots";
 const ARCHIVE: &str = "archive";
 /// Extends the names of files that are being made.
 const UNFINISHED: &str = "unfinished";
-/// Chunks that are kept no more wait for others to take their blocks, this many: so many may go with one manifest.
-const SPARE_CHUNKS: u64 = 2;
-/// Of a new file, written at once while nobody waits for it.
-const SHORT_PIECE_BYTES: usize = 128 << 10;
-/// The same of one that is wanted: while the device makes something durable it takes nothing else, so the fewer the better.
-const LONG_PIECE_BYTES: usize = 8 << 20;
-/// What a new file is to grow by, however busy the device: 128 MiB a second.
-const YIELDING_BYTES_A_MS: usize = 128 << 10;
-/// What is written at once while a file falls behind that, and of zeros at most.
-const LATE_PIECE_BYTES: usize = 1 << 20;
 /// Bytes asked for at once.
 const READ_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt as _;
-
     use chronon_core::engine::FileId;
-    use chronon_core::types::GroupId;
     use rustix::fs::OFlags;
 
     use super::{DataDirectory, DirectoryError, Pace};
@@ -516,28 +400,6 @@ mod tests {
         let file = directory.open_for_writes(FileId::Segment(0)).unwrap();
         let flags = rustix::fs::fcntl_getfl(&file).unwrap();
         assert!(flags.contains(OFlags::DSYNC | OFlags::DIRECT), "{flags:?}");
-    }
-
-    #[test]
-    fn a_chunk_takes_the_place_of_one_that_is_kept_no_more_and_holds_nothing_of_it() {
-        let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
-        let folder = tempfile::tempdir_in(beside).unwrap();
-        let directory = DataDirectory::create(&folder.path().join("node")).unwrap();
-        let chunk = |number| FileId::Archive { group: GroupId::new(1), number };
-        let held = |number| std::fs::read(directory.path_of(chunk(number))).ok();
-        let length = 3 << 20;
-        directory.put(chunk(1), &vec![1; length], Pace::Hurried).unwrap();
-        let inode = |number| std::fs::metadata(directory.path_of(chunk(number))).unwrap().ino();
-        let first = inode(1);
-        directory.allocate(chunk(1), 0, Pace::Hurried).unwrap();
-        assert_eq!(held(1), None);
-        directory.put(chunk(2), &vec![2; length - 4096], Pace::Hurried).unwrap();
-        assert_eq!((inode(2), held(2)), (first, Some(vec![2; length - 4096])), "its blocks are used again");
-        directory.put(chunk(2), &vec![3; length], Pace::Yielding).unwrap();
-        assert_eq!(held(2), Some(vec![3; length]));
-        directory.allocate(chunk(2), 0, Pace::Hurried).unwrap();
-        directory.allocate(chunk(2), 0, Pace::Hurried).unwrap();
-        assert_eq!(held(2), None, "to remove it again changes nothing");
     }
 
     #[test]

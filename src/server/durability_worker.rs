@@ -17,7 +17,7 @@ use chronon_core::types::Blob;
 use rustix::io::Errno;
 
 use super::aligned::{AlignedBuffer, is_aligned};
-use super::disk::{DataDirectory, Pace};
+use super::disk::{DataDirectory, Pace, Unfinished};
 use super::ring::Room;
 use super::wake::Wake;
 
@@ -41,6 +41,8 @@ pub(super) struct DurabilityWorker {
     wake: Wake,
     /// Writes that go on where the one before ends, collected to be written at once, and barriers among them.
     run: Vec<Pending>,
+    /// Whole files that followed each other, collected to be made durable at once.
+    puts: Vec<((DiskOpId, FileId), Unfinished)>,
     /// Where writes are copied that do not lie as a device wants them; most workers never see one.
     buffer: Option<AlignedBuffer>,
     /// Whether a write failed since the last barrier.
@@ -76,6 +78,7 @@ impl DurabilityWorker {
             done,
             wake,
             run: Vec::new(),
+            puts: Vec::new(),
             buffer: None,
             writes_failed: false,
             made_at: None,
@@ -89,6 +92,7 @@ impl DurabilityWorker {
                 self.perform(op);
             }
             self.write_run();
+            self.finish_puts();
         }
     }
 
@@ -104,6 +108,7 @@ impl DurabilityWorker {
             DiskOp::Barrier { id } => self.run.push(Pending::Barrier(id)),
             DiskOp::Allocate { id, file, bytes } => {
                 self.write_run();
+                self.finish_puts();
                 let pace = self.pace();
                 let result = self.directory.allocate(file, bytes, pace);
                 self.made(bytes);
@@ -111,10 +116,7 @@ impl DurabilityWorker {
             }
             DiskOp::Put { id, file, data } => {
                 self.write_run();
-                let pace = self.pace();
-                let result = self.directory.put(file, data.as_slice(), pace);
-                self.made(data.as_slice().len() as u64);
-                self.replaced(id, file, "put", result);
+                self.begin_put(id, file, data.as_slice());
             }
             DiskOp::Read { id, file, offset, bytes } => {
                 self.write_run();
@@ -122,6 +124,26 @@ impl DurabilityWorker {
                 let result = result.and_then(|open| read(&open, offset, bytes as usize));
                 self.report(id, outcome(&self.directory, "read", file, result.map(DiskOutcome::Read)));
             }
+        }
+    }
+
+    fn begin_put(&mut self, id: DiskOpId, file: FileId, data: &[u8]) {
+        if self.puts.len() == PUTS_MAX || self.puts.iter().any(|((_, other), _)| *other == file) {
+            self.finish_puts();
+        }
+        let begun = self.directory.begin_put(file, data, self.pace());
+        self.made(data.len() as u64);
+        match begun {
+            Ok(unfinished) => self.puts.push(((id, file), unfinished)),
+            Err(error) => self.replaced(id, file, "put", Err(error)),
+        }
+    }
+
+    fn finish_puts(&mut self) {
+        let (puts, files): (Vec<_>, Vec<_>) = self.puts.drain(..).unzip();
+        for ((id, file), result) in puts.into_iter().zip(self.directory.finish(&files)) {
+            self.made_at = Some(Instant::now());
+            self.replaced(id, file, "put", result);
         }
     }
 
@@ -339,7 +361,9 @@ pub(super) const HANDLES_MAX: usize = 32;
 /// Bytes that are copied for one system call; a multiple of the block.
 const COPY_BYTES: usize = 4 << 20;
 /// Bytes that go to the disk together, unless they are one write.
-const RUN_BYTES_MAX: usize = 4 << 20;
+const RUN_BYTES_MAX: usize = 32 << 20;
+/// Whole files that wait together, each of which is open.
+const PUTS_MAX: usize = 16;
 /// Operations taken from the queue at once.
 const BATCH_OPERATIONS_MAX: usize = 64;
 /// Writes and barriers that wait together; far below what one system call takes.

@@ -123,13 +123,12 @@ impl LoneEngine {
 
     /// Whether a flush could go to the disk at once.
     pub fn is_slot_free(&self) -> bool {
-        self.engine.is_flush_slot_free()
+        self.engine.flush_threshold() == Some(0)
     }
 
-    /// Whether the archive is so far behind that nothing is to be appended before it has caught up.
+    /// Whether the archive is so far behind that nothing is to be appended before it has caught up: a node refuses commands then.
     pub fn lags(&self) -> bool {
-        self.archive
-            .is_some_and(|archive| self.unarchived_bytes > LAG_CHUNKS_MAX * u64::from(archive.chunk_bytes))
+        self.unarchived_bytes > self.engine.journal_bytes_max() / 2
     }
 
     /// Takes completions.
@@ -158,7 +157,9 @@ impl LoneEngine {
             }
             self.hand_over();
         }
-        self.seal();
+        while self.seal() {
+            self.submit();
+        }
         self.let_go()?;
         self.submit();
         if self.engine.wants_flush() {
@@ -180,10 +181,10 @@ impl LoneEngine {
     }
 
     /// Whether every full chunk is in the archive.
-    pub fn is_archived(&mut self) -> bool {
-        let out = &mut DiskOut { ops: &mut self.ops, marks: &mut NoMarks };
+    pub fn is_archived(&self) -> bool {
         self.archive.is_none_or(|archive| {
-            self.unarchived_bytes < u64::from(archive.chunk_bytes) && self.engine.archive_ready(GROUP, out)
+            let is_written = self.engine.sealed(GROUP) == self.engine.sealing(GROUP);
+            self.unarchived_bytes < u64::from(archive.chunk_bytes) && is_written
         })
     }
 
@@ -201,12 +202,12 @@ impl LoneEngine {
         Ok(self.engine.set_floors([(GROUP, released)].into_iter(), out)?)
     }
 
-    /// Archives what is durable, a chunk at a time.
-    fn seal(&mut self) {
-        let Some(Archiving { chunk_bytes, .. }) = self.archive else { return };
+    /// Seals a chunk of what is durable; false when there is none, or it has to wait.
+    fn seal(&mut self) -> bool {
+        let Some(Archiving { chunk_bytes, .. }) = self.archive else { return false };
         let out = &mut DiskOut { ops: &mut self.ops, marks: &mut NoMarks };
         if self.unarchived_bytes < u64::from(chunk_bytes) || !self.engine.archive_ready(GROUP, out) {
-            return;
+            return false;
         }
         let mut bytes = 0;
         let is_short = |entry: &&Sealed| {
@@ -217,12 +218,13 @@ impl LoneEngine {
         let entries = self.unarchived.iter().take_while(is_short).count();
         let durable = self.durable();
         if self.unarchived.get(entries - 1).is_none_or(|(header, _)| header.op() > durable) {
-            return;
+            return false;
         }
         let chunk: Vec<Sealed> = self.unarchived.drain(..entries).collect();
         self.unarchived_bytes -= chunk.iter().map(|(header, _)| archived_bytes(header)).sum::<u64>();
         let out = &mut DiskOut { ops: &mut self.ops, marks: &mut NoMarks };
         self.engine.seal_chunk(GROUP, &chunk, out);
+        true
     }
 
     fn submit(&mut self) {
@@ -239,7 +241,5 @@ impl LoneEngine {
     }
 }
 
-/// Chunks that the archive may be behind.
-const LAG_CHUNKS_MAX: u64 = 16;
 /// The group whose log is written.
 pub const GROUP: GroupId = GroupId::new(0);

@@ -1,12 +1,13 @@
 //! [`SyncDisk`]: a data directory behind [`VirtualDisk`], written by threads that block.
 //!
 //! ```text
-//! node thread --- submit ---> writer      writes and barriers, in order    --+
-//!                       \---> background  reads, allocations, whole files  --+--> poll, after a wake-up
+//! node thread --- submit ---> writer     writes and barriers, in order  --+
+//!                       +---> allocator  allocations, whole files       --+
+//!                       +---> reader     reads                          --+--> poll, after a wake-up
 //! ```
 //!
 //! What is no flush has a thread of its own: to prewrite a segment takes a hundred times as long as a flush, and no
-//! acknowledgement may wait behind it.
+//! acknowledgement may wait behind it. Nor may a read: a manifest is in force only when it was read back.
 
 use std::collections::VecDeque;
 use std::io;
@@ -51,7 +52,8 @@ pub enum FormatError {
 /// A node's disk.
 pub struct SyncDisk {
     writer: Worker,
-    background: Worker,
+    allocator: Worker,
+    reader: Worker,
     done: Receiver<DiskDone>,
     in_flight: usize,
     waiting: VecDeque<DiskOp>,
@@ -69,16 +71,17 @@ impl SyncDisk {
             let (directory, files) = (Arc::clone(&directory), Arc::clone(&files));
             Worker::start(name, DurabilityWorker::new(directory, files, sender.clone(), wake.clone()))
         };
-        let writer = worker("disk-writer")?;
-        let background = worker("disk-background")?;
-        Ok(Self { writer, background, done, in_flight: 0, waiting: VecDeque::new() })
+        let (writer, allocator, reader) =
+            (worker("disk-writer")?, worker("disk-allocator")?, worker("disk-reader")?);
+        Ok(Self { writer, allocator, reader, done, in_flight: 0, waiting: VecDeque::new() })
     }
 
     fn pass_on(&mut self, op: DiskOp) {
         self.in_flight += 1;
         match op {
             DiskOp::Write { .. } | DiskOp::Barrier { .. } => self.writer.take(op),
-            DiskOp::Read { .. } | DiskOp::Allocate { .. } | DiskOp::Put { .. } => self.background.take(op),
+            DiskOp::Allocate { .. } | DiskOp::Put { .. } => self.allocator.take(op),
+            DiskOp::Read { .. } => self.reader.take(op),
         }
     }
 

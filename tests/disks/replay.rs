@@ -34,14 +34,14 @@ struct Run {
 }
 
 /// A journal that rolls over several small segments, frees them and uses them again.
-fn record(backend: Backend) -> Run {
+fn record(backend: Backend, config: EngineConfig) -> Run {
     let beside =
         std::env::current_exe().expect("a test has a file").parent().expect("in a folder").to_owned();
     let folder = tempfile::tempdir_in(beside).expect("it can be made");
     let path = folder.path().join("node");
     sync_disk::format(&path, &identity(Some(ARCHIVE))).expect("it is new");
     let manifest = std::fs::read(DataDirectory::place(&path, FileId::Manifest)).expect("it was formatted");
-    let (log, entries) = write(backend, &path);
+    let (log, entries) = write(backend, config, &path);
     let events = std::mem::take(&mut *log.borrow_mut());
     Run { files: BTreeMap::from([(FileId::Manifest, manifest)]), events, entries }
 }
@@ -49,6 +49,7 @@ fn record(backend: Backend) -> Run {
 fn config() -> EngineConfig {
     EngineConfig {
         segment_bytes: 64 << 10,
+        segment_hurried_within: Nanos::default(),
         flush_bytes_max: 16 << 10,
         flushes_in_flight_max: 2,
         sealed_segments_target: 2,
@@ -57,12 +58,12 @@ fn config() -> EngineConfig {
     }
 }
 
-fn write(backend: Backend, path: &Path) -> (Log, Vec<EntryHeader>) {
+fn write(backend: Backend, config: EngineConfig, path: &Path) -> (Log, Vec<EntryHeader>) {
     let (log, wake) = (Log::default(), Wake::new().expect("there are files left"));
     let directory = DataDirectory::open(path).expect("it was formatted");
     let disk = backend.start(directory, wake.clone()).expect("it starts");
     let disk = Box::new(Recording { disk, log: log.clone() });
-    let (mut lone, _) = LoneEngine::open(config(), disk, &mut || wake.wait()).expect("it opens");
+    let (mut lone, _) = LoneEngine::open(config, disk, &mut || wake.wait()).expect("it opens");
     let mut draw = Randomness::new(7, 0).draw(Purpose::Workload, 0, &[]);
     let mut entries = Vec::new();
     for flush in 0..FLUSHES {
@@ -303,7 +304,7 @@ fn replay(run: &Run) -> Result<Tried, String> {
 }
 
 fn holds(backend: Backend) {
-    let run = record(backend);
+    let run = record(backend, config());
     let tried = replay(&run).unwrap_or_else(|what| panic!("{backend}: {what}"));
     eprintln!("{backend}: {tried:?}, {} entries", run.entries.len());
     assert!(
@@ -336,8 +337,25 @@ fn what_was_acknowledged_survives_any_power_failure_on_threads() {
 }
 
 #[test]
+fn what_a_journal_in_a_hurry_acknowledged_survives_any_power_failure() {
+    let ever = Nanos::from_secs(3600);
+    let hurried = EngineConfig {
+        segment_hurried_within: ever,
+        segment_calm_after: ever,
+        long_flush_bytes: 2000,
+        ..config()
+    };
+    let backend = if is_granted(Backend::IoUring) { Backend::IoUring } else { Backend::Sync };
+    let run = record(backend, hurried);
+    let is_long = |event: &Event| matches!(event, Event::Submitted(DiskOp::Allocate { file: FileId::Segment(_), bytes, .. }) if *bytes > hurried.segment_bytes);
+    assert!(run.events.iter().any(is_long), "no segment was long");
+    let tried = replay(&run).unwrap_or_else(|what| panic!("{backend}: {what}"));
+    assert!(tried.images > 10_000 && tried.starts > 2_000, "too little was tried: {tried:?}");
+}
+
+#[test]
 fn a_disk_whose_barriers_do_nothing_is_found_out() {
-    let mut run = record(Backend::Sync);
+    let mut run = record(Backend::Sync, config());
     let half = run.events.len() / 2;
     let mut place = 0..;
     run.events.retain(|event| {

@@ -32,8 +32,10 @@ async fn noise(events: &Events, round: usize, count: usize) {
     }
 }
 
+/// Spare files, which wait for the next chunks, are none.
 fn chunks(cluster: &LocalCluster) -> usize {
-    cluster.data_dir(0).join("archive").read_dir().unwrap().count()
+    let files = cluster.data_dir(0).join("archive").read_dir().unwrap().map(|file| file.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "chunk")).count()
 }
 
 #[test]

@@ -17,7 +17,6 @@ mod lost_disk;
 mod membership;
 mod nemesis;
 mod rot;
-mod segments;
 mod silent;
 mod standstill;
 mod support;

@@ -17,7 +17,12 @@ impl Engine {
         self.running().map_or(Op::GENESIS, |running| running.released(group))
     }
 
-    /// The op behind which the next chunk of `group` begins: chunks up to there are durable, and in force soon.
+    /// The op behind which the next chunk of `group` begins: chunks up to there are durable, or on their way.
+    pub fn sealing(&self, group: GroupId) -> Op {
+        self.running().map_or(Op::GENESIS, |running| running.sealing(group))
+    }
+
+    /// The op up to which chunks of `group` are durable, and in force soon.
     pub fn sealed(&self, group: GroupId) -> Op {
         self.running().map_or(Op::GENESIS, |running| running.sealed(group))
     }
@@ -49,7 +54,7 @@ impl Engine {
         }
     }
 
-    /// Whether a chunk can be written now: no other one is on its way, and there may be space.
+    /// Whether a chunk of a peer can be written now: no other one is on its way, and there may be space.
     pub fn can_write_chunk(&self) -> bool {
         self.running().is_some_and(|running| running.can_write_chunk())
     }
@@ -60,7 +65,7 @@ impl Engine {
         running.archive_ready(group, &mut || next_id(&mut self.ids), out)
     }
 
-    /// Seals the next chunk of `group`: the committed entries that follow what is archived, in order, up to the one with which
+    /// Seals the next chunk of `group`: the committed entries that follow [`Engine::sealing`], in order, up to the one with which
     /// they reach the length of a chunk. Payloads that are not here are left out, and come from a peer later.
     pub fn seal_chunk(&mut self, group: GroupId, entries: &[Sealed], out: &mut DiskOut<'_>) {
         if let EnginePhase::Running(running) = &mut self.phase {

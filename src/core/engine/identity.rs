@@ -15,11 +15,17 @@ use crate::types::{ClusterId, GroupInit, GroupInitError, Nanos, NodeId, u64_of};
 pub struct EngineConfig {
     /// Bytes of a journal segment; a multiple of the block, at least twice the largest flush.
     pub segment_bytes: u64,
+    /// A journal that fills a segment sooner than this gets segments that are four times as long.
+    pub segment_hurried_within: Nanos,
+    /// One that takes longer than this for a segment gets usual ones again.
+    pub segment_calm_after: Nanos,
     /// Bytes of a flush at most.
     pub flush_bytes_max: u32,
-    /// Flushes that may be on their way to the disk at once.
+    /// Flushes that may be on their way to the disk at once, unless the next one is long.
     pub flushes_in_flight_max: u32,
-    /// Sealed segments to keep, or as many as the snapshots take, if these are more; beyond that, snapshots are taken so that the
+    /// Bytes of records from which on a flush is long: it gains nothing by waiting for more, and is laid out while the disk is busy.
+    pub long_flush_bytes: u32,
+    /// Sealed segments of the usual length to keep, or as many as the snapshots take, if these are more; beyond that, snapshots are taken so that the
     /// oldest can be freed.
     pub sealed_segments_target: u32,
     /// Sealed segments to keep at most, or twice as many as the snapshots take: beyond that, voters that lag behind do not keep
@@ -39,8 +45,11 @@ impl Default for EngineConfig {
     fn default() -> Self {
         Self {
             segment_bytes: 32 << 20,
+            segment_hurried_within: Nanos::from_millis(100),
+            segment_calm_after: Nanos::from_secs(60),
             flush_bytes_max: 8 << 20,
             flushes_in_flight_max: 1,
+            long_flush_bytes: 512 << 10,
             sealed_segments_target: 8,
             sealed_segments_max: 12,
             snapshot_chunk_bytes: 1 << 20,

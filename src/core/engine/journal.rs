@@ -5,6 +5,9 @@
 //!                     |
 //!                     +- does not fit: footer, on to the spare segment, which was made ahead of time
 //! ```
+//!
+//! While the disk is busy records wait, so that one flush takes many. Once they are enough for a long flush they wait no more: the
+//! disk would stand idle while that is laid out, and a device makes several durable at once in less time than one after the other.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -17,12 +20,16 @@ use crate::engine::findings::RecordName;
 use crate::engine::flush::{Directory, FlushPlan, build, directory_bytes, flush_bytes_bound};
 use crate::engine::flush_buffers::FlushBuffers;
 use crate::engine::footer::{Footer, footer_bytes};
+use crate::engine::hurry::Hurry;
 use crate::engine::log_reader::JournalLog;
 use crate::engine::log_writer::{LogWriter, Measure};
 use crate::engine::manifest::SegmentMeta;
 use crate::engine::record::Record;
 use crate::engine::retention::{FlushPlace, SegmentContents};
 use crate::types::{Blob, GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
+
+/// A long flush starts while fewer than so many are on their way.
+const LONG_FLUSHES_MAX: usize = 8;
 
 /// The open end of the journal.
 #[derive(Clone, Debug)]
@@ -36,6 +43,7 @@ pub(in crate::engine) struct Journal {
     promised: BTreeMap<GroupId, Ordinal>,
     first_flush: u64,
     spare: Option<SegmentMeta>,
+    hurry: Hurry,
     /// The last flush built.
     number: u64,
     hash: Hash,
@@ -100,6 +108,7 @@ impl Journal {
             promised: log.promised,
             first_flush,
             spare: None,
+            hurry: Hurry::found(&config, meta.bytes),
             number,
             hash,
             directory,
@@ -164,12 +173,18 @@ impl Journal {
 
     /// Whether a flush of what `writer` holds could start now.
     pub(in crate::engine) fn wants_flush(&self, writer: &LogWriter) -> bool {
-        !writer.is_empty() && self.is_slot_free()
+        !writer.is_empty() && self.threshold().is_some_and(|bytes| bytes <= writer.staged_bytes())
     }
 
-    /// Whether a flush could start now if there were anything to flush.
-    pub(in crate::engine) fn is_slot_free(&self) -> bool {
-        self.has_room_in_flight() && !self.is_blocked()
+    /// How many bytes of records it takes for a flush to start now; `None` when none can.
+    pub(in crate::engine) fn threshold(&self) -> Option<usize> {
+        if self.is_blocked() {
+            return None;
+        }
+        if self.has_room_in_flight() {
+            return Some(0);
+        }
+        (self.in_flight.len() < LONG_FLUSHES_MAX).then(|| usize_of(u64::from(self.config.long_flush_bytes)))
     }
 
     /// Whether the next flush waits for a spare segment.
@@ -190,6 +205,11 @@ impl Journal {
     /// Whether a spare segment is wanted.
     pub(in crate::engine) fn wants_spare(&self) -> bool {
         self.spare.is_none()
+    }
+
+    /// Bytes that the next spare segment should have.
+    pub(in crate::engine) fn spare_bytes(&self) -> u64 {
+        self.hurry.segment_bytes(&self.config)
     }
 
     pub(in crate::engine) fn add_spare(&mut self, meta: SegmentMeta) {
@@ -245,8 +265,7 @@ impl Journal {
             }
             through = flush.last_ordinal.or(through);
             self.promised.extend(flush.promises);
-            let most = usize::try_from(self.config.flushes_in_flight_max).unwrap_or(usize::MAX);
-            self.buffers.put_back(flush.bytes, most);
+            self.buffers.put_back(flush.bytes, LONG_FLUSHES_MAX);
             let idle = self.in_flight.is_empty() && flush.last_ordinal.is_some();
             self.idle_since = idle.then_some(now);
         }
@@ -278,6 +297,9 @@ impl Journal {
         }
         if !self.in_flight.is_empty() {
             out.marks.hit(Mark::FlushesOverlap);
+        }
+        if !self.has_room_in_flight() {
+            out.marks.hit(Mark::LongFlushWaitsForNone);
         }
         let records: Vec<_> = writer.take(measure.records).collect();
         let plan = FlushPlan {
@@ -349,6 +371,7 @@ impl Journal {
         out.push(DiskOp::Write { id: ids(), file, offset: footers_at, data });
         let full = core::mem::replace(&mut self.segment, OpenSegment::behind(self.number, spare));
         self.sealed.push_back(full.contents);
+        self.hurry.rolled(&self.config, now, out.marks);
         out.marks.hit(Mark::SegmentRolled);
         assert!(
             bytes <= spare.bytes - u64_of(2 * copy_bytes),

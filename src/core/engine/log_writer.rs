@@ -11,6 +11,8 @@ use crate::types::{CommitIndex, GroupId, Ordinal};
 #[derive(Clone, Debug)]
 pub struct LogWriter {
     staged: VecDeque<Staged>,
+    /// Of their bodies.
+    staged_bytes: usize,
     next: Ordinal,
     durable: Ordinal,
     /// With whether a flush is still to tell of it.
@@ -28,7 +30,8 @@ struct Staged {
 impl LogWriter {
     /// A writer whose first record gets the ordinal after `last`; everything up to `last` is durable.
     pub fn after(last: Ordinal) -> Self {
-        Self { staged: VecDeque::new(), next: last.next(), durable: last, commits: BTreeMap::new() }
+        let (staged, commits) = (VecDeque::new(), BTreeMap::new());
+        Self { staged, staged_bytes: 0, next: last.next(), durable: last, commits }
     }
 
     /// Takes a record; it is durable once [`LogWriter::durable`] reaches the ordinal returned.
@@ -72,6 +75,7 @@ impl LogWriter {
     fn stage(&mut self, record: Record, joined: bool) -> Ordinal {
         let ordinal = self.next;
         self.next = ordinal.next();
+        self.staged_bytes += record.body_bytes();
         self.staged.push_back(Staged { ordinal, record, joined });
         ordinal
     }
@@ -79,6 +83,10 @@ impl LogWriter {
     /// Records that no flush has taken yet.
     pub fn staged(&self) -> usize {
         self.staged.len()
+    }
+
+    pub(in crate::engine) fn staged_bytes(&self) -> usize {
+        self.staged_bytes
     }
 
     pub(in crate::engine) fn is_empty(&self) -> bool {
@@ -142,6 +150,8 @@ impl LogWriter {
     /// # Panics
     /// When fewer are.
     pub fn take(&mut self, records: usize) -> impl Iterator<Item = (Ordinal, Record)> {
+        self.staged_bytes -=
+            self.staged.range(..records).map(|staged| staged.record.body_bytes()).sum::<usize>();
         self.staged.drain(..records).map(|staged| (staged.ordinal, staged.record))
     }
 }

@@ -108,9 +108,9 @@ impl ManifestBody {
         known.map_or(Witnessed::default(), |(_, witnessed)| *witnessed)
     }
 
-    /// The lowest slot that no segment has: files let go are used again.
-    pub(in crate::engine) fn free_segment_slot(&self) -> u32 {
-        lowest_free(|slot| self.segments.iter().all(|meta| meta.slot != slot))
+    /// The lowest slot that no segment has, nor any of `kept`: files let go are used again.
+    pub(in crate::engine) fn free_segment_slot(&self, kept: &[SegmentMeta]) -> u32 {
+        lowest_free(|slot| self.segments.iter().chain(kept).all(|meta| meta.slot != slot))
     }
 
     /// Those of `files` in which no segment lies, each file once.

@@ -22,6 +22,7 @@ mod flush;
 mod flush_buffers;
 mod footer;
 mod format;
+mod hurry;
 mod identity;
 mod incoming_snapshot;
 mod inspect;
@@ -213,9 +214,9 @@ impl Engine {
         self.running().is_some_and(|running| running.journal.wants_flush(&running.writer))
     }
 
-    /// Whether a flush of records staged from now on could start at once.
-    pub fn is_flush_slot_free(&self) -> bool {
-        self.running().is_some_and(|running| running.journal.is_slot_free())
+    /// How many bytes of records it takes for a flush to start at once: none while the disk has nothing to do; `None` when no flush can.
+    pub fn flush_threshold(&self) -> Option<usize> {
+        self.running().and_then(|running| running.journal.threshold())
     }
 
     /// Since when the disk has owed the oldest flush, or room for the next one; a full disk owes nothing.

@@ -248,7 +248,7 @@ impl Opening {
         let (mut body, mut empty) = sealed(&manifest.body, &log, self.nonce);
         let generation = body.next_generation;
         let behind = body.segments.last().and_then(|tail| self.behind(tail, &body, generation));
-        let unused = empty.iter().position(|meta| meta.bytes == self.config.segment_bytes);
+        let unused = empty.iter().position(|meta| meta.bytes >= self.config.segment_bytes);
         let (meta, is_there) = match (behind, unused) {
             (Some(behind), _) => (behind, true),
             (None, Some(unused)) => {
@@ -256,7 +256,7 @@ impl Opening {
                 (SegmentMeta { slot, bytes, generation, from: 0, end: None }, true)
             }
             (None, None) => {
-                let (slot, bytes) = (body.free_segment_slot(), self.config.segment_bytes);
+                let (slot, bytes) = (body.free_segment_slot(&[]), self.config.segment_bytes);
                 empty.retain(|meta| meta.slot != slot);
                 (SegmentMeta { slot, bytes, generation, from: 0, end: None }, false)
             }

@@ -167,8 +167,8 @@ impl Piece {
     }
 }
 
-/// Bytes that are asked for at once: a segment as long as they usually are, so that nothing has to be put together.
-const PIECE_BYTES: u64 = 32 << 20;
+/// Bytes that are asked for at once: a long segment, so that nothing has to be put together.
+const PIECE_BYTES: u64 = 128 << 20;
 /// Parts of it that are asked for when it cannot be read.
 const PART_BYTES: u64 = 1 << 20;
 /// Pieces that are on their way at most, unless one cannot be read: two are read while one is looked at.

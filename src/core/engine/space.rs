@@ -18,6 +18,8 @@ use crate::types::{Mark, Marks, Monotonic, Nanos};
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct Space {
     is_full: bool,
+    /// Something has found no space since the start.
+    is_scarce: bool,
     /// Nothing is allocated until the next try.
     waits: bool,
     /// Nothing is cut until the next try either: not even that found space.
@@ -57,6 +59,16 @@ impl Space {
         self.is_full
     }
 
+    /// Whether anything has found no space since the start: no more is taken then than is needed.
+    pub(in crate::engine) fn is_scarce(&self) -> bool {
+        self.is_scarce
+    }
+
+    /// An allocation found no space, for which a shorter one would do.
+    pub(in crate::engine) fn found_too_little(&mut self) {
+        self.is_scarce = true;
+    }
+
     /// Whether a file may be allocated now.
     pub(in crate::engine) fn may_allocate(&self) -> bool {
         !self.waits && self.on_its_way.is_none()
@@ -66,6 +78,7 @@ impl Space {
     pub(in crate::engine) fn found_none(&mut self, marks: &mut dyn Marks) {
         marks.hit(Mark::DiskFull);
         self.is_full = true;
+        self.is_scarce = true;
         self.waits = true;
     }
 
@@ -95,9 +108,9 @@ impl Space {
         }
     }
 
-    /// `file` is to be used again.
-    pub(in crate::engine) fn keep(&mut self, file: FileId) {
-        self.unused.retain(|other| *other != file);
+    /// `file` is to be used again; whether it had been let go.
+    pub(in crate::engine) fn keep(&mut self, file: FileId) -> bool {
+        self.unused.extract_if(.., |other| *other == file).count() > 0
     }
 
     /// Cuts the next file that holds nothing.

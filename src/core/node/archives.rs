@@ -18,18 +18,22 @@ use crate::node::door::{Effect, Route};
 use crate::types::{GroupId, Mark, Marks, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Seals the next chunk of a group of which enough was applied; one at a time.
+    /// Seals the next chunk of a group of which enough was applied.
     pub(super) fn archive(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+        // Fetching goes on only once no chunk is on its way.
+        let fetches = running.keeps_fetched || running.fetch.as_ref().is_some_and(ChunkFetch::is_whole);
+        let yields = fetches && !self.engine.can_write_chunk();
         for group in &mut running.groups {
             let id = group.id();
             let Group { replica, chunk, .. } = group;
-            if replica.init().archive.is_none() || !chunk.is_stale(replica.applied()) {
+            let Some(sealing) = replica.init().archive.map(|_| self.engine.sealing(id)) else { continue };
+            if !chunk.is_stale(replica.applied(), sealing) {
                 continue;
             }
-            let Some((from, to)) = chunk.due(replica, self.engine.sealed(id)) else { continue };
-            if !self.engine.archive_ready(id, out) {
+            let Some((from, to)) = chunk.due(replica, sealing) else { continue };
+            if yields || !self.engine.archive_ready(id, out) {
                 continue;
             }
             group.tell_references(&mut self.engine);

@@ -34,9 +34,9 @@ impl ChunkCursor {
         (self.state == ChunkState::Due).then_some((archived.next(), self.to))
     }
 
-    /// Whether anything may have changed since that was asked.
-    pub(in crate::node) fn is_stale(&self, applied: Op) -> bool {
-        self.state != ChunkState::Growing || applied > self.to
+    /// Whether anything may have changed since that was asked. An archive also falls back, behind a chunk that found no space.
+    pub(in crate::node) fn is_stale(&self, applied: Op, archived: Op) -> bool {
+        self.state != ChunkState::Growing || applied > self.to || archived < self.archived
     }
 
     /// Whether what the next chunk begins with is not in the log any more.

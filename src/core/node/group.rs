@@ -1,18 +1,20 @@
 //! One group on a node: its replica, its application, and the clients that wait for it.
 
 mod orders;
+mod queue;
 mod standstill;
 mod work;
 
-use alloc::collections::{BTreeMap, VecDeque, btree_map};
+use alloc::collections::{BTreeMap, btree_map};
 use alloc::vec::Vec;
+
+use queue::Queue;
 
 use crate::consensus::vsr::{Beat, VsrNode};
 use crate::consensus::{Discard, Limits, Turn};
 use crate::engine::Engine;
 use crate::kernel::{
-    Attempt, Batch, COMMAND_OVERHEAD_BYTES, ChrApplication, Command, Executed, Executor, Halt, Pace,
-    SideEffectManager, VsrAuthority,
+    Attempt, ChrApplication, Command, Executed, Executor, Halt, Pace, SideEffectManager, VsrAuthority,
 };
 use crate::node::chunk_cursor::ChunkCursor;
 use crate::node::digests::{Checkpoint, Comparison};
@@ -37,7 +39,7 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     arriving: Option<BTreeMap<NodeId, Beat>>,
     executor: Executor<A>,
     /// Requests that no entry holds yet.
-    queue: VecDeque<Command>,
+    queue: Queue,
     /// Where the reply to each client's present request goes; queued or prepared.
     waiting: BTreeMap<ClientId, (RequestNumber, Route)>,
     /// The wake-up that is prepared and not applied yet.
@@ -89,7 +91,7 @@ impl<A: ChrApplication> Group<A> {
             arriving: Some(beats),
             comparison: Comparison::new(checkpoint(&executor)),
             executor,
-            queue: VecDeque::new(),
+            queue: Queue::default(),
             waiting: BTreeMap::new(),
             waking: None,
             led: false,
@@ -242,7 +244,7 @@ impl<A: ChrApplication> Group<A> {
         if on_its_way {
             marks.hit(Mark::RetryUnderWay);
         } else {
-            self.queue.push_back(command);
+            self.queue.push(command);
         }
         None
     }
@@ -366,28 +368,16 @@ impl<A: ChrApplication> Group<A> {
             self.replica.propose(turn, time, EntryKind::SideEffects, payload);
             return;
         }
-        let (commands, bytes) = self.next_batch(turn.limits);
-        if commands < self.queue.len() {
+        let Some(batch) = self.queue.take_batch(turn.limits) else { return };
+        if !self.queue.is_empty() {
             turn.marks.hit(Mark::BatchFull);
         }
-        if commands > 0 {
-            let mut batch = Batch::with_room(bytes);
-            self.queue.drain(..commands).for_each(|command| batch.push(&command));
-            self.replica.propose(turn, time, EntryKind::Commands, batch.finish());
-        }
+        self.replica.propose(turn, time, EntryKind::Commands, batch);
     }
 
-    /// How many commands the next batch takes, and its bytes: the log keeps whatever room it was made with.
-    fn next_batch(&self, limits: &Limits) -> (usize, usize) {
-        let (mut commands, mut bytes) = (0, 0);
-        for command in self.queue.iter().take(usize_of(u64::from(limits.batch_commands_max))) {
-            let with_it = bytes + COMMAND_OVERHEAD_BYTES + command.body.as_slice().len();
-            if commands > 0 && u64_of(with_it) > u64::from(limits.batch_bytes_max) {
-                break;
-            }
-            (commands, bytes) = (commands + 1, with_it);
-        }
-        (commands, bytes)
+    /// Bytes of the commands that wait for an entry.
+    pub(in crate::node) fn queued_bytes(&self) -> usize {
+        self.queue.bytes()
     }
 
     /// Applies what is committed and answers the clients that wait for it; turns them away when the group is led
@@ -479,7 +469,7 @@ impl<A: ChrApplication> Group<A> {
         if !self.queue.is_empty() {
             marks.hit(Mark::QueueTurnedAway);
         }
-        for command in core::mem::take(&mut self.queue) {
+        for command in self.queue.take_all() {
             if let Some((number, route)) = self.waiting.remove(&command.client) {
                 let reply = self.reply(command.client, number, answer.clone());
                 effects.push(Effect::Reply { route, reply });

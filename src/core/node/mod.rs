@@ -40,6 +40,8 @@ mod tests_notation;
 mod tests_queries;
 #[cfg(test)]
 mod tests_side_effects;
+#[cfg(test)]
+mod tests_slow_disk;
 mod transfer;
 pub mod versions;
 mod work;
@@ -519,15 +521,21 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     fn wants_to_pump(&self, running: &Running<A>) -> bool {
         let limits = &self.config.limits;
         let time = |group: &Group<A>| self.time_of(running, group);
-        self.engine.wants_flush()
-            || (self.engine.is_flush_slot_free()
-                && running.groups.iter().any(|group| group.wants_to_propose(limits, time)))
+        let proposes = |bytes| {
+            running
+                .groups
+                .iter()
+                .any(|group| group.queued_bytes() >= bytes && group.wants_to_propose(limits, time))
+        };
+        self.engine.wants_flush() || self.engine.flush_threshold().is_some_and(proposes)
     }
 
     /// Prepares entries from what is queued and flushes what is staged. While a flush is on its way and no other may
-    /// be, requests wait: the next flush takes them all.
+    /// be, requests wait: the next flush takes them all. Those that are enough for a long flush do not, and it takes along what other
+    /// groups have: behind a busy group the disk may never be idle.
     fn pump(&mut self, effects: &mut Effects) {
-        if self.engine.is_flush_slot_free() {
+        let is_long = || matches!(&self.life, Life::Running(running) if self.wants_to_pump(running));
+        if self.engine.flush_threshold().is_some_and(|bytes| bytes == 0 || is_long()) {
             let pace = pace(&self.config);
             self.for_each_group(effects, |group, turn| group.propose(turn, pace));
         }

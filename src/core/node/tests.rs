@@ -28,7 +28,7 @@ use crate::types::{
 const CLUSTER: ClusterId = ClusterId::new(7);
 pub(super) const GROUP: GroupId = GroupId::new(0);
 
-fn config(node: u64) -> NodeConfig {
+pub(super) fn config(node: u64) -> NodeConfig {
     NodeConfig {
         cluster: CLUSTER,
         node: NodeId::new(node),

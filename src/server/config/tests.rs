@@ -48,21 +48,11 @@ fn how_far_clocks_may_be_off_is_bounded() {
 }
 
 #[test]
-fn a_journal_of_longer_segments_is_no_longer() {
+fn flushes_in_flight_are_bounded() {
     assert_eq!(resolve(Settings::new(), WHOLE).unwrap().engine, EngineConfig::default());
-    let config =
-        resolve(Settings::new(), &format!("{WHOLE}flushes_in_flight = 4\nsegment_mib = 128")).unwrap();
-    let long = EngineConfig {
-        segment_bytes: 128 << 20,
-        flushes_in_flight_max: 4,
-        sealed_segments_target: 2,
-        sealed_segments_max: 3,
-        ..EngineConfig::default()
-    };
-    assert_eq!(config.engine, long);
-    for (key, wrong) in
-        [("flushes_in_flight", 0), ("flushes_in_flight", 17), ("segment_mib", 31), ("segment_mib", 129)]
-    {
+    let config = resolve(Settings::new(), &format!("{WHOLE}flushes_in_flight = 4")).unwrap();
+    assert_eq!(config.engine, EngineConfig { flushes_in_flight_max: 4, ..EngineConfig::default() });
+    for (key, wrong) in [("flushes_in_flight", 0), ("flushes_in_flight", 17)] {
         let error = error(&format!("{WHOLE}{key} = {wrong}"));
         assert!(error.contains(&format!("key `{key}`: \"{wrong}\" is not allowed")), "{error}");
     }
@@ -134,7 +124,7 @@ fn a_flag_has_the_word_over_the_file() {
 fn errors_name_place_key_value_and_what_is_allowed() {
     assert_eq!(
         error("node = 1\n  colour = 3"),
-        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, segment_mib"
+        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight"
     );
     assert_eq!(
         error(&WHOLE.replace("node = 2", "node = 0")),

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::Bytes;
 use chronon_core::engine::{self, EngineConfig, VirtualDisk};
-use chronon_core::types::{Archiving, Hash};
+use chronon_core::types::{Archiving, Hash, Nanos};
 use clap::Args;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
@@ -23,7 +23,6 @@ use super::flush_rate::Flushes;
 use super::surroundings::Watch;
 use super::{Answer, Folder};
 use crate::server::backend::Backend;
-use crate::server::config::engine_config;
 use crate::server::disk::DataDirectory;
 use crate::server::lone_engine::{LoneEngine, identity};
 use crate::server::sync_disk;
@@ -41,9 +40,6 @@ pub(in crate::cli) struct JournalArgs {
     /// What drives the disk; what the kernel refuses is left out.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]
     disk: Vec<Backend>,
-    /// Flushes that may be on their way at once, as with `serve --flushes-in-flight`.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=16))]
-    flushes: u32,
     /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
@@ -71,59 +67,10 @@ pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
     let span = Duration::from_secs(args.seconds);
     let watch = Watch::begin(&folder.0)?;
     let mut rows = processor(span)?;
-    let mut sequential = RawWrites::sequential(&folder.0)?;
-    let mut durable = RawWrites::durable(&folder.0, args.flushes)?;
-    for backend in &backends {
+    let mut raw = [RawWrites::sequential(&folder.0)?, RawWrites::durable(&folder.0, FEW_WAITING)?];
+    for backend in backends {
         eprintln!("{backend} ...");
-        let row = |what: String, unit, Paired { figure, raw, ratio }| Row {
-            what: format!("{backend}: {what}"),
-            unit,
-            figure,
-            beside: Some((raw, ratio)),
-        };
-        let single = single_appends(*backend, &folder.0, span)?;
-        rows.push(row(format!("appends of {SHORT_BYTES} B, one in flight"), Unit::PerSecond, single));
-        let appends = |config: EngineConfig, archive, waiting, raw: &mut RawWrites| {
-            large_appends(*backend, &folder.0, (config, archive), (waiting, span), raw)
-        };
-        let usual = EngineConfig::default();
-        let (large, directory) = appends(usual, None, WAITING, &mut sequential)?;
-        let what = format!(
-            "appends of 1 MiB, {WAITING} waiting, as a node does by default: {} in flight, segments of {} MiB; raw: {SEQUENTIAL}",
-            usual.flushes_in_flight_max,
-            usual.segment_bytes >> 20
-        );
-        rows.push(row(what, Unit::BytesPerSecond, large));
-        std::fs::remove_dir_all(&directory)?;
-        let overlapping = EngineConfig { flushes_in_flight_max: args.flushes, ..usual };
-        let (large, directory) = appends(overlapping, None, u64::from(args.flushes), &mut durable)?;
-        let what = format!("appends of 1 MiB, {} in flight; raw: as many, each durable", args.flushes);
-        rows.push(row(what, Unit::BytesPerSecond, large));
-        let what =
-            "recovery of what this left, into memory that was used before; raw: into one MiB".to_owned();
-        rows.push(row(
-            what,
-            Unit::BytesPerSecond,
-            recovery::here(*backend, &directory, raw::sequential_reads)?,
-        ));
-        let what = "the same; raw: into memory that keeps it all".to_owned();
-        rows.push(row(what, Unit::BytesPerSecond, recovery::here(*backend, &directory, raw::kept_reads)?));
-        let what =
-            "recovery in a new process, as a node starts; raw: in a new process that keeps it all".to_owned();
-        rows.push(row(what, Unit::BytesPerSecond, recovery::in_new_processes(*backend, &directory)?));
-        std::fs::remove_dir_all(&directory)?;
-        let long = engine_config(args.flushes, LONG_SEGMENT_MIB);
-        let (large, directory) = appends(long, None, WAITING, &mut sequential)?;
-        let what = format!(
-            "appends of 1 MiB, {WAITING} waiting, {} in flight, segments of {LONG_SEGMENT_MIB} MiB; raw: {SEQUENTIAL}",
-            args.flushes
-        );
-        rows.push(row(what, Unit::BytesPerSecond, large));
-        std::fs::remove_dir_all(&directory)?;
-        let (archived, directory) = appends(long, Some(ARCHIVE), WAITING, &mut sequential)?;
-        let what = format!("the same with the archive, of {} MiB chunks", ARCHIVE.chunk_bytes >> 20);
-        rows.push(row(what, Unit::BytesPerSecond, archived));
-        std::fs::remove_dir_all(&directory)?;
+        rows.extend(on_disk(backend, &folder.0, span, &mut raw)?);
     }
     let machine = watch.end(&folder.0)?;
     let json = json!({ "rows": rows.iter().map(Row::as_json).collect::<Vec<_>>(), "machine": machine });
@@ -132,6 +79,51 @@ pub(in crate::cli) fn run(args: &JournalArgs) -> anyhow::Result<Answer> {
         table(&rows)
     );
     Ok(Answer { text, json })
+}
+
+/// What an engine with a node's defaults does on this disk.
+fn on_disk(
+    backend: Backend,
+    folder: &Path,
+    span: Duration,
+    [sequential, durable]: &mut [RawWrites; 2],
+) -> anyhow::Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    let mut row = |what: &str, unit, Paired { figure, raw, ratio }| {
+        rows.push(Row { what: format!("{backend}: {what}"), unit, figure, beside: Some((raw, ratio)) });
+    };
+    let single = single_appends(backend, folder, span)?;
+    row(&format!("appends of {SHORT_BYTES} B, one in flight"), Unit::PerSecond, single);
+    let mut rate = |what: &str, paired| row(what, Unit::BytesPerSecond, paired);
+    let directory = &folder.join("large");
+    let appends = |engine, waiting, raw: &mut RawWrites| {
+        large_appends(backend, directory, engine, (waiting, span), raw)
+    };
+    let usual = EngineConfig::default();
+
+    let what = format!("appends of 1 MiB, {WAITING} waiting; raw: one at a time, a sync for 256 MiB");
+    rate(&what, appends((usual, None), WAITING, sequential)?);
+    let what = "recovery of what this left, in a new process; raw: in a new process that keeps it all";
+    rate(what, recovery::in_new_processes(backend, directory)?);
+    let what = "the same into memory that was used before; raw: likewise";
+    rate(what, recovery::here(backend, directory, raw::kept_reads)?);
+    rate("the same; raw: all into one MiB", recovery::here(backend, directory, raw::sequential_reads)?);
+    std::fs::remove_dir_all(directory)?;
+
+    let what = format!("appends as above, with an archive of {} MiB chunks", ARCHIVE.chunk_bytes >> 20);
+    rate(&what, appends((usual, Some(ARCHIVE)), WAITING, sequential)?);
+    std::fs::remove_dir_all(directory)?;
+
+    // As on a disk that has no space for long ones.
+    let short = EngineConfig { segment_hurried_within: Nanos::default(), ..usual };
+    let what = format!(
+        "appends of 1 MiB, {FEW_WAITING} waiting, no long segments; raw: as many at once, each durable"
+    );
+    rate(&what, appends((short, None), u64::from(FEW_WAITING), durable)?);
+    let what = "recovery of what this left, in a new process; raw: as above";
+    rate(what, recovery::in_new_processes(backend, directory)?);
+    std::fs::remove_dir_all(directory)?;
+    Ok(rows)
 }
 
 /// What the processor has to do for short entries, and for long ones beside what it takes to hash these.
@@ -207,41 +199,35 @@ fn single_appends(backend: Backend, folder: &Path, span: Duration) -> anyhow::Re
     Ok(paired)
 }
 
-/// Bytes a second, and the directory that the journal is left in.
+/// Bytes a second, in a new data directory, which is left.
 fn large_appends(
     backend: Backend,
-    folder: &Path,
+    directory: &Path,
     (config, archive): (EngineConfig, Option<Archiving>),
     (waiting, span): (u64, Duration),
     raw: &mut RawWrites,
-) -> anyhow::Result<(Paired, PathBuf)> {
-    let directory = folder.join("large");
-    sync_disk::format(&directory, &identity(archive))?;
-    let (mut lone, wake) = open(backend, &directory, config)?;
+) -> anyhow::Result<Paired> {
+    sync_disk::format(directory, &identity(archive))?;
+    let (mut lone, wake) = open(backend, directory, config)?;
     append_large(&mut lone, &wake, waiting, WARM_UP)?;
     let (turns, turn) = if archive.is_some() { (TURNS_ARCHIVED, span) } else { (TURNS, span / TURNS) };
-    let paired = Paired::measure(turns, || raw.rate(turn), || append_large(&mut lone, &wake, waiting, turn))?;
-    Ok((paired, directory))
+    Paired::measure(turns, || raw.rate(turn), || append_large(&mut lone, &wake, waiting, turn))
 }
 
 /// Appends 1 MiB after the other, `waiting` of which are not durable yet, until all of them are and all full chunks are archived; bytes
-/// a second. What waits while the disk is busy shares a flush, and a full one goes at once; a few go one by one, or the disk
-/// would have nothing to do while all of them are hashed.
+/// a second. As a node does, it flushes and takes completions after each entry that it has hashed.
 fn append_large(lone: &mut LoneEngine, wake: &Wake, waiting: u64, span: Duration) -> anyhow::Result<f64> {
     let payload = Bytes::from(vec![7; LARGE_BYTES]);
-    let a_flush = u64::from(EngineConfig::default().flush_bytes_max) / LARGE_BYTES as u64;
     let (began, before) = (Instant::now(), lone.durable().get());
     let mut appended = before;
     while began.elapsed() < span {
-        while appended < lone.durable().get() + waiting && !lone.lags() {
+        if appended < lone.durable().get() + waiting && !lone.lags() {
             lone.append(payload.clone())?;
             appended += 1;
-            if waiting < a_flush || appended.is_multiple_of(a_flush) {
-                lone.flush();
-            }
+            lone.flush();
+        } else {
+            wake.wait()?;
         }
-        lone.flush();
-        wake.wait()?;
         lone.poll()?;
     }
     wait_until(lone, wake, |lone| lone.is_durable() && lone.is_archived())?;
@@ -312,18 +298,14 @@ const SHORT_BYTES: usize = 256;
 const SHORT_A_FLUSH: u32 = 64;
 /// With the head of its flush, 1 MiB.
 const LARGE_BYTES: usize = (1 << 20) - 4096;
-/// Of 1 MiB, where many wait: they fill the flushes on their way, and as many after these.
+/// Entries of 1 MiB that are not durable yet: the pipelines of four groups, and a part of one.
 const WAITING: u64 = 64;
-/// What is kept is short: chunks go while others come.
-const ARCHIVE: Archiving = Archiving { chunk_bytes: 16 << 20, chunks_max: 16 };
+const FEW_WAITING: u32 = 4;
+/// Chunks are as long as those of events. What is kept is short: they go while others come.
+const ARCHIVE: Archiving = Archiving { chunk_bytes: 4 << 20, chunks_max: 64 };
 /// Until segments are used again, each is written twice; and the archive is to have what it may be behind.
 const WARM_UP: Duration = Duration::from_secs(3);
 /// How often a figure is measured, and the raw limit beside it.
 const TURNS: u32 = 12;
 /// The same with the archive, which is to catch up each time: these turns are long, for what it sustains is asked.
-const TURNS_ARCHIVED: u32 = 3;
-/// The next segment is made by a few operations, one after the other, that queue behind whatever is on its way: at full speed a short
-/// segment would be full before.
-const LONG_SEGMENT_MIB: u32 = 128;
-/// How [`RawWrites::sequential`] writes.
-const SEQUENTIAL: &str = "one at a time, a sync for 256 MiB";
+const TURNS_ARCHIVED: u32 = 5;

@@ -13,6 +13,7 @@ mod chunk;
 mod inspection;
 mod length;
 mod lookup;
+mod writes;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -28,6 +29,7 @@ pub use length::Overlong;
 pub(in crate::engine) use length::{DROPPED_FOR_EACH, Lengths};
 pub use lookup::Found;
 use lookup::Lookup;
+use writes::{ChunkWrites, Fate, WritingChunk};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::EngineEvent;
@@ -67,7 +69,7 @@ pub(in crate::engine) struct ArchiveStore {
     names: BTreeMap<GroupId, Vec<ChunkName>>,
     /// Heads that are being read for them.
     heads: Vec<HeadRead>,
-    writing: Option<WritingChunk>,
+    writes: ChunkWrites,
     lookups: Vec<Lookup>,
     /// Pieces that are being read for peers.
     pieces: Vec<PieceRead>,
@@ -78,16 +80,6 @@ pub(in crate::engine) struct ArchiveStore {
     pub lengths: Lengths,
     /// The head of a chunk that is being read for where others end.
     end_read: Option<(DiskOpId, GroupId, u64)>,
-}
-
-/// A chunk on its way to the disk.
-#[derive(Clone, Copy, Debug)]
-struct WritingChunk {
-    id: DiskOpId,
-    group: GroupId,
-    name: ChunkName,
-    /// What the manifest is to say then; nothing new when it takes the place of what rotted.
-    meta: Option<ArchiveMeta>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -108,14 +100,17 @@ struct PieceRead {
     offset: u64,
 }
 
-/// What a completion meant to the archives.
+/// What became of a chunk that was written.
 #[derive(Debug, Eq, PartialEq)]
 pub(in crate::engine) enum ArchiveEvent {
-    NotMine,
     /// What rotted is whole again.
     Repaired,
     /// Another chunk is durable: the manifest can name it.
     Sealed(ArchiveMeta),
+    /// There was no space for it.
+    GivenUp,
+    /// There was none for a chunk before it: this file is of no use.
+    Orphaned(FileId),
 }
 
 /// Pieces that are read for peers at once, and entries that are looked up; what is asked for beyond that is asked for again.
@@ -135,7 +130,17 @@ impl ArchiveMeta {
 impl ArchiveStore {
     /// Whether a chunk is on its way to the disk.
     pub(in crate::engine) fn is_writing(&self) -> bool {
-        self.writing.is_some()
+        self.writes.len() > 0
+    }
+
+    /// How many chunks are on their way and their bytes, unless one of them is given up: no other may follow then.
+    pub(in crate::engine) fn on_their_way(&self) -> Option<(usize, u64)> {
+        (!self.writes.is_failing()).then(|| (self.writes.len(), self.writes.bytes()))
+    }
+
+    /// The archive of `group` once the chunks that are on their way are durable, if they add to it.
+    pub(in crate::engine) fn coming(&self, group: GroupId) -> Option<&ArchiveMeta> {
+        self.writes.coming(group)
     }
 
     /// Whether the names are known that the chunk behind the newest is to carry; when they are not they are read.
@@ -149,7 +154,8 @@ impl ArchiveStore {
         let Some(ArchiveMeta { newest, .. }) = meta else { return true };
         let is_known = self.names.get(&group).is_some_and(|names| names.first() == Some(newest));
         let is_lost = self.headless.contains(&(group, newest.number));
-        if !is_known && !is_lost && self.heads.iter().all(|read| read.group != group) {
+        let is_there = self.coming(group).is_none();
+        if !is_known && !is_lost && is_there && self.heads.iter().all(|read| read.group != group) {
             self.read_head(HeadRead { id: ids(), group, name: *newest, again: false }, out);
         }
         is_known
@@ -177,8 +183,7 @@ impl ArchiveStore {
         }
     }
 
-    /// Seals `entries`, which follow the chunk that `names` begins with, and starts to write them; no other chunk is on its
-    /// way.
+    /// Seals `entries`, which follow the newest chunk of `before`, and starts to write them.
     pub(in crate::engine) fn seal(
         &mut self,
         (group, before, chunks_max): (GroupId, Option<&ArchiveMeta>, u32),
@@ -237,7 +242,7 @@ impl ArchiveStore {
     fn put(&mut self, chunk: WritingChunk, data: Blob, out: &mut DiskOut<'_>) {
         let WritingChunk { id, group, name, .. } = chunk;
         out.push(DiskOp::Put { id, file: archive_file(group, name.number), data });
-        self.writing = Some(chunk);
+        self.writes.begin(chunk, out.marks);
     }
 
     /// `meta` is in force: what is older than its first chunk is not wanted any more.
@@ -370,26 +375,35 @@ impl ArchiveStore {
     }
 
     /// Takes a completion of a write.
-    pub(in crate::engine) fn on_done(&mut self, id: DiskOpId, marks: &mut dyn Marks) -> ArchiveEvent {
-        let written = self.writing.take_if(|writing| writing.id == id);
-        let Some(WritingChunk { group, name, meta, .. }) = written else { return ArchiveEvent::NotMine };
-        let Some(meta) = meta else {
-            marks.hit(Mark::ChunkRepaired);
-            self.rotten.remove(&(group, name.number));
-            self.headless.remove(&(group, name.number));
-            return ArchiveEvent::Repaired;
-        };
-        ArchiveEvent::Sealed(meta)
+    pub(in crate::engine) fn on_done(&mut self, id: DiskOpId, marks: &mut dyn Marks) {
+        self.writes.made_durable(id, marks);
     }
 
     /// An operation found no space: whether it was a chunk's, which is given up.
     pub(in crate::engine) fn finds_no_space(&mut self, id: DiskOpId) -> bool {
-        let given_up = self.writing.take_if(|writing| writing.id == id);
-        if let Some(WritingChunk { group, name, meta: Some(_), .. }) = &given_up {
-            self.names.remove(group);
-            self.rotten.remove(&(*group, name.number));
-        }
-        given_up.is_some()
+        self.writes.found_no_space(id)
+    }
+
+    /// What became of the oldest chunk that was on its way, once that is known.
+    pub(in crate::engine) fn next_written(&mut self, marks: &mut dyn Marks) -> Option<ArchiveEvent> {
+        let (WritingChunk { group, name, meta, .. }, fate) = self.writes.next_over()?;
+        let chunk = (group, name.number);
+        Some(match (fate, meta) {
+            (Fate::Durable, Some(meta)) => ArchiveEvent::Sealed(meta),
+            (Fate::Durable | Fate::Orphaned, None) => {
+                marks.hit(Mark::ChunkRepaired);
+                self.rotten.remove(&chunk);
+                self.headless.remove(&chunk);
+                ArchiveEvent::Repaired
+            }
+            (Fate::NoSpace, None) => ArchiveEvent::GivenUp,
+            (Fate::NoSpace | Fate::Orphaned, Some(_)) => {
+                self.names.remove(&group);
+                self.rotten.remove(&chunk);
+                let file = archive_file(group, name.number);
+                if fate == Fate::Orphaned { ArchiveEvent::Orphaned(file) } else { ArchiveEvent::GivenUp }
+            }
+        })
     }
 }
 

@@ -4,13 +4,31 @@ use bytes::Bytes;
 
 use super::Running;
 use super::changes::Changes;
-use crate::engine::archive::{ArchiveMeta, At, Overlong, Sealed, Sought, archive_file, meta_of, reaches};
+use crate::engine::EngineConfig;
+use crate::engine::archive::{
+    ArchiveEvent, ArchiveMeta, At, Overlong, Sealed, Sought, archive_file, meta_of, reaches,
+};
 use crate::engine::disk::{DiskOpId, DiskOut};
+use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest_store::ManifestStore;
-use crate::types::{Archiving, GroupId, Mark, Marks, NodeId, Op};
+use crate::types::{Archiving, GroupId, Mark, Marks, NodeId, Op, u64_of};
 
-/// Chunks that the manifest which is written next may have more than the one before.
-pub(super) const CHUNKS_AHEAD_MAX: u64 = 2;
+/// Chunks that the manifest which is written next may have more than the one before; and the same in a hurry.
+const CHUNKS_AHEAD_MAX: u64 = 2;
+const HURRIED_CHUNKS_AHEAD_MAX: u64 = 16;
+/// In a hurry another chunk is sealed while those on their way are shorter than so many of the longest flushes.
+const HURRIED_FLUSHES: u64 = 4;
+
+/// The archive is in a hurry while the journal has long segments: its chunks go to the disk several at once then, which makes them
+/// durable together, and a manifest names many. It is told by the manifest, so that a start knows it too.
+fn is_hurried(config: &EngineConfig, manifest: &ManifestBody) -> bool {
+    manifest.segments.iter().any(|meta| meta.bytes > config.segment_bytes)
+}
+
+/// Chunks that the version behind `manifest` may have more.
+pub(super) fn chunks_ahead_max(config: &EngineConfig, manifest: &ManifestBody) -> u64 {
+    if is_hurried(config, manifest) { HURRIED_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX }
+}
 
 /// What is durable of the archive of `group`, whether or not a manifest in force names all of it; changes newest first.
 pub(super) fn durable_archive<'a>(
@@ -42,7 +60,17 @@ impl Running {
         if self.archiving(group).is_some() { saved.min(self.archived(group)) } else { saved }
     }
 
+    /// The archive of `group` with the chunks that are on their way: the next one that is sealed follows it.
+    fn coming_meta(&self, group: GroupId) -> Option<&ArchiveMeta> {
+        self.archive.coming(group).or_else(|| self.archive_meta(group))
+    }
+
     /// The op behind which the next chunk of `group` begins.
+    pub(in crate::engine) fn sealing(&self, group: GroupId) -> Op {
+        reaches(self.coming_meta(group))
+    }
+
+    /// The op up to which chunks of `group` are durable.
     pub(in crate::engine) fn sealed(&self, group: GroupId) -> Op {
         reaches(self.archive_meta(group))
     }
@@ -85,7 +113,17 @@ impl Running {
     }
 
     pub(in crate::engine) fn can_write_chunk(&self) -> bool {
-        !self.archive.is_writing() && self.pending.chunks < CHUNKS_AHEAD_MAX && self.space.may_allocate()
+        !self.archive.is_writing() && self.can_seal_chunk()
+    }
+
+    fn can_seal_chunk(&self) -> bool {
+        let Some((chunks, bytes)) = self.archive.on_their_way() else { return false };
+        let (config, manifest) = (&self.config, self.manifest.body());
+        let may_overlap =
+            || is_hurried(config, manifest) && bytes < HURRIED_FLUSHES * u64::from(config.flush_bytes_max);
+        (chunks == 0 || may_overlap())
+            && self.pending.chunks + u64_of(chunks) < chunks_ahead_max(config, manifest)
+            && self.space.may_allocate()
     }
 
     /// Whether a chunk of `group` can be sealed now; what is lacking for it is read.
@@ -96,7 +134,8 @@ impl Running {
         out: &mut DiskOut<'_>,
     ) -> bool {
         let (meta, archiving) = (self.archive_meta(group).copied(), self.archiving(group));
-        let is_ready = self.can_write_chunk() && self.archive.knows_names(group, meta.as_ref(), ids, out);
+        let coming = self.coming_meta(group).copied();
+        let is_ready = self.can_seal_chunk() && self.archive.knows_names(group, coming.as_ref(), ids, out);
         // For each chunk that is sealed once: what cannot be read would be read again and again.
         if let Some(Archiving { chunks_max, .. }) = archiving.filter(|_| is_ready) {
             self.archive.look_for_ends(meta.as_ref(), chunks_max, ids, out);
@@ -124,9 +163,9 @@ impl Running {
         out: &mut DiskOut<'_>,
     ) {
         let Some(Archiving { chunks_max, .. }) = self.archiving(group) else { return };
-        self.space.keep(archive_file(group, self.next_chunk(group)));
-        let before = self.archive_meta(group).copied();
+        let before = self.coming_meta(group).copied();
         self.archive.seal((group, before.as_ref(), chunks_max), entries, id, out);
+        self.keep_coming_chunk(group);
     }
 
     /// Takes all bytes of a chunk that came from a peer; whether it was of use.
@@ -143,7 +182,16 @@ impl Running {
             return false;
         }
         let before = self.archive_meta(group).copied();
-        self.archive.take((group, before.as_ref(), chunks_max), file, skips, id, out)
+        let is_taken = self.archive.take((group, before.as_ref(), chunks_max), file, skips, id, out);
+        self.keep_coming_chunk(group);
+        is_taken
+    }
+
+    /// An orphan of the same number may wait to be removed.
+    fn keep_coming_chunk(&mut self, group: GroupId) {
+        if let Some(meta) = self.archive.coming(group) {
+            self.space.keep(archive_file(group, meta.newest.number));
+        }
     }
 
     /// Reads a piece of a chunk for a peer.
@@ -178,8 +226,19 @@ impl Running {
         self.archive_meta(group).is_some_and(|meta| at.is_within(&meta.newest))
     }
 
+    /// Sees to the chunks whose writes are over.
+    pub(super) fn take_written_chunks(&mut self, marks: &mut dyn Marks) {
+        while let Some(event) = self.archive.next_written(marks) {
+            match event {
+                ArchiveEvent::Sealed(meta) => self.chunk_sealed(meta),
+                ArchiveEvent::Orphaned(file) => self.space.let_go(file),
+                ArchiveEvent::Repaired | ArchiveEvent::GivenUp => {}
+            }
+        }
+    }
+
     /// A chunk more is durable: the next manifest names it, and not those that it takes the place of.
-    pub(super) fn chunk_sealed(&mut self, meta: ArchiveMeta) {
+    fn chunk_sealed(&mut self, meta: ArchiveMeta) {
         if let Some(before) = self.archive_meta(meta.group) {
             let kept_no_more = before.first..meta.first.min(before.newest.number + 1);
             self.pending.dropped.push((meta.group, kept_no_more));

@@ -9,11 +9,11 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
-use archiving::{CHUNKS_AHEAD_MAX, durable_archive};
+use archiving::{chunks_ahead_max, durable_archive};
 use changes::Changes;
 use segments::MakingSpare;
 
-use crate::engine::archive::{ArchiveEvent, ArchiveMeta, ArchiveStore, DROPPED_FOR_EACH, archive_file};
+use crate::engine::archive::{ArchiveMeta, ArchiveStore, DROPPED_FOR_EACH, archive_file};
 use crate::engine::boots::{Amnesia, Witnessed};
 use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::engine::journal::Journal;
@@ -28,8 +28,6 @@ use crate::engine::space::{Space, SpaceEvent};
 use crate::engine::{EngineConfig, EngineError, EngineEvent};
 use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Op, Ordinal};
 
-/// Chunks that two versions of a manifest let go of at most, unless chunks were skipped.
-const DROPPED_AT_ONCE: u64 = 2 * CHUNKS_AHEAD_MAX * DROPPED_FOR_EACH;
 /// How far the disks of peers go is written so often, while they go on.
 const WITNESSED_WRITTEN_EVERY: Nanos = Nanos::from_secs(60);
 
@@ -78,8 +76,10 @@ impl Running {
             // A process may have died before it gave back what the manifest had let go of.
             space.let_go(FileId::Reserve);
         }
+        // So many chunks two versions of a manifest let go of at most, unless chunks were skipped.
+        let dropped_at_once = 2 * chunks_ahead_max(&config, manifest.body()) * DROPPED_FOR_EACH;
         for ArchiveMeta { group, first, .. } in &manifest.body().archives {
-            let dropped_last = first.saturating_sub(DROPPED_AT_ONCE).max(1)..*first;
+            let dropped_last = first.saturating_sub(dropped_at_once).max(1)..*first;
             dropped_last.for_each(|number| space.let_go(archive_file(*group, number)));
         }
         Self {
@@ -304,13 +304,11 @@ impl Running {
         if let Some(event) = self.archive.on_read(done, archives, ids, out) {
             return Ok(event);
         }
-        if done.outcome == DiskOutcome::Full && self.finds_no_space(done.id) {
-            self.space.found_none(out.marks);
+        if done.outcome == DiskOutcome::Full && self.finds_no_space(done.id, out.marks) {
             return Ok(None);
         }
         fail_stop(done)?;
-        if let Some(MakingSpare { meta, .. }) = self.spare.take_if(|spare| spare.id == done.id) {
-            self.pending.spare = Some(meta);
+        if self.spare_made(done.id) {
             return Ok(None);
         }
         match self.snapshots.on_done(done, ids, out) {
@@ -321,19 +319,19 @@ impl Running {
             SnapshotEvent::Step => return Ok(None),
             SnapshotEvent::NotMine => {}
         }
-        if let ArchiveEvent::Sealed(meta) = self.archive.on_done(done.id, out.marks) {
-            self.chunk_sealed(meta);
-        }
+        self.archive.on_done(done.id, out.marks);
+        self.take_written_chunks(out.marks);
         Ok(None)
     }
 
     /// Whether the operation with this id was to make a file: nothing is there yet that would have to be undone.
-    fn finds_no_space(&mut self, id: DiskOpId) -> bool {
-        let spare = self.spare.take_if(|spare| spare.is_new && spare.id == id);
-        if spare.is_some() && !core::mem::replace(&mut self.nameless_gone, true) {
-            self.let_go_of_nameless_segments();
+    fn finds_no_space(&mut self, id: DiskOpId, marks: &mut dyn Marks) -> bool {
+        if self.snapshots.finds_no_space(id) || self.archive.finds_no_space(id) {
+            self.space.found_none(marks);
+            self.take_written_chunks(marks);
+            return true;
         }
-        spare.is_some() || self.snapshots.finds_no_space(id) || self.archive.finds_no_space(id)
+        self.spare_finds_no_space(id, marks)
     }
 
     /// A snapshot of this node's own is durable. One of a peer that goes farther may have come to be in force meanwhile.

@@ -8,17 +8,19 @@ use crate::engine::EngineConfig;
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
 use crate::engine::manifest::SegmentMeta;
 use crate::engine::retention::{Pins, SegmentContents};
-use crate::types::{Blob, GroupId, Mark, Op, Ordinal, u64_of, usize_of};
+use crate::types::{Blob, GroupId, Mark, Marks, Op, Ordinal};
 
 /// Slots behind the highest one in use that may have been used before.
 const NAMELESS_BEHIND: u32 = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MakingSpare {
-    pub id: DiskOpId,
-    pub meta: SegmentMeta,
+    id: DiskOpId,
+    meta: SegmentMeta,
     /// It is a new file, and needs space.
-    pub is_new: bool,
+    is_new: bool,
+    /// It takes the place of one that was yet to be cut.
+    was_let_go: bool,
 }
 
 impl Running {
@@ -46,7 +48,7 @@ impl Running {
 
     /// A new segment found no space. Files of segments that a process let go of before it died take some, and no manifest
     /// names them.
-    pub(super) fn let_go_of_nameless_segments(&mut self) {
+    fn let_go_of_nameless_segments(&mut self) {
         let body = self.manifest.body();
         let is_named = |slot: u32| body.segments.iter().any(|meta| meta.slot == slot);
         let is_kept = |slot: u32| self.recycled.iter().any(|meta| meta.slot == slot);
@@ -63,16 +65,18 @@ impl Running {
             return;
         }
 
-        let (bytes, generation) = (self.config.segment_bytes, self.manifest.body().next_generation);
+        let (bytes, generation) = (self.spare_bytes(), self.manifest.body().next_generation);
+        // Where space is scarce a longer file that is there is better than one that would have to be made.
+        let fits = |meta: &SegmentMeta| meta.bytes == bytes || (meta.bytes > bytes && self.space.is_scarce());
         // A recycled file is used as it is, for what it holds is of an older generation, but for its first block: one that
         // cannot be read might later be that of a flush with which the journal went on there.
-        if let Some(index) = self.recycled.iter().position(|meta| meta.bytes == bytes) {
-            let slot = self.recycled.swap_remove(index).slot;
+        if let Some(index) = self.recycled.iter().position(fits) {
+            let SegmentMeta { slot, bytes, .. } = self.recycled.swap_remove(index);
             let id = ids();
             let data = Blob::from(vec![0; BLOCK_BYTES]);
             out.push(DiskOp::Write { id, file: FileId::Segment(slot), offset: 0, data });
             let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
-            self.spare = Some(MakingSpare { id, meta, is_new: false });
+            self.spare = Some(MakingSpare { id, meta, is_new: false, was_let_go: false });
             out.marks.hit(Mark::SegmentRecycled);
             return;
         }
@@ -83,13 +87,51 @@ impl Running {
         if !self.space.may_allocate() || (goes_on && self.is_pinned_by_entries()) {
             return;
         }
-        let slot = self.manifest.body().free_segment_slot();
-        self.recycled.retain(|meta| meta.slot != slot);
-        self.space.keep(FileId::Segment(slot));
+        // Files of another length stay until this one is made: there may be no space for it.
+        let slot = self.manifest.body().free_segment_slot(&self.recycled);
+        let was_let_go = self.space.keep(FileId::Segment(slot));
         let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
         let id = ids();
         out.push(DiskOp::Allocate { id, file: FileId::Segment(meta.slot), bytes: meta.bytes });
-        self.spare = Some(MakingSpare { id, meta, is_new: true });
+        self.spare = Some(MakingSpare { id, meta, is_new: true, was_let_go });
+        if bytes > self.config.segment_bytes {
+            out.marks.hit(Mark::SegmentMadeLong);
+        }
+    }
+
+    /// Long segments are for speed alone, and take no space that anything else may lack.
+    fn spare_bytes(&self) -> u64 {
+        if self.space.is_scarce() { self.config.segment_bytes } else { self.journal.spare_bytes() }
+    }
+
+    /// Whether the operation with this id, which is over, made the spare segment. Files of another length are of no more use then.
+    pub(super) fn spare_made(&mut self, id: DiskOpId) -> bool {
+        let Some(MakingSpare { meta, .. }) = self.spare.take_if(|spare| spare.id == id) else { return false };
+        self.pending.spare = Some(meta);
+        let wanted = self.spare_bytes();
+        let is_useless = |other: &mut SegmentMeta| other.bytes != meta.bytes && other.bytes != wanted;
+        for other in self.recycled.extract_if(.., is_useless) {
+            self.space.let_go(FileId::Segment(other.slot));
+        }
+        true
+    }
+
+    /// The operation with this id found no space: whether it was to make the spare segment. The disk is not full for a long one.
+    pub(super) fn spare_finds_no_space(&mut self, id: DiskOpId, marks: &mut dyn Marks) -> bool {
+        let Some(spare) = self.spare.take_if(|spare| spare.is_new && spare.id == id) else { return false };
+        if spare.was_let_go {
+            self.space.let_go(FileId::Segment(spare.meta.slot));
+        }
+        if spare.meta.bytes > self.config.segment_bytes {
+            marks.hit(Mark::NoSpaceForLongSegment);
+            self.space.found_too_little();
+            return true;
+        }
+        if !core::mem::replace(&mut self.nameless_gone, true) {
+            self.let_go_of_nameless_segments();
+        }
+        self.space.found_none(marks);
+        true
     }
 
     /// Lets go of the oldest segments that nothing pins, as far as the journal is longer than it should be.
@@ -120,7 +162,20 @@ impl Running {
         }
         let rotten = sealed.iter().rposition(SegmentContents::is_rotten).map_or(0, |last| last + 1);
         let target = u64::from(self.config.sealed_segments_target).max(self.segments_a_snapshot());
-        sealed.len().saturating_sub(usize_of(target)).max(rotten)
+        self.sealed_beyond(target).max(rotten)
+    }
+
+    /// How many of the oldest segments could go, and leave so many usual ones. A long one counts for as many as it could hold.
+    fn sealed_beyond(&self, usual: u64) -> usize {
+        let mut kept = 0;
+        let is_kept = |segment: &&SegmentContents| {
+            let SegmentMeta { bytes, from, end, .. } = segment.meta;
+            let is_kept = kept < usual;
+            kept += (end.unwrap_or(bytes) - from).div_ceil(self.config.segment_bytes).max(1);
+            is_kept
+        };
+        let sealed = self.journal.sealed();
+        sealed.len() - sealed.iter().rev().take_while(is_kept).count()
     }
 
     /// Segments as long as all snapshots in force. Until the journal is, to save them again would write more than it: so what
@@ -153,7 +208,7 @@ impl Running {
 
     /// The highest op of each group of which the oldest segment has entries that are needed, when that is to go.
     pub(in crate::engine) fn oldest_entries(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
-        let is_too_long = u64_of(self.journal.sealed().len()) > self.most_sealed();
+        let is_too_long = self.sealed_beyond(self.most_sealed()) > 0;
         let has_rotten = self.journal.sealed().iter().any(SegmentContents::is_rotten);
         let oldest = self.journal.sealed().front().filter(|_| is_too_long || has_rotten)?;
         let covered = |group| self.floors.get(&group).copied().unwrap_or_default();
@@ -175,6 +230,6 @@ impl Running {
 
     /// Whether the journal is longer than it may be: only what no snapshot of this node covers is kept then.
     pub(in crate::engine) fn is_too_long(&self) -> bool {
-        self.space.is_full() || u64_of(self.journal.sealed().len()) > self.most_sealed()
+        self.space.is_full() || self.sealed_beyond(self.most_sealed()) > 0
     }
 }

@@ -290,6 +290,66 @@ fn chunks_that_no_manifest_came_to_name_are_dropped_as_well() {
     assert!(length(newest) > 0);
 }
 
+/// An engine with a long segment, and the writes of these chunks, none of which the disk has seen.
+fn sealing_at_once(chunks: &[Vec<Sealed>]) -> (Bench, Vec<DiskOp>) {
+    let (mut bench, _) = Bench::open_with(super::hurry::hurrying(), archiving(1000));
+    bench.write_entries(40);
+    let mut puts = Vec::new();
+    for chunk in chunks {
+        let out = &mut DiskOut { ops: &mut puts, marks: &mut NoMarks };
+        assert!(bench.engine.archive_ready(GROUP, out));
+        bench.engine.seal_chunk(GROUP, chunk, out);
+        assert_eq!(bench.engine.sealing(GROUP), last_op(chunk));
+    }
+    assert_eq!(puts.len(), chunks.len());
+    (bench, puts)
+}
+
+fn last_op(chunk: &[Sealed]) -> Op {
+    chunk.last().expect("a chunk has entries").0.op()
+}
+
+#[test]
+fn chunks_that_are_written_at_once_count_in_their_order_and_are_as_if_written_in_turn() {
+    let chunks = chunks(&log(60));
+    let (mut hurried, puts) = sealing_at_once(&chunks[..3]);
+    assert!(!hurried.engine.can_write_chunk(), "one of a peer waits for all of them");
+    for (put, reaches) in [(2, Op::GENESIS), (0, last_op(&chunks[0])), (1, last_op(&chunks[2]))] {
+        hurried.drain(vec![puts[put].clone()]).expect("the disk is perfect");
+        assert_eq!((hurried.engine.sealed(GROUP), hurried.engine.archived(GROUP)), (reaches, reaches));
+    }
+    let mut calm = bench(archiving(1000));
+    calm.seal(&chunks[..3]);
+    assert!((1..=3).all(|number| hurried.file(number) == calm.file(number)));
+}
+
+#[test]
+fn behind_a_chunk_that_finds_no_space_none_counts_and_none_takes_space() {
+    let chunks = chunks(&log(60));
+    let (mut bench, puts) = sealing_at_once(&chunks[..4]);
+    bench.drain(vec![puts[0].clone(), puts[2].clone()]).expect("the disk is perfect");
+    let full = DiskDone { id: puts[1].id(), outcome: DiskOutcome::Full };
+    bench.act(|engine, out| engine.on_done(Monotonic::default(), full, out)).expect("it goes on");
+    let try_again = |bench: &mut Bench, second: u64| {
+        let now = Monotonic::from_nanos(second * 1_000_000_000);
+        bench.act(|engine, out| engine.keep_space(now, out)).expect("the disk is perfect");
+    };
+    try_again(&mut bench, 1);
+    assert_eq!(bench.engine.sealing(GROUP), last_op(&chunks[0]));
+    for _ in 0..2 {
+        assert!(!bench.act(|engine, out| engine.archive_ready(GROUP, out)), "the fourth is on its way");
+    }
+    bench.drain(vec![puts[3].clone()]).expect("the disk is perfect");
+    try_again(&mut bench, 2);
+    assert_eq!(bench.engine.archived(GROUP), last_op(&chunks[0]));
+    assert!([3, 4].iter().all(|number| bench.disk.0[&archive_file(GROUP, *number)].is_empty()));
+
+    bench.seal(&chunks[1..6]);
+    for op in 1..=last_op(&chunks[5]).get() {
+        assert!(matches!(bench.look_up(At::Op(Op::new(op))), Found::Entries(_)), "op {op}");
+    }
+}
+
 #[test]
 fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
     let log = log(400);

@@ -1,6 +1,7 @@
 //! The engine on a disk that does at once what it is asked, and on one whose bytes were changed.
 
 mod archive;
+mod hurry;
 mod journal;
 mod layouts;
 mod rot;
@@ -40,8 +41,11 @@ fn identity() -> Identity {
 fn config() -> EngineConfig {
     EngineConfig {
         segment_bytes: 64 << 10,
+        segment_hurried_within: Nanos::default(),
+        segment_calm_after: Nanos::from_secs(1),
         flush_bytes_max: 16 << 10,
         flushes_in_flight_max: 2,
+        long_flush_bytes: 1 << 20,
         sealed_segments_target: 4,
         sealed_segments_max: 8,
         snapshot_chunk_bytes: 4 << 10,
@@ -80,6 +84,10 @@ impl Bench {
         Self::open_as(disk, CLUSTER, NODE)
     }
 
+    fn open_with(config: EngineConfig, disk: PerfectDisk) -> (Self, Opened) {
+        Self { engine: Engine::new(config), ..Self::unopened(disk) }.start(CLUSTER, NODE).expect("it opens")
+    }
+
     fn unopened(disk: PerfectDisk) -> Self {
         let (durable, rotten, nameless, chunks, received, pieces, found) = Default::default();
         Self {
@@ -96,11 +104,14 @@ impl Bench {
     }
 
     fn open_as(disk: PerfectDisk, cluster: ClusterId, node: NodeId) -> Result<(Self, Opened), EngineError> {
-        let mut bench = Self::unopened(disk);
+        Self::unopened(disk).start(cluster, node)
+    }
+
+    fn start(mut self, cluster: ClusterId, node: NodeId) -> Result<(Self, Opened), EngineError> {
         let mut ops = Vec::new();
-        bench.engine.start(cluster, node, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
-        let opened = bench.drain(ops)?;
-        Ok((bench, opened.expect("a perfect disk completes everything")))
+        self.engine.start(cluster, node, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
+        let opened = self.drain(ops)?;
+        Ok((self, opened.expect("a perfect disk completes everything")))
     }
 
     fn drain(&mut self, ops: Vec<DiskOp>) -> Result<Option<Opened>, EngineError> {

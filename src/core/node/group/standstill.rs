@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::Group;
+use super::queue::Queue;
 use crate::codec;
 use crate::consensus::Turn;
 use crate::kernel::{ChrApplication, EventPlace, Executor, Halt};
@@ -31,7 +32,7 @@ impl<A: ChrApplication> Group<A> {
         marks.hit(Mark::GroupHalted);
         self.executor.lose_state();
         self.executed.clear();
-        self.queue.clear();
+        self.queue = Queue::default();
         self.waking = None;
         for (client, (number, route)) in core::mem::take(&mut self.waiting) {
             let reply = self.reply(client, number, Answer::Halted(halt.clone()));
