@@ -200,7 +200,11 @@ impl Ring {
                 }
             }
             self.take_arrived();
-            return Ok(());
+            // The kernel may leave some of what was due, even all that would complete anything. It wakes when the first thing falls
+            // due, and for no later one: who sleeps on what is left, sleeps for ever.
+            if !self.ring.submission().taskrun() {
+                return Ok(());
+            }
         }
     }
 
