@@ -29,7 +29,7 @@ pub use length::Overlong;
 pub(in crate::engine) use length::{DROPPED_FOR_EACH, Lengths};
 pub use lookup::Found;
 use lookup::Lookup;
-use writes::{ChunkWrites, Fate, WritingChunk};
+use writes::{ChunkWrites, WritingChunk};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::EngineEvent;
@@ -100,19 +100,6 @@ struct PieceRead {
     offset: u64,
 }
 
-/// What became of a chunk that was written.
-#[derive(Debug, Eq, PartialEq)]
-pub(in crate::engine) enum ArchiveEvent {
-    /// What rotted is whole again.
-    Repaired,
-    /// Another chunk is durable: the manifest can name it.
-    Sealed(ArchiveMeta),
-    /// There was no space for it.
-    GivenUp,
-    /// There was none for a chunk before it: this file is of no use.
-    Orphaned(FileId),
-}
-
 /// Pieces that are read for peers at once, and entries that are looked up; what is asked for beyond that is asked for again.
 const READS_MAX: usize = 8;
 
@@ -133,9 +120,9 @@ impl ArchiveStore {
         self.writes.len() > 0
     }
 
-    /// How many chunks are on their way and their bytes, unless one of them is given up: no other may follow then.
-    pub(in crate::engine) fn on_their_way(&self) -> Option<(usize, u64)> {
-        (!self.writes.is_failing()).then(|| (self.writes.len(), self.writes.bytes()))
+    /// How many chunks are on their way, and their bytes.
+    pub(in crate::engine) fn on_their_way(&self) -> (usize, u64) {
+        (self.writes.len(), self.writes.bytes())
     }
 
     /// The archive of `group` once the chunks that are on their way are durable, if they add to it.
@@ -384,26 +371,24 @@ impl ArchiveStore {
         self.writes.found_no_space(id)
     }
 
-    /// What became of the oldest chunk that was on its way, once that is known.
-    pub(in crate::engine) fn next_written(&mut self, marks: &mut dyn Marks) -> Option<ArchiveEvent> {
-        let (WritingChunk { group, name, meta, .. }, fate) = self.writes.next_over()?;
-        let chunk = (group, name.number);
-        Some(match (fate, meta) {
-            (Fate::Durable, Some(meta)) => ArchiveEvent::Sealed(meta),
-            (Fate::Durable | Fate::Orphaned, None) => {
-                marks.hit(Mark::ChunkRepaired);
-                self.rotten.remove(&chunk);
-                self.headless.remove(&chunk);
-                ArchiveEvent::Repaired
+    /// Sees to the chunks whose writes are over, up to one that adds to an archive: that archive, which the manifest can name.
+    pub(in crate::engine) fn next_sealed(&mut self, marks: &mut dyn Marks) -> Option<ArchiveMeta> {
+        loop {
+            let (WritingChunk { group, name, meta, .. }, counts) = self.writes.next_over()?;
+            match (meta, counts) {
+                (Some(meta), true) => return Some(meta),
+                (Some(_), false) => {
+                    self.names.remove(&group);
+                    self.rotten.remove(&(group, name.number));
+                }
+                (None, true) => {
+                    marks.hit(Mark::ChunkRepaired);
+                    self.rotten.remove(&(group, name.number));
+                    self.headless.remove(&(group, name.number));
+                }
+                (None, false) => {}
             }
-            (Fate::NoSpace, None) => ArchiveEvent::GivenUp,
-            (Fate::NoSpace | Fate::Orphaned, Some(_)) => {
-                self.names.remove(&group);
-                self.rotten.remove(&chunk);
-                let file = archive_file(group, name.number);
-                if fate == Fate::Orphaned { ArchiveEvent::Orphaned(file) } else { ArchiveEvent::GivenUp }
-            }
-        })
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Chunks on their way to the disk. Each builds on the one before it, so they count in the order in which they were begun, whatever the
-//! disk finishes first; and behind one that found no space none of its group counts.
+//! disk finishes first; and behind one that found no space none of its group counts. The files of those stay, as after a crash, until
+//! they are sealed again.
 
 use alloc::collections::VecDeque;
 
@@ -17,15 +18,6 @@ pub(super) struct WritingChunk {
     pub meta: Option<ArchiveMeta>,
 }
 
-/// What became of it.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Fate {
-    Durable,
-    NoSpace,
-    /// It is durable, but what it follows is not.
-    Orphaned,
-}
-
 /// Oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChunkWrites(VecDeque<Write>);
@@ -33,7 +25,7 @@ pub(super) struct ChunkWrites(VecDeque<Write>);
 #[derive(Clone, Copy, Debug)]
 struct Write {
     chunk: WritingChunk,
-    fate: Option<Fate>,
+    is_over: bool,
     /// It, or a chunk that it follows, found no space.
     is_given_up: bool,
 }
@@ -43,7 +35,7 @@ impl ChunkWrites {
         if !self.0.is_empty() {
             marks.hit(Mark::ChunksOverlap);
         }
-        self.0.push_back(Write { chunk, fate: None, is_given_up: false });
+        self.0.push_back(Write { chunk, is_over: false, is_given_up: false });
     }
 
     pub(super) fn len(&self) -> usize {
@@ -52,11 +44,6 @@ impl ChunkWrites {
 
     pub(super) fn bytes(&self) -> u64 {
         self.0.iter().map(|write| write.chunk.name.bytes).sum()
-    }
-
-    /// Whether any is given up: until it is over its file must not be written again.
-    pub(super) fn is_failing(&self) -> bool {
-        self.0.iter().any(|write| write.is_given_up)
     }
 
     /// The archive of `group` as it is once all of them count, if they add to it.
@@ -71,13 +58,13 @@ impl ChunkWrites {
         if index > 0 {
             marks.hit(Mark::ChunkDurableEarly);
         }
-        self.0[index].fate = Some(Fate::Durable);
+        self.0[index].is_over = true;
     }
 
     /// An operation found no space: whether it was one of these.
     pub(super) fn found_no_space(&mut self, id: DiskOpId) -> bool {
         let Some(index) = self.0.iter().position(|write| write.chunk.id == id) else { return false };
-        self.0[index].fate = Some(Fate::NoSpace);
+        self.0[index].is_over = true;
         let group = self.0[index].chunk.group;
         for write in self.0.range_mut(index..).filter(|write| write.chunk.group == group) {
             write.is_given_up = true;
@@ -85,10 +72,8 @@ impl ChunkWrites {
         true
     }
 
-    /// The oldest one, if it is over.
-    pub(super) fn next_over(&mut self) -> Option<(WritingChunk, Fate)> {
-        let fate = self.0.front()?.fate?;
-        let Write { chunk, is_given_up, .. } = self.0.pop_front()?;
-        Some((chunk, if is_given_up && fate == Fate::Durable { Fate::Orphaned } else { fate }))
+    /// The oldest one, if it is over, and whether it counts.
+    pub(super) fn next_over(&mut self) -> Option<(WritingChunk, bool)> {
+        self.0.pop_front_if(|write| write.is_over).map(|write| (write.chunk, !write.is_given_up))
     }
 }

@@ -5,9 +5,7 @@ use bytes::Bytes;
 use super::Running;
 use super::changes::Changes;
 use crate::engine::EngineConfig;
-use crate::engine::archive::{
-    ArchiveEvent, ArchiveMeta, At, Overlong, Sealed, Sought, archive_file, meta_of, reaches,
-};
+use crate::engine::archive::{ArchiveMeta, At, Overlong, Sealed, Sought, archive_file, meta_of, reaches};
 use crate::engine::disk::{DiskOpId, DiskOut};
 use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest_store::ManifestStore;
@@ -117,10 +115,14 @@ impl Running {
     }
 
     fn can_seal_chunk(&self) -> bool {
-        let Some((chunks, bytes)) = self.archive.on_their_way() else { return false };
+        let (chunks, bytes) = self.archive.on_their_way();
         let (config, manifest) = (&self.config, self.manifest.body());
-        let may_overlap =
-            || is_hurried(config, manifest) && bytes < HURRIED_FLUSHES * u64::from(config.flush_bytes_max);
+        // Where space is scarce, later chunks could take what an earlier one needs. And one that was given up is to be over
+        // before it is sealed again.
+        let may_overlap = || {
+            let has_room = bytes < HURRIED_FLUSHES * u64::from(config.flush_bytes_max);
+            has_room && is_hurried(config, manifest) && !self.space.is_scarce()
+        };
         (chunks == 0 || may_overlap())
             && self.pending.chunks + u64_of(chunks) < chunks_ahead_max(config, manifest)
             && self.space.may_allocate()
@@ -164,8 +166,8 @@ impl Running {
     ) {
         let Some(Archiving { chunks_max, .. }) = self.archiving(group) else { return };
         let before = self.coming_meta(group).copied();
+        self.space.keep(archive_file(group, before.map_or(1, |meta| meta.newest.number + 1)));
         self.archive.seal((group, before.as_ref(), chunks_max), entries, id, out);
-        self.keep_coming_chunk(group);
     }
 
     /// Takes all bytes of a chunk that came from a peer; whether it was of use.
@@ -182,16 +184,7 @@ impl Running {
             return false;
         }
         let before = self.archive_meta(group).copied();
-        let is_taken = self.archive.take((group, before.as_ref(), chunks_max), file, skips, id, out);
-        self.keep_coming_chunk(group);
-        is_taken
-    }
-
-    /// An orphan of the same number may wait to be removed.
-    fn keep_coming_chunk(&mut self, group: GroupId) {
-        if let Some(meta) = self.archive.coming(group) {
-            self.space.keep(archive_file(group, meta.newest.number));
-        }
+        self.archive.take((group, before.as_ref(), chunks_max), file, skips, id, out)
     }
 
     /// Reads a piece of a chunk for a peer.
@@ -228,12 +221,8 @@ impl Running {
 
     /// Sees to the chunks whose writes are over.
     pub(super) fn take_written_chunks(&mut self, marks: &mut dyn Marks) {
-        while let Some(event) = self.archive.next_written(marks) {
-            match event {
-                ArchiveEvent::Sealed(meta) => self.chunk_sealed(meta),
-                ArchiveEvent::Orphaned(file) => self.space.let_go(file),
-                ArchiveEvent::Repaired | ArchiveEvent::GivenUp => {}
-            }
+        while let Some(meta) = self.archive.next_sealed(marks) {
+            self.chunk_sealed(meta);
         }
     }
 

@@ -324,7 +324,7 @@ fn chunks_that_are_written_at_once_count_in_their_order_and_are_as_if_written_in
 }
 
 #[test]
-fn behind_a_chunk_that_finds_no_space_none_counts_and_none_takes_space() {
+fn behind_a_chunk_that_finds_no_space_none_counts() {
     let chunks = chunks(&log(60));
     let (mut bench, puts) = sealing_at_once(&chunks[..4]);
     bench.drain(vec![puts[0].clone(), puts[2].clone()]).expect("the disk is perfect");
@@ -342,7 +342,6 @@ fn behind_a_chunk_that_finds_no_space_none_counts_and_none_takes_space() {
     bench.drain(vec![puts[3].clone()]).expect("the disk is perfect");
     try_again(&mut bench, 2);
     assert_eq!(bench.engine.archived(GROUP), last_op(&chunks[0]));
-    assert!([3, 4].iter().all(|number| bench.disk.0[&archive_file(GROUP, *number)].is_empty()));
 
     bench.seal(&chunks[1..6]);
     for op in 1..=last_op(&chunks[5]).get() {
