@@ -268,7 +268,7 @@ impl VirtualDisk for IoUringDisk {
 
     fn kick(&mut self) {
         self.enter();
-        if self.ring.has_arrived() {
+        if self.ring.has_arrived() || self.ring.is_due() {
             // The kernel's word for it may have been heard before: who sleeps next must not wait for another one.
             self.wake.wake();
         }
@@ -282,6 +282,9 @@ impl VirtualDisk for IoUringDisk {
             }
             self.hand_out();
             self.enter();
+        }
+        if self.ring.is_due() {
+            self.wake.wake();
         }
         while let Ok(performed) = self.performed.try_recv() {
             if let Some(file) = self.allocating.remove(&performed.id) {

@@ -200,11 +200,7 @@ impl Ring {
                 }
             }
             self.take_arrived();
-            // The kernel may leave some of what was due, even all that would complete anything. It wakes when the first thing falls
-            // due, and for no later one: who sleeps on what is left, sleeps for ever.
-            if !self.ring.submission().taskrun() {
-                return Ok(());
-            }
+            return Ok(());
         }
     }
 
@@ -216,6 +212,12 @@ impl Ring {
     /// Whether [`Ring::next_finished`] has anything to look at.
     pub(super) fn has_arrived(&self) -> bool {
         !self.arrived.is_empty()
+    }
+
+    /// Whether the kernel may have left something for the next [`Ring::enter`]. It wakes when the first thing falls due, and for no
+    /// later one: who sleeps on what is left, sleeps for ever. It may also say so in vain, until the next transfer is over.
+    pub(super) fn is_due(&mut self) -> bool {
+        !self.is_idle() && self.ring.submission().taskrun()
     }
 
     /// The next transfer that is over, of those taken by [`Ring::enter`]. One of which only a part arrived goes on.
