@@ -87,7 +87,8 @@ impl DurabilityWorker {
 
     /// Works until nobody can submit any more.
     pub(super) fn work(mut self, ops: &Receiver<DiskOp>) {
-        while let Ok(first) = ops.recv() {
+        let mut is_brisk = false;
+        while let Some(first) = next(ops, &mut is_brisk) {
             for op in std::iter::once(first).chain(ops.try_iter().take(BATCH_OPERATIONS_MAX)) {
                 self.perform(op);
             }
@@ -187,25 +188,44 @@ impl DurabilityWorker {
                 outcome(&self.directory, "write", file, result.map(|()| DiskOutcome::Done))
             }
         };
-        for pending in std::mem::take(&mut self.run) {
-            match pending {
-                Pending::Write(write) => {
-                    self.writes_failed |= outcome != DiskOutcome::Done;
-                    self.report(write.id, outcome.clone());
-                }
-                Pending::Barrier(id) => {
-                    let failed = std::mem::take(&mut self.writes_failed);
-                    self.report(id, if failed { DiskOutcome::Failed } else { DiskOutcome::Done });
-                }
+        let answer = |pending| match pending {
+            Pending::Write(Write { id, .. }) => {
+                self.writes_failed |= outcome != DiskOutcome::Done;
+                DiskDone { id, outcome: outcome.clone() }
             }
-        }
+            Pending::Barrier(id) => {
+                let failed = std::mem::take(&mut self.writes_failed);
+                DiskDone { id, outcome: if failed { DiskOutcome::Failed } else { DiskOutcome::Done } }
+            }
+        };
+        report(&self.done, &self.wake, self.run.drain(..).map(answer));
     }
 
     fn report(&self, id: DiskOpId, outcome: DiskOutcome) {
-        // The receiver is gone only when the disk was dropped: nobody waits for this completion then.
-        if self.done.send(DiskDone { id, outcome }).is_ok() {
-            self.wake.wake();
+        report(&self.done, &self.wake, [DiskDone { id, outcome }].into_iter());
+    }
+}
+
+/// The next operation. While they follow each other at once the worker stays awake for it: to be woken takes a fifth of the time of a short
+/// flush. It does not yield meanwhile, for on a busy machine it would have its turn again milliseconds later.
+fn next(ops: &Receiver<DiskOp>, is_brisk: &mut bool) -> Option<DiskOp> {
+    let began = Instant::now();
+    while *is_brisk && began.elapsed() < AWAKE_FOR {
+        if let Ok(op) = ops.try_recv() {
+            return Some(op);
         }
+        std::hint::spin_loop();
+    }
+    let op = ops.recv().ok();
+    *is_brisk = began.elapsed() < 2 * AWAKE_FOR;
+    op
+}
+
+/// Wakes once for all: who is woken by a write would find its barrier missing, and sleep once more.
+fn report(to: &SyncSender<DiskDone>, wake: &Wake, completions: impl Iterator<Item = DiskDone>) {
+    // The receiver is gone only when the disk was dropped: nobody waits for these then.
+    if completions.filter_map(|done| to.send(done).ok()).count() > 0 {
+        wake.wake();
     }
 }
 
@@ -352,6 +372,8 @@ pub(super) fn let_reader_go_on(done: &DiskDone) {
 
 /// To look at so much takes about a millisecond.
 const LONG_LOOK_BYTES: usize = 8 << 20;
+/// So long a worker looks for more before it sleeps.
+const AWAKE_FOR: Duration = Duration::from_micros(50);
 /// A file that is wanted so soon after the one before is in a hurry.
 const HURRIED_WITHIN: Duration = Duration::from_millis(250);
 /// Operations that a worker holds at most; more than that wait elsewhere for their turn.
