@@ -226,8 +226,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Looks up entries of the log that were committed and applied, in memory or in the archive.
+    /// Looks up entries of the log that were committed and applied, in memory or in the archive. A node that has halted says nothing.
     pub(super) fn look_up(&mut self, route: Route, id: GroupId, sought: Sought, effects: &mut Effects) {
+        if matches!(self.life, Life::Halted(_)) {
+            return;
+        }
         let sought = Sought { room: sought.room.min(LOOK_UP_ROOM_MAX), ..sought };
         let at = sought.at;
         let is_archived = self.engine.archive_reaches(id, at);
