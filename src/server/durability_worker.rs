@@ -88,7 +88,7 @@ impl DurabilityWorker {
     /// Works until nobody can submit any more.
     pub(super) fn work(mut self, ops: &Receiver<DiskOp>) {
         let mut is_brisk = false;
-        while let Some(first) = next(ops, &mut is_brisk) {
+        while let Some(first) = next_operation(ops, &mut is_brisk) {
             for op in std::iter::once(first).chain(ops.try_iter().take(BATCH_OPERATIONS_MAX)) {
                 self.perform(op);
             }
@@ -206,9 +206,9 @@ impl DurabilityWorker {
     }
 }
 
-/// The next operation. While they follow each other at once the worker stays awake for it: to be woken takes a fifth of the time of a short
+/// While operations follow each other at once the worker stays awake for the next: to be woken takes a fifth of the time of a short
 /// flush. It does not yield meanwhile, for on a busy machine it would have its turn again milliseconds later.
-fn next(ops: &Receiver<DiskOp>, is_brisk: &mut bool) -> Option<DiskOp> {
+fn next_operation(ops: &Receiver<DiskOp>, is_brisk: &mut bool) -> Option<DiskOp> {
     let began = Instant::now();
     while *is_brisk && began.elapsed() < AWAKE_FOR {
         if let Ok(op) = ops.try_recv() {

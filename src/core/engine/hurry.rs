@@ -19,7 +19,7 @@ const LONG_TIMES: u64 = 4;
 
 impl Hurry {
     /// Of a journal that goes on in a file of this length: a start does not change its mind.
-    pub(in crate::engine) fn found(config: &EngineConfig, file_bytes: u64) -> Self {
+    pub(in crate::engine) fn at_start(config: &EngineConfig, file_bytes: u64) -> Self {
         Self { is_on: file_bytes > config.segment_bytes, rolled_at: None }
     }
 

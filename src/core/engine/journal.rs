@@ -108,7 +108,7 @@ impl Journal {
             promised: log.promised,
             first_flush,
             spare: None,
-            hurry: Hurry::found(&config, meta.bytes),
+            hurry: Hurry::at_start(&config, meta.bytes),
             number,
             hash,
             directory,

@@ -534,8 +534,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// be, requests wait: the next flush takes them all. Those that are enough for a long flush do not, and it takes along what other
     /// groups have: behind a busy group the disk may never be idle.
     fn pump(&mut self, effects: &mut Effects) {
-        let is_long = || matches!(&self.life, Life::Running(running) if self.wants_to_pump(running));
-        if self.engine.flush_threshold().is_some_and(|bytes| bytes == 0 || is_long()) {
+        let is_long_flush_due =
+            || matches!(&self.life, Life::Running(running) if self.wants_to_pump(running));
+        if self.engine.flush_threshold().is_some_and(|bytes| bytes == 0 || is_long_flush_due()) {
             let pace = pace(&self.config);
             self.for_each_group(effects, |group, turn| group.propose(turn, pace));
         }

@@ -197,6 +197,23 @@ mod tests {
     }
 
     #[test]
+    fn files_that_are_finished_together_are_in_place_only_then_and_fail_each_by_itself() {
+        let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
+        let folder = tempfile::tempdir_in(beside).unwrap();
+        let directory = DataDirectory::create(&folder.path().join("node")).unwrap();
+        let chunk = |number: u8| FileId::Archive { group: GroupId::new(1), number: number.into() };
+        let held = |number| std::fs::read(directory.path_of(chunk(number))).ok();
+        put(&directory, chunk(1), &[9; 4096], Pace::Hurried);
+        let begin = |number| directory.begin_put(chunk(number), &[number; 4096], Pace::Hurried).unwrap();
+        let begun = [1, 2, 3].map(begin);
+        assert_eq!([1, 2, 3].map(held), [Some(vec![9; 4096]), None, None]);
+        // No file takes the place of a folder.
+        std::fs::create_dir(directory.path_of(chunk(2))).unwrap();
+        assert!(matches!(directory.finish(&begun)[..], [Ok(()), Err(_), Ok(())]));
+        assert_eq!([1, 3].map(held), [Some(vec![1; 4096]), Some(vec![3; 4096])]);
+    }
+
+    #[test]
     fn a_chunk_takes_the_place_of_one_that_is_kept_no_more_and_holds_nothing_of_it() {
         let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let folder = tempfile::tempdir_in(beside).unwrap();
