@@ -45,6 +45,7 @@ pub(super) fn primary(group: GroupId, op: Op) -> GroupStatus {
         ahead: Nanos::default(),
         missing: None,
         archive_rot: None,
+        lost_snapshot: None,
         halted: None,
         schema: chronon_core::kernel::Schema::FIRST,
         side_effects: 0,

@@ -217,14 +217,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         statuses.filter_map(|status| status.missing).min()
     }
 
-    /// Whether a member says that it waits for a snapshot, which has rotted, and no other one has a state that goes as far.
+    /// Whether a member says that it lacks its snapshot, which has rotted, and no other one has a state that goes as far.
     fn has_lost_state(&self, init: &GroupInit) -> bool {
         let members = self.members(init);
         let states = members.iter().filter_map(|member| self.replica(init, *member).ok());
         let furthest = states.filter(|status| status.halted.is_none()).map(|status| status.applied).max();
         members.iter().any(|member| {
             let has_rotted = |op: &Op| self.machine(*member).rotted_snapshots.contains(&(init.group, *op));
-            self.awaited_snapshot(init, *member).filter(has_rotted).is_some_and(|op| Some(op) > furthest)
+            let of_standstill = || self.replica(init, *member).ok()?.lost_snapshot;
+            let lost = self.awaited_snapshot(init, *member).or_else(of_standstill);
+            lost.filter(has_rotted).is_some_and(|op| Some(op) > furthest)
         })
     }
 
@@ -282,6 +284,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     "quorum: node {voter} is still changing to view {}",
                     in_words(status.view)
                 ));
+            }
+            if let Some(op) = status.lost_snapshot {
+                return Some(format!("snapshot: node {voter} stands still, and has lost that of op {op}"));
             }
             if let Some(EventPlace { op, index }) = status.halted {
                 return Some(format!("skip: node {voter} stands still at event {index} of op {op}"));

@@ -34,7 +34,7 @@ pub struct StatusReport {
     pub amnesia: Option<String>,
     /// Its replicas.
     pub groups: Vec<GroupReport>,
-    /// Groups that take no part here, for their snapshot is lost: one of a peer is being fetched.
+    /// Groups that have no state here, for their snapshot is lost: one of a peer is being fetched.
     pub waiting: Vec<WaitingReport>,
     /// Voters that are to fetch a snapshot: this node has let go of entries that they lack, for its journal had become too long.
     pub left_behind: Vec<LeftBehindReport>,
@@ -229,7 +229,8 @@ impl StatusReport {
         let groups: Vec<GroupReport> =
             status.groups.iter().map(|group| GroupReport::of(group, node, &status.halted)).collect();
         let led = status.waiting.is_empty() && status.groups.iter().all(has_primary);
-        let waiting = status.waiting.iter();
+        let stateless = status.groups.iter().filter_map(|group| Some((group.group, group.lost_snapshot?)));
+        let waiting = status.waiting.iter().copied().chain(stateless);
         let waiting = waiting.map(|(group, op)| WaitingReport { group: group.get(), at_least: op.get() });
         let left_behind = status.left_behind.iter();
         let left_behind =

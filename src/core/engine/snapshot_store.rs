@@ -38,6 +38,8 @@ pub(in crate::engine) struct SnapshotStore {
 struct Fetched {
     meta: SnapshotMeta,
     asked_at: Monotonic,
+    /// A chunk of it is not as it was written: whoever asks for it by its name would wait for ever.
+    is_rotten: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -146,12 +148,11 @@ impl SnapshotStore {
             return;
         }
         let named = |meta: &&SnapshotMeta| meta.group == group && meta.name == name;
-        let asked = |meta| Fetched { meta, asked_at: now };
         let meta = if let Some(meta) = in_force.iter().find(named).copied() {
-            self.fetched = Some(asked(meta));
+            self.fetched = Some(Fetched { meta, asked_at: now, is_rotten: false });
             meta
         } else if let Some(lent) = self.lent.as_mut().filter(|lent| named(&&lent.meta)) {
-            *lent = asked(lent.meta);
+            lent.asked_at = now;
             lent.meta
         } else {
             return;
@@ -174,10 +175,10 @@ impl SnapshotStore {
         }
     }
 
-    /// The snapshot that was lent, once nobody fetches it any more, or at once.
+    /// The snapshot that was lent, once nobody fetches it any more or it has rotted, or at once.
     pub(in crate::engine) fn take_back(&mut self, now: Monotonic, at_once: bool) -> Option<SnapshotMeta> {
-        let lent = self.lent.take_if(|lent| at_once || now.since(lent.asked_at) >= FETCHED_FOR);
-        lent.map(|lent| lent.meta)
+        let is_useless = |lent: &Fetched| lent.is_rotten || now.since(lent.asked_at) >= FETCHED_FOR;
+        self.lent.take_if(|lent| at_once || is_useless(lent)).map(|lent| lent.meta)
     }
 
     /// Takes a completion.
@@ -223,7 +224,11 @@ impl SnapshotStore {
                 out.marks.hit(Mark::RottenFoundByFetch);
                 self.mark_rotten(group);
             }
-            _ => {}
+            _ => {
+                if let Some(lent) = self.lent.as_mut().filter(|lent| lent.meta == meta) {
+                    lent.is_rotten = true;
+                }
+            }
         }
         Some(None)
     }

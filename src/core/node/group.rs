@@ -526,6 +526,7 @@ impl<A: ChrApplication> Group<A> {
             ahead: self.ahead,
             missing: self.replica.missing(),
             archive_rot: self.archive_rot,
+            lost_snapshot: self.lost_snapshot,
             halted: self.halted.as_ref().map(|halt| halt.place),
             schema: self.executor.schema(),
             side_effects: u64_of(self.executor.outbox().len()),

@@ -108,7 +108,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         } else {
             self.engine.take_chunk(chunk, out)
         };
-        let is_over = *result.as_ref().unwrap_or(&false) && transfer.took();
+        let is_over = *result.as_ref().unwrap_or(&false) && transfer.took(self.now.monotonic);
         self.emit_disk_ops(effects);
         match result {
             Err(error) => self.halt_over(error, effects),
@@ -165,12 +165,17 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_somebody_else(effects);
     }
 
-    /// Whether nobody gives the snapshot. What has come of one is not given up while any of its peers is heard: this disk may be slow.
+    /// Whether nobody gives the snapshot. What has come of one is not given up lightly: while any of its peers is heard, only when
+    /// the rest is overdue by more than a slow disk explains. The peer may have lost it.
     fn is_hopeless(&self, running: &Running<A>, transfer: &Transfer) -> bool {
-        let is_lately = |at: &Monotonic| self.now.monotonic.since(*at) < self.config.timeouts.abdicate;
+        let (now, timeouts) = (self.now.monotonic, &self.config.timeouts);
+        let is_lately = |at: &Monotonic| now.since(*at) < timeouts.abdicate;
         let is_heard = |peer| running.heartbeats.heard().get(peer).is_some_and(is_lately);
         transfer.is_in_vain()
-            && (self.engine.incoming(0).is_none() || !transfer.peers.all().iter().any(is_heard))
+            && self.engine.incoming(1).is_none_or(|(.., lacking)| {
+                let is_overdue = !lacking.is_empty() && now.since(transfer.came_at) >= timeouts.disk_patience;
+                is_overdue || !transfer.peers.all().iter().any(is_heard)
+            })
     }
 
     fn end_transfer(&mut self, effects: &mut Effects) {
@@ -194,7 +199,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let mut peers = running.peers(id, me);
         // Who joins may hear of it from a member that it does not know as one yet.
         peers.extend(first.filter(|first| !peers.contains(first)));
-        running.transfer = Some(Transfer::new(id, at_least, peers, first));
+        running.transfer = Some(Transfer::new(self.now.monotonic, id, at_least, peers, first));
         self.marks.hit(Mark::TransferBegun);
         self.ask_for_snapshot(effects);
     }

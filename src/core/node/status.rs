@@ -115,6 +115,8 @@ pub struct GroupStatus {
     pub archive_rot: Option<ArchiveRot>,
     /// The event that the application could not execute: the replica stands still there.
     pub halted: Option<EventPlace>,
+    /// It stands still, and its snapshot, which went up to this op, has rotted: without one of a peer no skip lets it go on.
+    pub lost_snapshot: Option<Op>,
     /// The behaviour of its application that is in force.
     pub schema: Schema,
     /// Side effects that have not ended.

@@ -44,17 +44,20 @@ pub(in crate::node) struct Transfer {
     pub peers: PeersInTurn,
     /// Chunks that were asked for last and have not come.
     awaited: usize,
+    /// When a chunk came last, or the transfer began.
+    pub came_at: Monotonic,
 }
 
 impl Transfer {
     /// A transfer from one of `peers`, `first` first, if it is one.
     pub(in crate::node) fn new(
+        now: Monotonic,
         group: GroupId,
         at_least: Op,
         peers: Vec<NodeId>,
         first: Option<NodeId>,
     ) -> Self {
-        Self { group, at_least, peers: PeersInTurn::new(peers, first), awaited: 0 }
+        Self { group, at_least, peers: PeersInTurn::new(peers, first), awaited: 0, came_at: now }
     }
 
     /// The next request, and to whom, when of the snapshot that is coming these chunks are wanted.
@@ -80,7 +83,8 @@ impl Transfer {
     }
 
     /// A chunk came; whether it is the last of those asked for.
-    pub(in crate::node) fn took(&mut self) -> bool {
+    pub(in crate::node) fn took(&mut self, now: Monotonic) -> bool {
+        self.came_at = now;
         self.peers.came();
         self.awaited = self.awaited.saturating_sub(1);
         self.awaited == 0

@@ -173,6 +173,19 @@ fn a_snapshot_that_is_being_fetched_outlives_its_being_replaced() {
 }
 
 #[test]
+fn a_replaced_snapshot_that_rotted_is_kept_for_nobody() {
+    let mut source = with_snapshot(3);
+    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    assert!(source.chunk(name, 0).is_some());
+    source.save(5, body(10_000));
+    source.disk.0.get_mut(&FileId::Snapshot(0)).expect("it is lent")[5_000] ^= 1;
+    assert!(source.engine.has_snapshot(GROUP, &name) && source.chunk(name, 1).is_none());
+    source.run(|engine, out| engine.keep_space(Monotonic::default(), out).expect("the disk is perfect"));
+    assert!(!source.engine.has_snapshot(GROUP, &name), "who asks for it is offered the one in force");
+    assert!(!source.engine.is_snapshot_rotten(GROUP));
+}
+
+#[test]
 fn a_snapshot_that_rotted_is_told_as_lost() {
     let mut bench = with_snapshot(3);
     let file = bench.disk.0.get_mut(&FileId::Snapshot(0)).expect("it was saved");
