@@ -22,15 +22,27 @@ impl Paired {
             figures.push(figure()?);
             limits.push(raw()?);
         }
-        // The harmonic mean, as of a run that took both.
-        let around =
-            limits.windows(2).map(|limits| 2.0 / limits.iter().map(|limit| 1.0 / limit).sum::<f64>());
-        let ratios = figures.iter().zip(around).map(|(figure, raw)| figure / raw).collect();
+        // Each limit counts for itself: in a mean of two, one that is far off would spoil the ratios on both sides of it.
+        let around = figures.iter().zip(limits.windows(2));
+        let ratios = around.flat_map(|(figure, limits)| limits.iter().map(move |raw| figure / raw)).collect();
         Ok(Self { ratio: median(ratios), figure: median(figures), raw: median(limits) })
     }
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+    f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Paired;
+
+    #[test]
+    fn a_few_slow_turns_of_the_raw_limit_flatter_nothing() {
+        let mut limits = [100.0, 10.0, 100.0, 100.0, 10.0, 100.0, 100.0, 10.0, 100.0, 100.0].into_iter();
+        let raw = || Ok(limits.next().expect("one more than there are turns"));
+        let Paired { figure, raw, ratio } = Paired::measure(9, raw, || Ok(50.0)).expect("nothing fails");
+        assert_eq!([figure, raw, ratio].map(|value| format!("{value:.2}")), ["50.00", "100.00", "0.50"]);
+    }
 }
