@@ -10,6 +10,7 @@ mod acks;
 mod amnesia;
 #[cfg(test)]
 mod amnesia_tests;
+mod archive_durable;
 mod archives;
 mod cluster_time;
 #[cfg(test)]
@@ -52,6 +53,7 @@ use serde::{Deserialize, Serialize};
 
 pub use abdication::AbdicateQuiet;
 pub use amnesia::AmnesiacMute;
+pub use archive_durable::ArchiveDurable;
 pub use archives::Archives;
 pub use cluster_time::ClusterTime;
 pub use event_fates::{EventFate, EventFates};
@@ -505,6 +507,7 @@ pub fn all() -> Vec<Box<dyn Oracle>> {
         Box::<AbdicateQuiet>::default(),
         Box::<AmnesiacMute>::default(),
         Box::<Archives>::default(),
+        Box::<ArchiveDurable>::default(),
         Box::<SideEffects>::default(),
         Box::<EventFates>::default(),
         Box::<Replication>::default(),

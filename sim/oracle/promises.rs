@@ -5,7 +5,7 @@ pub fn promise_of(invariant: &str) -> Option<&'static str> {
     PROMISES.iter().find(|(name, _)| *name == invariant).map(|(_, promise)| *promise)
 }
 
-const PROMISES: [(&str, &str); 87] = [
+const PROMISES: [(&str, &str); 88] = [
     ("AbdicateQuiet", "a primary that has given its view up never says again that it leads it"),
     ("AckedSurvives", "what a client was told is committed is in every replica once the world has healed"),
     ("Addressed", "messages and answers go to somebody who exists"),
@@ -19,6 +19,7 @@ const PROMISES: [(&str, &str); 87] = [
         "ArchiveAgree",
         "a chunk of an archive is the same on every disk, and holds what was committed and nothing else",
     ),
+    ("ArchiveDurable", "an archive is said to reach an op only when its chunks up to there are durable"),
     ("Bounded", "every queue stays within its named limit"),
     ("CancelWins", "an event that was cancelled before it was due never becomes ready"),
     ("CaughtUpToVote", "who gets a vote holds the log up to the entry that made it a member"),
