@@ -25,8 +25,8 @@ pub struct ArchiveDurable {
 
 #[derive(Clone, Debug, Default)]
 struct Archive {
-    /// The op that it was last said to reach.
-    reaches: u64,
+    /// The op that it was last said to reach. Nothing is said of a group that waits for its snapshot, whose chunks are repaired all the same.
+    reaches: Option<u64>,
     /// The chunks beyond that, by number.
     coming: BTreeMap<u64, Coming>,
     /// Some peer keeps no chunk before this one.
@@ -58,10 +58,8 @@ impl Oracle for ArchiveDurable {
             } => {
                 let archive = self.archives.entry((*node, *group)).or_default();
                 // What is no chunk breaks ArchiveAgree; and one that is reached already takes the place of what rotted.
-                let Some(last_op) = archive::last_op(data.as_slice()).ok().filter(|op| *op > archive.reaches)
-                else {
-                    return;
-                };
+                let is_beyond = |op: &u64| archive.reaches.is_some_and(|reaches| *op > reaches);
+                let Some(last_op) = archive::last_op(data.as_slice()).ok().filter(is_beyond) else { return };
                 archive.coming.entry(*number).or_insert(Coming { last_op, is_durable: false });
                 self.puts.insert((*node, *id), (*group, *number));
             }
@@ -77,7 +75,7 @@ impl Oracle for ArchiveDurable {
                 for status in *changed {
                     let reaches = status.archived.get();
                     let archive = self.archives.entry((*node, status.group)).or_default();
-                    archive.reaches = reaches;
+                    archive.reaches = Some(reaches);
                     for (number, chunk) in archive.coming.extract_if(.., |_, chunk| chunk.last_op <= reaches)
                     {
                         self.compared += 1;
