@@ -1,10 +1,11 @@
 //! An application that panics over an event: its group stands still on every node, also after restarts, and goes on once the event is
-//! skipped. Nothing else is disturbed.
+//! skipped, from a snapshot that somebody still has. Nothing else is disturbed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -14,9 +15,10 @@ use chronon_core::codec;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, GroupInit};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::folder::{CHRONON, Folder};
+use crate::support::{assert_logged, flip_snapshots};
 
 /// Adds up 1000 divided by what it is given, each a byte.
 #[derive(Clone)]
@@ -108,18 +110,26 @@ fn chronon(cluster: &LocalCluster, words: &[&str]) -> Output {
     Command::new(CHRONON).args(["-o", "json"]).args(words).args(["--nodes", &nodes]).output().unwrap()
 }
 
+/// What each node says. Those that do not answer yet are told as well, and the command fails while none does.
+fn status(cluster: &LocalCluster) -> Vec<Value> {
+    serde_json::from_slice(&chronon(cluster, &["status"]).stdout).unwrap()
+}
+
+fn skip(cluster: &LocalCluster, (op, event): (u64, u64)) -> Output {
+    let (op, event) = (op.to_string(), event.to_string());
+    chronon(cluster, &["group", "skip", "--group", "0", "--op", &op, "--event", &event])
+}
+
 /// Where each node says that the group stands still, once all of them do.
 fn standstill(cluster: &LocalCluster) -> (u64, u64) {
     let start = Instant::now();
     loop {
-        // Those that do not answer yet are told as well, and it fails while none does.
-        let nodes: Value = serde_json::from_slice(&chronon(cluster, &["status"]).stdout).unwrap();
         let halt = |node: &Value| {
             let halted = &node["groups"][0]["halted"];
             assert!(node["groups"][1]["halted"].is_null(), "{node}");
             Some((halted["op"].as_u64()?, halted["index"].as_u64()?, halted["what"].as_str()?.to_owned()))
         };
-        let halts: Vec<_> = nodes.as_array().unwrap().iter().map(halt).collect();
+        let halts: Vec<_> = status(cluster).iter().map(halt).collect();
         if let [Some((op, index, what)), second, third] = &halts[..]
             && *second == halts[0]
             && *third == halts[0]
@@ -129,6 +139,36 @@ fn standstill(cluster: &LocalCluster) -> (u64, u64) {
         }
         assert!(start.elapsed() < Duration::from_secs(30), "{halts:?}");
     }
+}
+
+fn running(folder: &Folder) -> LocalCluster {
+    let mut cluster = LocalCluster::at(&program(folder), folder.path(), 3).unwrap().with_own_groups();
+    cluster.format_all().unwrap();
+    cluster.start_all().unwrap();
+    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    cluster
+}
+
+/// Adds 1000 by long commands until every node has a snapshot of the group; the sum.
+fn add_until_saved(cluster: &LocalCluster) -> u64 {
+    const WRITERS: u64 = 8;
+    const COMMANDS: u64 = 32;
+    let add = || {
+        let mut client = Client::new(ClientConfig::new(cluster.addresses()));
+        for _ in 0..COMMANDS {
+            client.ask(GROUP, Blob::from(vec![1; 60 << 10])).unwrap();
+        }
+    };
+    let mut sum = 0;
+    while !status(cluster).iter().all(|node| node["groups"][0]["saved"].as_u64() > Some(0)) {
+        thread::scope(|scope| {
+            for _ in 0..WRITERS {
+                scope.spawn(add);
+            }
+        });
+        sum += WRITERS * COMMANDS * 1000;
+    }
+    sum
 }
 
 #[test]
@@ -154,10 +194,7 @@ fn a_program_serves_no_groups_of_another_application() {
 #[test]
 fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
     let folder = Folder::new("standstill");
-    let mut cluster = LocalCluster::at(&program(&folder), folder.path(), 3).unwrap().with_own_groups();
-    cluster.format_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    let mut cluster = running(&folder);
     divide(&cluster, GROUP, 10, 30).unwrap();
 
     let refused = divide(&cluster, GROUP, 0, 3).unwrap_err();
@@ -176,8 +213,7 @@ fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
     let refused = divide(&cluster, GROUP, 5, 3).unwrap_err();
     assert!(refused.contains("stands still"), "{refused}");
 
-    let (op, event) = (op.to_string(), event.to_string());
-    let skipped = chronon(&cluster, &["group", "skip", "--group", "0", "--op", &op, "--event", &event]);
+    let skipped = skip(&cluster, (op, event));
     assert!(skipped.status.success(), "{skipped:?}");
     divide(&cluster, GROUP, 5, 30).unwrap();
     cluster.kill(1);
@@ -185,5 +221,38 @@ fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     for index in 0..3 {
         assert_eq!((sum(&cluster, index, GROUP), sum(&cluster, index, ANOTHER)), (Ok(300), Ok(500)));
+    }
+}
+
+#[test]
+fn a_group_that_stands_still_tells_of_its_lost_snapshot_and_goes_on_from_a_peers() {
+    let folder = Folder::new("standstill-rot");
+    let mut cluster = running(&folder);
+    let before = add_until_saved(&cluster);
+    divide(&cluster, GROUP, 0, 3).unwrap_err();
+    let place = standstill(&cluster);
+
+    for index in 0..3 {
+        assert!(flip_snapshots(&cluster.data_dir(index)) > 0);
+    }
+    let skipped = skip(&cluster, place);
+    for index in 0..3 {
+        assert_logged(&cluster, index, "the group's snapshot is lost here, and is fetched from a peer");
+    }
+    for node in status(&cluster) {
+        let waiting = json!([{ "group": 0, "at_least": node["groups"][0]["saved"] }]);
+        assert_eq!(node["waiting"], waiting, "{node}: {skipped:?}");
+    }
+    assert_eq!(standstill(&cluster), place, "nobody has a state to go on from");
+
+    cluster.kill(0);
+    flip_snapshots(&cluster.data_dir(0));
+    cluster.start(0).unwrap();
+    for index in 1..3 {
+        assert_logged(&cluster, index, "the group has a snapshot again");
+    }
+    divide(&cluster, GROUP, 5, 30).unwrap();
+    for index in 0..3 {
+        assert_eq!(sum(&cluster, index, GROUP), Ok(before + 200));
     }
 }

@@ -1,7 +1,8 @@
 //! What these tests share.
 
+use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use chronon_core::node::Freshness;
 use chronon_core::post::Letter;
 use chronon_core::types::GroupId;
 
-use crate::folder::{CHRONON, Folder};
+use crate::folder::{CHRONON, Folder, log_of};
 use crate::nemesis::assert_runs;
 
 /// A cluster of three that is ready.
@@ -69,8 +70,8 @@ pub fn assert_delivered(addresses: &[SocketAddr], letter: SideEffectId) {
 /// The program, started by a shell that has executed `line` before.
 pub fn program_after(folder: &Folder, line: &str) -> PathBuf {
     let program = folder.path().join("program");
-    std::fs::write(&program, format!("#!/bin/sh\n{line}\nexec '{CHRONON}' \"$@\"\n")).unwrap();
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(&program, format!("#!/bin/sh\n{line}\nexec '{CHRONON}' \"$@\"\n")).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     program
 }
 
@@ -81,4 +82,29 @@ pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
         assert!(start.elapsed() < Duration::from_secs(30), "not within half a minute: {what}");
         thread::sleep(Duration::from_millis(100));
     }
+}
+
+/// A line is logged now and then, when something has changed.
+pub fn assert_logged(cluster: &LocalCluster, index: usize, line: &str) {
+    let start = Instant::now();
+    while !log_of(cluster, index).contains(line) {
+        assert!(start.elapsed() < Duration::from_secs(30), "not logged: {line}: {}", log_of(cluster, index));
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Flips a bit of every snapshot where it lies, so that a second time undoes it; how many there are.
+pub fn flip_snapshots(data_dir: &Path) -> usize {
+    const AT: u64 = 200;
+    let mut flipped = 0;
+    for file in fs::read_dir(data_dir.join("snapshots")).unwrap() {
+        let file = File::options().read(true).write(true).open(file.unwrap().path()).unwrap();
+        let mut byte = [0];
+        if file.read_at(&mut byte, AT).unwrap() > 0 {
+            file.write_all_at(&[byte[0] ^ 1], AT).unwrap();
+            file.sync_data().unwrap();
+            flipped += 1;
+        }
+    }
+    flipped
 }

@@ -2,9 +2,8 @@
 //! rot: it comes back by theirs once more.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::engine::EngineConfig;
@@ -12,10 +11,10 @@ use chronon_core::register::RegisterCommand;
 use chronon_core::types::Blob;
 use rustix::process::Signal;
 
-use crate::folder::{Folder, log_of};
+use crate::folder::Folder;
 use crate::load;
 use crate::nemesis::signal;
-use crate::support::{assert_replicas_converge, cluster_of_three};
+use crate::support::{assert_logged, assert_replicas_converge, cluster_of_three, flip_snapshots};
 
 /// Bytes of a value.
 const VALUE_BYTES: u64 = 60 << 10;
@@ -32,7 +31,7 @@ fn a_node_comes_back_by_a_snapshot_of_its_peers() {
     assert_logged(&cluster, 0, "the journal was too long to wait for this voter");
 
     cluster.kill(2);
-    let rotten = rot_snapshots(&cluster.data_dir(2));
+    let rotten = flip_snapshots(&cluster.data_dir(2));
     assert!(rotten > 0, "it had fetched a snapshot");
     // What is over within a moment is not logged.
     (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::STOP));
@@ -67,28 +66,4 @@ fn assert_comes_back(cluster: &mut LocalCluster) {
     cluster.start_all().unwrap();
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     assert_replicas_converge(cluster);
-}
-
-/// A line is logged now and then, when something has changed.
-fn assert_logged(cluster: &LocalCluster, index: usize, line: &str) {
-    let start = Instant::now();
-    while !log_of(cluster, index).contains(line) {
-        assert!(start.elapsed() < Duration::from_secs(30), "not logged: {line}: {}", log_of(cluster, index));
-        thread::sleep(Duration::from_millis(50));
-    }
-}
-
-/// Changes a byte in every snapshot; how many there are.
-fn rot_snapshots(data_dir: &Path) -> usize {
-    let mut rotten = 0;
-    for file in std::fs::read_dir(data_dir.join("snapshots")).unwrap() {
-        let path = file.unwrap().path();
-        let mut bytes = std::fs::read(&path).unwrap();
-        if let Some(byte) = bytes.get_mut(200) {
-            *byte ^= 1;
-            rotten += 1;
-            std::fs::write(path, bytes).unwrap();
-        }
-    }
-    rotten
 }
