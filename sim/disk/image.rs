@@ -8,6 +8,7 @@
 //! A block is kept without the zeros at its end, and one that is all zeros takes no memory: most flushes are short.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -110,6 +111,11 @@ impl DiskImage {
     /// Makes `file` not exist.
     pub fn remove(&mut self, file: FileId) {
         self.files.remove(&file);
+    }
+
+    /// Makes none of `files` exist.
+    pub(super) fn remove_all(&mut self, files: RangeInclusive<FileId>) {
+        self.files.extract_if(files, |_, _| true).for_each(drop);
     }
 
     /// Whether `bytes` bytes can be put into `file` at `offset`: whole blocks, on multiples of the block, within it.

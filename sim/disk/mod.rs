@@ -399,8 +399,10 @@ impl SimDisk {
     }
 
     fn allocate(&mut self, file: FileId, bytes: u64) {
-        self.unbarriered.retain(|write| write.file != file);
-        self.unreadable.retain(|(other, _)| *other != file);
+        let replaced = file.replaced_with(bytes);
+        self.unbarriered.retain(|write| !replaced.contains(&write.file));
+        self.unreadable.retain(|(other, _)| !replaced.contains(other));
+        self.durable.remove_all(replaced);
         self.durable.allocate(file, bytes);
     }
 

@@ -11,14 +11,17 @@
 
 mod new_files;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile};
+use chronon_core::types::GroupId;
 pub(super) use new_files::{Pace, Unfinished};
 use rustix::fs::{Access, OFlags};
 
@@ -87,6 +90,8 @@ pub struct DataDirectory {
     path: PathBuf,
     /// Holds the lock; it goes when the process does, however that ends.
     lock: File,
+    /// The chunk of each group up to which this process has removed all.
+    removed: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 /// Of a directory.
@@ -116,7 +121,7 @@ impl DataDirectory {
         if let Some(parent) = path.canonicalize().map_err(io("resolve it"))?.parent() {
             sync_directory(parent).map_err(io("sync its parent"))?;
         }
-        Ok(Self { path: path.to_owned(), lock })
+        Ok(Self { path: path.to_owned(), lock, removed: Mutex::default() })
     }
 
     /// Opens a formatted data directory.
@@ -125,7 +130,7 @@ impl DataDirectory {
     /// [`DirectoryError`], in particular when another process uses it.
     pub fn open(path: &Path) -> Result<Self, DirectoryError> {
         let lock = lock(path)?;
-        let directory = Self { path: path.to_owned(), lock };
+        let directory = Self { path: path.to_owned(), lock, removed: Mutex::default() };
         if !directory.path_of(FileId::Manifest).is_file() {
             let has_journal = fs::read_dir(path.join(JOURNAL)).is_ok_and(|mut files| files.next().is_some());
             let path = path.to_owned();
@@ -204,6 +209,16 @@ impl DataDirectory {
             }
         }
         Ok(())
+    }
+
+    /// The numbers of the chunks of `group` that have a file.
+    fn listed_chunks(&self, group: GroupId) -> io::Result<Vec<u64>> {
+        let number = |path: PathBuf| {
+            let number = path.file_stem()?.to_str()?.split_once('-')?.1.parse().ok()?;
+            (path == self.path_of(FileId::Archive { group, number })).then_some(number)
+        };
+        let files = fs::read_dir(self.path.join(ARCHIVE))?;
+        files.filter_map(|file| file.map(|file| number(file.path())).transpose()).collect()
     }
 
     /// Where the directory is.

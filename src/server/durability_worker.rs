@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -113,7 +114,7 @@ impl DurabilityWorker {
                 let pace = self.pace();
                 let result = self.directory.allocate(file, bytes, pace);
                 self.made(bytes);
-                self.replaced(id, file, "allocate", result);
+                self.replaced(id, file.replaced_with(bytes), "allocate", result);
             }
             DiskOp::Put { id, file, data } => {
                 self.write_run();
@@ -136,7 +137,7 @@ impl DurabilityWorker {
         self.made(data.len() as u64);
         match begun {
             Ok(unfinished) => self.puts.push(((id, file), unfinished)),
-            Err(error) => self.replaced(id, file, "put", Err(error)),
+            Err(error) => self.replaced(id, file..=file, "put", Err(error)),
         }
     }
 
@@ -144,7 +145,7 @@ impl DurabilityWorker {
         let (puts, files): (Vec<_>, Vec<_>) = self.puts.drain(..).unzip();
         for ((id, file), result) in puts.into_iter().zip(self.directory.finish(&files)) {
             self.made_at = Some(Instant::now());
-            self.replaced(id, file, "put", result);
+            self.replaced(id, file..=file, "put", result);
         }
     }
 
@@ -161,10 +162,10 @@ impl DurabilityWorker {
         }
     }
 
-    /// Reports an operation after which `file` is another one.
-    fn replaced(&mut self, id: DiskOpId, file: FileId, what: &str, result: io::Result<()>) {
-        self.files.close(file);
-        let outcome = outcome(&self.directory, what, file, result.map(|()| DiskOutcome::Done));
+    /// Reports an operation on the last of `files`, after which these are not what they were.
+    fn replaced(&mut self, id: DiskOpId, files: RangeInclusive<FileId>, what: &str, result: io::Result<()>) {
+        self.files.close(&files);
+        let outcome = outcome(&self.directory, what, *files.end(), result.map(|()| DiskOutcome::Done));
         self.report(id, outcome);
     }
 
@@ -293,10 +294,10 @@ impl OpenFiles {
         self.for_reads.get(file, || directory.open_for_reads(file))
     }
 
-    /// Forgets the handles of a file that was replaced.
-    fn close(&self, file: FileId) {
+    /// Forgets the handles of files that were replaced.
+    fn close(&self, files: &RangeInclusive<FileId>) {
         for Handles(handles) in [&self.for_writes, &self.for_reads] {
-            handles.lock().unwrap_or_else(PoisonError::into_inner).retain(|(open, _)| *open != file);
+            handles.lock().unwrap_or_else(PoisonError::into_inner).retain(|(open, _)| !files.contains(open));
         }
     }
 }

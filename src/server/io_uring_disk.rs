@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
@@ -48,7 +49,7 @@ pub struct IoUringDisk {
     reader: Worker,
     /// What these two have done.
     performed: Receiver<DiskDone>,
-    allocating: BTreeMap<DiskOpId, FileId>,
+    allocating: BTreeMap<DiskOpId, RangeInclusive<FileId>>,
     done: Vec<DiskDone>,
     wake: Wake,
 }
@@ -241,8 +242,12 @@ impl VirtualDisk for IoUringDisk {
                 self.barriers.push_back((id, self.last));
                 self.settle_barriers();
             }
-            DiskOp::Allocate { id, file, .. } | DiskOp::Put { id, file, .. } => {
-                self.allocating.insert(id, file);
+            DiskOp::Allocate { id, file, bytes } => {
+                self.allocating.insert(id, file.replaced_with(bytes));
+                self.allocator.take(op);
+            }
+            DiskOp::Put { id, file, .. } => {
+                self.allocating.insert(id, file..=file);
                 self.allocator.take(op);
             }
             DiskOp::Write { id, file, offset, data } => {
@@ -287,8 +292,8 @@ impl VirtualDisk for IoUringDisk {
             self.wake.wake();
         }
         while let Ok(performed) = self.performed.try_recv() {
-            if let Some(file) = self.allocating.remove(&performed.id) {
-                self.files.close(&self.ring, file);
+            if let Some(files) = self.allocating.remove(&performed.id) {
+                self.files.close(&self.ring, &files);
             }
             let_reader_go_on(&performed);
             self.done.push(performed);
@@ -351,15 +356,14 @@ impl RingFiles {
         }))
     }
 
-    /// Forgets a file that was replaced.
-    fn close(&mut self, ring: &Ring, file: FileId) {
-        for direction in [Direction::Read, Direction::Write] {
-            if let Some(slot) = self.slots.remove(&(file, direction)) {
-                match ring.close(slot) {
-                    Ok(()) => self.free.push(slot),
-                    // The place stays taken: it is never used again.
-                    Err(error) => tracing::warn!(%error, %file, "cannot close a file that was replaced"),
-                }
+    /// Forgets files that were replaced.
+    fn close(&mut self, ring: &Ring, files: &RangeInclusive<FileId>) {
+        let open = (*files.start(), Direction::Read)..=(*files.end(), Direction::Write);
+        for ((file, _), slot) in self.slots.extract_if(open, |_, _| true) {
+            match ring.close(slot) {
+                Ok(()) => self.free.push(slot),
+                // The place stays taken: it is never used again.
+                Err(error) => tracing::warn!(%error, %file, "cannot close a file that was replaced"),
             }
         }
     }

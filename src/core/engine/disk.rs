@@ -1,6 +1,7 @@
 //! What the engine asks of a disk, and what it hears back.
 
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use crate::types::notation::{Notation, NotationError, Scanner};
 use crate::types::{Blob, GroupId, Marks};
@@ -26,6 +27,17 @@ pub enum FileId {
     },
     /// Zeros that are given back when no space is left.
     Reserve,
+}
+
+impl FileId {
+    /// The files that are not what they were once this one is allocated with so many bytes: a chunk that is removed takes all
+    /// older ones of its group with it.
+    pub fn replaced_with(self, bytes: u64) -> RangeInclusive<Self> {
+        match self {
+            Self::Archive { group, .. } if bytes == 0 => Self::Archive { group, number: 0 }..=self,
+            _ => self..=self,
+        }
+    }
 }
 
 notation_enum!(FileId {
@@ -54,7 +66,8 @@ impl Notation for DiskOpId {
 pub enum DiskOp {
     /// Make `file` exist with `bytes` zeros, written out and not merely reserved (what the file held before is
     /// gone). Completes once that is durable, the file's name included. Without bytes a chunk of an
-    /// archive is removed, and of another file no more is said than that it takes no space.
+    /// archive is removed, with all older ones of its group, none of which is made again; and of another file no more is
+    /// said than that it takes no space.
     Allocate {
         /// Ties the completion to this operation.
         id: DiskOpId,

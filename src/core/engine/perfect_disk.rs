@@ -16,6 +16,7 @@ impl PerfectDisk {
         let id = op.id();
         let outcome = match op {
             DiskOp::Allocate { file, bytes, .. } => {
+                self.0.retain(|other, _| !file.replaced_with(bytes).contains(other));
                 self.0.insert(file, vec![0; usize_of(bytes)]);
                 DiskOutcome::Done
             }

@@ -188,6 +188,33 @@ fn however_many_chunks_are_read_few_stay_open() {
 }
 
 #[test]
+fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
+    on_both(|disk| {
+        let chunk = |(group, number)| FileId::Archive { group: GroupId::new(group), number };
+        let mut chunks = vec![(1, 2), (2, 1), (2, 2), (2, 7), (2, 8), (2, 9), (2, 11), (2, 5000), (3, 1)];
+        for file in chunks.iter().copied().map(chunk) {
+            let data = Blob::from(vec![7; BLOCK_BYTES]);
+            assert_eq!(disk.one(DiskOp::Put { id: DiskOpId(1), file, data }), DiskOutcome::Done);
+        }
+        let all = chunks.clone();
+        // What an earlier process left; a few more; none; and what lies before a long skip.
+        for last in [0, 5, 9, 8, 4999] {
+            if last > 0 {
+                assert_eq!(disk.one(allocate_file(2, chunk((2, last)), 0)), DiskOutcome::Done);
+            }
+            chunks.retain(|(group, number)| *group != 2 || *number > last);
+            for name in &all {
+                let (file, bytes) = (chunk(*name), BLOCK_BYTES as u32);
+                let read = disk.one(DiskOp::Read { id: DiskOpId(3), file, offset: 0, bytes });
+                let held = DiskOutcome::Read(Blob::from(vec![7; BLOCK_BYTES]));
+                let expected = if chunks.contains(name) { held } else { DiskOutcome::Missing };
+                assert!(read == expected, "{name:?} after {last} went");
+            }
+        }
+    });
+}
+
+#[test]
 fn a_start_removes_files_that_were_never_finished() {
     for backend in granted() {
         let folder = tempfile::tempdir().unwrap();

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use chronon_core::engine::FileId;
+use chronon_core::types::GroupId;
 use rustix::fs::OFlags;
 
 use super::{ARCHIVE, DataDirectory, UNFINISHED, open_direct, sync_directory};
@@ -36,11 +38,8 @@ impl DataDirectory {
     /// that is to be empty is cut where it lies: on a full disk there is no space for another one, however short.
     pub(in crate::server) fn allocate(&self, file: FileId, bytes: u64, pace: Pace) -> io::Result<()> {
         let path = self.path_of(file);
-        if let (0, FileId::Archive { .. }) = (bytes, file) {
-            return match self.retire_chunk(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                Ok(()) | Err(_) => Ok(()),
-            };
+        if let (0, FileId::Archive { group, number }) = (bytes, file) {
+            return self.remove_chunks(group, number);
         }
         if bytes == 0 {
             return match OpenOptions::new().write(true).open(&path) {
@@ -119,6 +118,24 @@ impl DataDirectory {
         }
     }
 
+    /// Removes the chunks of `group` up to `last`. The folder may hold very many: it is read only where they are not a few behind
+    /// those that went before.
+    fn remove_chunks(&self, group: GroupId, last: u64) -> io::Result<()> {
+        let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+        let numbers = match removed.get(&group) {
+            Some(before) if last.saturating_sub(*before) <= UNLISTED_CHUNKS_MAX => (*before..=last).collect(),
+            _ => self.listed_chunks(group)?,
+        };
+        for number in numbers.into_iter().filter(|number| *number <= last) {
+            match self.retire_chunk(&self.path_of(FileId::Archive { group, number })) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        removed.entry(group).and_modify(|before| *before = last.max(*before)).or_insert(last);
+        Ok(())
+    }
+
     /// Removes a chunk. A later one may use its blocks, and makes this durable with its own name. Should the power
     /// fail before, it is let go of once more.
     fn retire_chunk(&self, path: &Path) -> io::Result<()> {
@@ -168,6 +185,8 @@ fn write_whole<'a>(
     Ok(file)
 }
 
+/// So many chunks are removed by their names, whether or not they are there.
+const UNLISTED_CHUNKS_MAX: u64 = 256;
 /// Chunks that are kept no more wait for others to take their blocks, this many: they go in bunches, and to give one back to the
 /// device takes as long as to write it.
 const SPARE_CHUNKS: u64 = 16;

@@ -24,7 +24,7 @@ pub(in crate::engine) struct Lengths {
 }
 
 /// Chunks that go when one comes: so an archive that was overlong grows shorter.
-pub(in crate::engine) const DROPPED_FOR_EACH: u64 = 2;
+const DROPPED_FOR_EACH: u64 = 2;
 
 impl Lengths {
     /// From here on the application needs the log of `group`; `None` when it needs nothing of it.

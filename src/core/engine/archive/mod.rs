@@ -25,8 +25,8 @@ pub use chunk::{At, ChunkName, Sealed, Sought, archived_bytes};
 pub(in crate::engine) use chunk::{ChunkHead, HEAD_BYTES, open};
 pub(in crate::engine) use inspection::inspect_archive;
 pub use inspection::{InspectedChunk, InspectedRun};
+pub(in crate::engine) use length::Lengths;
 pub use length::Overlong;
-pub(in crate::engine) use length::{DROPPED_FOR_EACH, Lengths};
 pub use lookup::Found;
 use lookup::Lookup;
 use writes::{ChunkWrites, WritingChunk};
@@ -107,6 +107,11 @@ impl ArchiveMeta {
     /// Whether a node could have written it.
     pub(in crate::engine) fn is_sound(&self) -> bool {
         self.newest.is_sound() && (1..=self.newest.number).contains(&self.first)
+    }
+
+    /// The newest chunk that is kept no more: with its file those of all older ones go.
+    pub(in crate::engine) fn last_dropped(&self) -> Option<FileId> {
+        (self.first > 1).then(|| archive_file(self.group, self.first - 1))
     }
 
     fn has(&self, number: u64) -> bool {

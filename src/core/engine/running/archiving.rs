@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Running;
 use super::changes::Changes;
 use crate::engine::EngineConfig;
-use crate::engine::archive::{ArchiveMeta, At, Overlong, Sealed, Sought, archive_file, meta_of, reaches};
+use crate::engine::archive::{ArchiveMeta, At, Overlong, Sealed, Sought, meta_of, reaches};
 use crate::engine::disk::{DiskOpId, DiskOut};
 use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest_store::ManifestStore;
@@ -18,13 +18,13 @@ const HURRIED_CHUNKS_AHEAD_MAX: u64 = 16;
 const HURRIED_FLUSHES: u64 = 4;
 
 /// The archive is in a hurry while the journal has long segments: its chunks go to the disk several at once then, which makes them
-/// durable together, and a manifest names many. It is told by the manifest, so that a start knows it too.
+/// durable together, and a manifest names many.
 fn is_hurried(config: &EngineConfig, manifest: &ManifestBody) -> bool {
     manifest.segments.iter().any(|meta| meta.bytes > config.segment_bytes)
 }
 
 /// Chunks that the version behind `manifest` may have more.
-pub(super) fn chunks_ahead_max(config: &EngineConfig, manifest: &ManifestBody) -> u64 {
+fn chunks_ahead_max(config: &EngineConfig, manifest: &ManifestBody) -> u64 {
     if is_hurried(config, manifest) { HURRIED_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX }
 }
 
@@ -105,7 +105,7 @@ impl Running {
         let first = self.archive.first_behind_rotten(&meta, number);
         if (meta.first + 1..=meta.newest.number).contains(&first) {
             marks.hit(Mark::RottenChunkLetGo);
-            self.pending.dropped.push((group, meta.first..first));
+            self.pending.shortened.insert(group);
             self.pending.archives.insert(group, ArchiveMeta { first, ..meta });
         }
     }
@@ -166,7 +166,6 @@ impl Running {
     ) {
         let Some(Archiving { chunks_max, .. }) = self.archiving(group) else { return };
         let before = self.coming_meta(group).copied();
-        self.space.keep(archive_file(group, before.map_or(1, |meta| meta.newest.number + 1)));
         self.archive.seal((group, before.as_ref(), chunks_max), entries, id, out);
     }
 
@@ -228,9 +227,8 @@ impl Running {
 
     /// A chunk more is durable: the next manifest names it, and not those that it takes the place of.
     fn chunk_sealed(&mut self, meta: ArchiveMeta) {
-        if let Some(before) = self.archive_meta(meta.group) {
-            let kept_no_more = before.first..meta.first.min(before.newest.number + 1);
-            self.pending.dropped.push((meta.group, kept_no_more));
+        if self.archive_meta(meta.group).is_some_and(|before| before.first < meta.first) {
+            self.pending.shortened.insert(meta.group);
         }
         self.pending.archives.insert(meta.group, meta);
         self.pending.chunks += 1;
@@ -239,11 +237,10 @@ impl Running {
     /// A manifest with these changes is in force.
     pub(super) fn archives_installed(&mut self, changes: &Changes, marks: &mut dyn Marks) {
         changes.archives.values().for_each(|meta| self.archive.installed(meta));
-        for (group, numbers) in &changes.dropped {
-            for number in numbers.clone() {
-                marks.hit(Mark::ChunkDropped);
-                self.space.let_go(archive_file(*group, number));
-            }
+        let shortened = changes.archives.values().filter(|meta| changes.shortened.contains(&meta.group));
+        for file in shortened.filter_map(ArchiveMeta::last_dropped) {
+            marks.hit(Mark::ChunkDropped);
+            self.space.let_go(file);
         }
     }
 }

@@ -1,8 +1,7 @@
 //! What the next manifest will say that the one before does not.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::ops::Range;
 
 use crate::engine::archive::ArchiveMeta;
 use crate::engine::boots::Amnesia;
@@ -23,8 +22,8 @@ pub(super) struct Changes {
     pub archives: BTreeMap<GroupId, ArchiveMeta>,
     /// How many chunks.
     pub chunks: u64,
-    /// Chunks that are kept no more then.
-    pub dropped: Vec<(GroupId, Range<u64>)>,
+    /// Those that begin with a later chunk than before.
+    pub shortened: BTreeSet<GroupId>,
     /// The oldest segments, which go.
     pub freed: Vec<SegmentMeta>,
     /// A copy of the manifest rotted: the next version writes every copy again.

@@ -9,11 +9,11 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
-use archiving::{chunks_ahead_max, durable_archive};
+use archiving::durable_archive;
 use changes::Changes;
 use segments::MakingSpare;
 
-use crate::engine::archive::{ArchiveMeta, ArchiveStore, DROPPED_FOR_EACH, archive_file};
+use crate::engine::archive::{ArchiveMeta, ArchiveStore};
 use crate::engine::boots::{Amnesia, Witnessed};
 use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::engine::journal::Journal;
@@ -76,12 +76,13 @@ impl Running {
             // A process may have died before it gave back what the manifest had let go of.
             space.let_go(FileId::Reserve);
         }
-        // So many chunks two versions of a manifest let go of at most, unless chunks were skipped.
-        let dropped_at_once = 2 * chunks_ahead_max(&config, manifest.body()) * DROPPED_FOR_EACH;
-        for ArchiveMeta { group, first, .. } in &manifest.body().archives {
-            let dropped_last = first.saturating_sub(dropped_at_once).max(1)..*first;
-            dropped_last.for_each(|number| space.let_go(archive_file(*group, number)));
-        }
+        // Nor may it have removed the chunks that are kept no more, however many these were.
+        manifest
+            .body()
+            .archives
+            .iter()
+            .filter_map(ArchiveMeta::last_dropped)
+            .for_each(|file| space.let_go(file));
         Self {
             witnessed: manifest.body().all_witnessed(),
             witnessed_written_at: Monotonic::default(),

@@ -96,6 +96,15 @@ impl Bench {
         self.engine.rotten_chunk_behind((GROUP, 0))
     }
 
+    /// The chunks whose files take space.
+    fn stored_chunks(&self) -> Vec<u64> {
+        let stored = self.disk.0.iter().filter_map(|(file, bytes)| match file {
+            FileId::Archive { number, .. } if !bytes.is_empty() => Some(*number),
+            _ => None,
+        });
+        stored.collect()
+    }
+
     /// A bit of a chunk is another one on the disk.
     fn rot_chunk(&mut self, number: u64, at: usize) {
         self.disk.0.get_mut(&archive_file(GROUP, number)).expect("it is there")[at] ^= 1;
@@ -155,8 +164,7 @@ fn only_so_many_chunks_are_kept() {
     bench.seal(&chunks);
     let newest = u64_of(chunks.len());
     assert_eq!(bench.engine.first_chunk(GROUP), Some(newest - 2));
-    let length = |number| bench.disk.0[&archive_file(GROUP, number)].len();
-    assert!((1..newest - 2).all(|number| length(number) == 0), "older ones take no space");
+    assert_eq!(bench.stored_chunks(), [newest - 2, newest - 1, newest], "older ones take no space");
     assert_eq!(bench.look_up(At::Op(Op::new(1))), Found::Gone);
     let first_kept = chunks[chunks.len() - 3][0].0.op();
     let kept = &log[usize_of(first_kept.get()) - 1];
@@ -284,10 +292,24 @@ fn chunks_that_no_manifest_came_to_name_are_dropped_as_well() {
     bench.drain(held).expect("the disk is perfect");
     bench.act(|engine, out| engine.keep_space(Monotonic::default(), out)).expect("the disk is perfect");
     bench.seal(&chunks[4..]);
+    assert_eq!(bench.stored_chunks(), [u64_of(chunks.len())], "only the newest is kept");
+}
+
+#[test]
+fn a_start_removes_a_whole_archive_that_was_skipped_right_before_a_crash() {
+    let chunks = chunks(&log(200));
     let newest = u64_of(chunks.len());
-    let length = |number| bench.disk.0[&archive_file(GROUP, number)].len();
-    assert!((1..newest).all(|number| length(number) == 0), "only the newest is kept");
-    assert!(length(newest) > 0);
+    let mut peer = bench(archiving(1));
+    peer.seal(&chunks);
+    let mut bench = bench(archiving(1000));
+    bench.seal(&chunks[..20]);
+    let before = bench.disk.clone();
+    assert!(bench.take_file(&peer.file(newest), true));
+    // The manifest is in force, and none of the old files has gone.
+    bench.disk.0.extend(before.0.into_iter().filter(|(file, _)| matches!(file, FileId::Archive { .. })));
+    bench = self::bench(bench.disk);
+    bench.act(|engine, out| engine.keep_space(Monotonic::default(), out)).expect("the disk is perfect");
+    assert_eq!(bench.stored_chunks(), [newest]);
 }
 
 /// An engine with a long segment, and the writes of these chunks, none of which the disk has seen.
