@@ -117,6 +117,8 @@ struct Running<A: ChrApplication> {
     writing: Option<WritingSnapshot<A>>,
     /// The snapshot that is being fetched.
     transfer: Option<Transfer>,
+    /// Whose snapshot was begun last, while groups take turns because one gave way.
+    turn: Option<GroupId>,
     /// The chunk of an archive that is being fetched, and how many were.
     fetch: Option<ChunkFetch>,
     fetches: usize,
