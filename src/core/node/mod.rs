@@ -118,7 +118,7 @@ struct Running<A: ChrApplication> {
     /// The snapshot that is being fetched.
     transfer: Option<Transfer>,
     /// Whose snapshot was begun last, while groups take turns because one gave way.
-    turn: Option<GroupId>,
+    last_in_round: Option<GroupId>,
     /// The chunk of an archive that is being fetched, and how many were.
     fetch: Option<ChunkFetch>,
     fetches: usize,

@@ -57,7 +57,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             waiting,
             writing: None,
             transfer: None,
-            turn: None,
+            last_in_round: None,
             fetch: None,
             fetches: 0,
             chunk_senders: BTreeMap::new(),

@@ -196,11 +196,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let coming = self.engine.incoming(0).map(|(group, name, _)| (group, name.op, None));
         let coming = coming.filter(|(group, op, _)| running.lacks(*group, *op));
         // A round of turns goes on to its end: to begin anew would make each group wait for all that gave way once more.
-        let last = running.turn.take();
+        let last = running.last_in_round.take();
         let later = running.wanted().filter(|(group, ..)| last.is_some_and(|last| *group > last));
         let next = next.or_else(|| later.min_by_key(|(group, ..)| *group));
         let Some((id, at_least, first)) = next.or(coming).or_else(|| running.wanted().next()) else { return };
-        running.turn = next.map(|(group, ..)| group);
+        running.last_in_round = next.map(|(group, ..)| group);
         let mut peers = running.peers(id, me);
         // Who joins may hear of it from a member that it does not know as one yet.
         peers.extend(first.filter(|first| !peers.contains(first)));
