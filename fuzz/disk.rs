@@ -182,9 +182,9 @@ fn run(files: &mut Files, op: DiskOp) -> DiskDone {
         }
         DiskOp::Write { file, offset, data, .. } => {
             let found = files.get_mut(&file);
-            match found.and_then(|file| file.get_mut(place(offset, data.as_slice().len()))) {
+            match found.and_then(|file| file.get_mut(place(offset, data.bytes()))) {
                 Some(room) => {
-                    room.copy_from_slice(data.as_slice());
+                    room.copy_from_slice(&data.joined());
                     DiskOutcome::Done
                 }
                 None => DiskOutcome::Failed,

@@ -260,7 +260,10 @@ impl WorldConfig {
             (1..=group_count).map(|group| draw_group(&mut draw, cluster, group, nodes, kinds)).collect();
         let faults_ns = draw.between(60 * SECOND, 75 * SECOND);
         let (count, clients) = draw_clients(&mut draw, group_count, faults_ns);
-        let (mut engine, limits) = (draw_engine(&mut draw), draw_limits(&mut draw));
+        let (mut engine, mut limits) = (draw_engine(&mut draw), draw_limits(&mut draw));
+        if randomness.draw(Purpose::Config, 0, &[LENGTH]).below(4) == 0 {
+            (limits.command_bytes_max, limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+        }
         draw_snapshots(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[SNAPSHOTS]));
         draw_hurry(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[HURRY]));
         // Some journals write as little at once as the bounds allow, so that one step's records take several flushes.
@@ -625,6 +628,10 @@ const SURVIVAL: u64 = 11;
 const REPLACEMENT: u64 = 14;
 /// Keys how often the scrub reads everything, and how fast.
 const SCRUB: u64 = 12;
+/// Keys how long commands may be.
+const LENGTH: u64 = 18;
+/// Where commands may be so long, some payloads are written from where they lie.
+pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
 /// Keys which group is of the rare kind.
 const RARE_KIND: u64 = 16;
 

@@ -18,8 +18,8 @@ pub(crate) struct Flush {
     pub head: usize,
     /// Length of head and body: what lies behind them is padding, without which it is as whole.
     pub meant: usize,
-    /// Zeros between the first copies of records and the second ones: they say nothing either.
-    pub between: Range<usize>,
+    /// Zeros before long payloads and before the second copies of records, in their order: they say nothing either.
+    pub between: Vec<Range<usize>>,
     pub number: u64,
     pub hash: Hash,
     pub previous: Hash,
@@ -114,8 +114,9 @@ impl Proven {
 impl Flush {
     /// Whether `found` says all that this flush does, which was written as `data`.
     pub(crate) fn is_in(&self, found: &[u8], data: &[u8]) -> bool {
-        let said = [0..self.between.start, self.between.end..self.meant];
-        said.into_iter().all(|part| found[part.clone()] == data[part])
+        let starts = std::iter::once(0).chain(self.between.iter().map(|zeros| zeros.end));
+        let ends = self.between.iter().map(|zeros| zeros.start).chain([self.meant]);
+        starts.zip(ends).all(|(start, end)| found[start..end] == data[start..end])
     }
 }
 
@@ -163,7 +164,7 @@ pub(crate) fn read(data: &Bytes, offset: u64, proven: &mut Proven) -> Result<Opt
         generation,
         head: head_bytes,
         meant: head_bytes + body_bytes,
-        between: 0..0,
+        between: Vec::new(),
         number: head.u64(56)?,
         hash,
         previous: head.hash(64)?,
@@ -178,7 +179,7 @@ pub(crate) fn read(data: &Bytes, offset: u64, proven: &mut Proven) -> Result<Opt
             return Err(format!("there is something between its records, before byte {begins}"));
         }
         if said_to < begins {
-            flush.between = said_to..begins;
+            flush.between.push(said_to..begins);
         }
         said_to = begins + head.usize(line + 20)?;
         flush.records.extend(record);

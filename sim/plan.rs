@@ -517,7 +517,7 @@ impl fmt::Display for Links<'_> {
 #[cfg(test)]
 mod tests {
     use chronon_core::engine::{DiskOp, DiskOpId, FileId};
-    use chronon_core::types::{Blob, GroupId};
+    use chronon_core::types::GroupId;
 
     use super::Aim;
 
@@ -526,7 +526,7 @@ mod tests {
         let id = DiskOpId(1);
         let chunk = FileId::Archive { group: GroupId::new(1), number: 3 };
         let ops = [FileId::Manifest, FileId::Snapshot(3), FileId::Segment(3), chunk].map(|file| {
-            let data = Blob::default();
+            let data = Vec::new().into();
             DiskOp::Write { id, file, offset: 0, data }
         });
         let taken = |aim: Aim| ops.each_ref().map(|op| aim.takes(op));

@@ -380,7 +380,7 @@ impl Part {
                 self.words([16 | place(file), id.0, data.len() as u64, bytes_word(without_zeros(data))]);
             }
             DiskOp::Write { id, file, offset, data } => {
-                self.written([place(file), id.0, *offset], data.as_slice());
+                self.written([place(file), id.0, *offset], &data.joined());
             }
             DiskOp::Barrier { id } => self.words([11, id.0]),
             DiskOp::Read { id, file, offset, bytes } => {

@@ -49,7 +49,7 @@ use chronon_core::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
 
-use crate::config::WorldConfig;
+use crate::config::{LONG_COMMAND_BYTES, WorldConfig};
 use crate::random::Draw;
 use crate::sink::REFUSES;
 use events::EventClients;
@@ -160,6 +160,8 @@ pub struct BuiltinWorkload {
     /// Letters that were accepted.
     letters: BTreeMap<GroupId, Vec<SideEffectId>>,
     events: EventClients,
+    /// Whether commands may be so long that a journal does not copy them.
+    has_long_values: bool,
 }
 
 impl Workload<Builtin> for BuiltinWorkload {
@@ -169,6 +171,7 @@ impl Workload<Builtin> for BuiltinWorkload {
 
     fn begin(&mut self, config: &WorldConfig) {
         self.events.begin(config.events);
+        self.has_long_values = config.limits.command_bytes_max >= LONG_COMMAND_BYTES;
     }
 
     fn command(&mut self, group: &GroupInit, asking: Asking, draw: &mut Draw) -> Bytes {
@@ -255,7 +258,8 @@ impl BuiltinWorkload {
         // A unique value tells which write a read saw; some are long, so that flushes differ in size.
         let mut value = asking.unique().to_le_bytes().to_vec();
         if draw.below(8) == 0 {
-            value.resize(draw.between(8, VALUE_BYTES_MAX) as usize, 0xa5);
+            let most = if self.has_long_values { LONG_VALUE_BYTES_MAX } else { VALUE_BYTES_MAX };
+            value.resize(draw.between(8, most) as usize, 0xa5);
         }
         let value = Blob::from(value);
         match choice {
@@ -411,6 +415,7 @@ const ACCOUNTS: u64 = 6;
 const PAID_IN: u64 = 1000;
 const REGISTERS: u64 = 3;
 const VALUE_BYTES_MAX: u64 = 900;
+const LONG_VALUE_BYTES_MAX: u64 = LONG_COMMAND_BYTES as u64 - 124;
 
 #[cfg(test)]
 mod tests {

@@ -81,7 +81,7 @@ impl SimDisk {
         }
         for op in self.flying.iter().map(|flying| &flying.op) {
             match op {
-                DiskOp::Write { file, offset, data, .. } => left.may_write(*file, *offset, &data.0),
+                DiskOp::Write { file, offset, data, .. } => left.may_write(*file, *offset, &data.joined()),
                 DiskOp::Allocate { file, bytes, .. } => {
                     left.choices.push(Choice::Allocation { file: *file, bytes: *bytes });
                 }
@@ -123,7 +123,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use chronon_core::engine::{BLOCK_BYTES, DiskOp, DiskOpId, FileId};
-    use chronon_core::types::Blob;
 
     use super::SimDisk;
     use crate::disk::DiskModel;
@@ -134,12 +133,7 @@ mod tests {
 
     fn write(id: u64, block: u64, fills: &[u8]) -> DiskOp {
         let data = fills.iter().flat_map(|fill| [*fill; BLOCK_BYTES]).collect::<Vec<u8>>();
-        DiskOp::Write {
-            id: DiskOpId(id),
-            file: FILE,
-            offset: block * BLOCK_BYTES as u64,
-            data: Blob::from(data),
-        }
+        DiskOp::Write { id: DiskOpId(id), file: FILE, offset: block * BLOCK_BYTES as u64, data: data.into() }
     }
 
     /// A disk with a file of three blocks, on which these were written and not covered; the last one is in flight.

@@ -157,7 +157,7 @@ impl SimDisk {
         for Flying { op, .. } in &self.flying {
             match op {
                 DiskOp::Write { file, offset, data: written, .. } => {
-                    (1, file_words(*file), offset, data(written)).hash(hasher);
+                    (1, file_words(*file), offset, data(&Blob(written.joined()))).hash(hasher);
                 }
                 DiskOp::Put { file, data: put, .. } => (2, file_words(*file), data(put)).hash(hasher),
                 DiskOp::Allocate { file, bytes, .. } => (3, file_words(*file), bytes).hash(hasher),
@@ -175,7 +175,7 @@ impl SimDisk {
         let mut draw = self.randomness.draw(Purpose::DiskLatency, self.entity, &[self.serial]);
         let due = match &op {
             DiskOp::Write { data, .. } => {
-                now.after(draw.tailed(self.model.write_ns) + transfer_ns(data.as_slice().len()))
+                now.after(draw.tailed(self.model.write_ns) + transfer_ns(data.bytes()))
             }
             DiskOp::Read { bytes, .. } => {
                 now.after(draw.tailed(self.model.read_ns) + transfer_ns(*bytes as usize))
@@ -195,7 +195,7 @@ impl SimDisk {
         };
         // The device finds other blocks for those that it cannot read as soon as they are to be written, torn or not.
         if let DiskOp::Write { file, offset, data, .. } = &op {
-            let written = blocks(*offset, data.as_slice().len());
+            let written = blocks(*offset, data.bytes());
             self.unreadable.retain(|(other, block)| other != file || !written.contains(block));
         }
         self.flying.push(Flying { serial: self.serial, due, op });
@@ -215,8 +215,8 @@ impl SimDisk {
         let mut draw = self.randomness.draw(Purpose::DiskCrash, self.entity, &[serial, FAILURE]);
         match op {
             DiskOp::Write { file, offset, data, .. } => {
-                if draw.coin() && self.durable.takes(file, offset, data.as_slice().len()) {
-                    self.unbarriered.push(Write { serial, file, offset, data });
+                if draw.coin() && self.durable.takes(file, offset, data.bytes()) {
+                    self.unbarriered.push(Write { serial, file, offset, data: Blob(data.joined()) });
                 }
             }
             DiskOp::Barrier { .. } => self.unbarriered.retain(|write| write.serial > serial || draw.coin()),
@@ -248,8 +248,8 @@ impl SimDisk {
                 DiskOutcome::Missing
             }
             DiskOp::Write { file, offset, data, .. } => {
-                if self.durable.takes(file, offset, data.as_slice().len()) {
-                    self.unbarriered.push(Write { serial, file, offset, data });
+                if self.durable.takes(file, offset, data.bytes()) {
+                    self.unbarriered.push(Write { serial, file, offset, data: Blob(data.joined()) });
                     DiskOutcome::Done
                 } else {
                     DiskOutcome::Failed
@@ -347,7 +347,7 @@ impl SimDisk {
         for Flying { serial, op, .. } in flying {
             match op {
                 DiskOp::Write { file, offset, data, .. } => {
-                    writes.push(Write { serial, file, offset, data });
+                    writes.push(Write { serial, file, offset, data: Blob(data.joined()) });
                 }
                 DiskOp::Allocate { file, bytes, .. } => self.leave_allocation(serial, file, bytes),
                 DiskOp::Put { file, data, .. } => {

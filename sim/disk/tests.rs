@@ -22,7 +22,7 @@ fn run(disk: &mut SimDisk, op: DiskOp) -> DiskOutcome {
 }
 
 fn write(id: u64, block: usize, byte: u8, blocks: usize) -> DiskOp {
-    let data = Blob::from(vec![byte; blocks * BLOCK]);
+    let data = vec![byte; blocks * BLOCK].into();
     DiskOp::Write { id: DiskOpId(id), file: FILE, offset: (block * BLOCK) as u64, data }
 }
 

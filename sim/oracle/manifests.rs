@@ -39,9 +39,10 @@ impl Oracle for ManifestFresh {
                 (disk.written, disk.is_starting) = (None, true);
             }
             Observed::DiskSubmitted { node, op: DiskOp::Write { file: FileId::Manifest, data, .. } } => {
+                let data = Blob(data.joined());
                 let Some(sequence) = journal::manifest_sequence(data.as_slice()) else { return };
                 let disk = self.disks.entry(*node).or_default();
-                disk.written = Some((sequence, data.clone()));
+                disk.written = Some((sequence, data));
                 if !std::mem::take(&mut disk.is_starting) {
                     if sequence == disk.durable {
                         disk.durable = disk.before;

@@ -81,7 +81,7 @@ pub(super) fn real_writes() -> Vec<(u64, Bytes)> {
 
 fn run(disk: &mut SimDisk, op: DiskOp, writes: &mut Vec<(u64, Bytes)>) -> DiskDone {
     if let DiskOp::Write { file: FILE, offset, data, .. } = &op {
-        writes.push((*offset, data.0.clone()));
+        writes.push((*offset, data.joined()));
     }
     let id = op.id();
     disk.submit(WorldTime::ZERO, op);
@@ -140,7 +140,7 @@ fn a_flush_is_there_whatever_became_of_the_bytes_between_its_copies() {
     for place in (0..data.len()).step_by(7) {
         let mut found = data.to_vec();
         found[place] ^= 0x10;
-        let says_nothing = flush.between.contains(&place) || place >= flush.meant;
+        let says_nothing = flush.between.iter().any(|zeros| zeros.contains(&place)) || place >= flush.meant;
         assert_eq!(flush.is_in(&found, &data), says_nothing, "byte {place}");
     }
 }
@@ -157,7 +157,7 @@ struct Fed {
 impl Fed {
     fn write(&mut self, offset: u64, data: &Bytes) {
         self.ids += 1;
-        let op = DiskOp::Write { id: DiskOpId(self.ids), file: FILE, offset, data: Blob(data.clone()) };
+        let op = DiskOp::Write { id: DiskOpId(self.ids), file: FILE, offset, data: data.clone().into() };
         self.shadow.submit(&op, &mut self.proven, &mut self.broken);
     }
 
@@ -180,8 +180,17 @@ impl Fed {
     fn fold(&mut self, records: Vec<Record>) {
         let (hash, previous) = (Hash::ZERO, Hash::ZERO);
         let (generation, number, barrier) = (1, 1, 0);
-        let flush =
-            Flush { generation, head: 0, meant: 0, between: 0..0, number, hash, previous, barrier, records };
+        let flush = Flush {
+            generation,
+            head: 0,
+            meant: 0,
+            between: Vec::new(),
+            number,
+            hash,
+            previous,
+            barrier,
+            records,
+        };
         self.shadow.fold(&flush, &mut self.broken, &mut |_| ());
     }
 
@@ -218,7 +227,7 @@ fn after_a_crash_only_what_survived_whole_and_in_order_is_durable() {
         for (index, (offset, data)) in writes.iter().take(3).enumerate() {
             fed.write(*offset, data);
             if kept.contains(&index) {
-                put(&|id| DiskOp::Write { id, file: FILE, offset: *offset, data: Blob(data.clone()) });
+                put(&|id| DiskOp::Write { id, file: FILE, offset: *offset, data: data.clone().into() });
             }
         }
         put(&|id| DiskOp::Barrier { id });

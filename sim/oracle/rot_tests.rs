@@ -33,7 +33,7 @@ fn written() -> (Replication, Vec<(u64, Bytes)>) {
     let mut ids = (1..).map(DiskOpId);
     for (offset, data) in &writes {
         let id = ids.next().expect("there are more");
-        let op = DiskOp::Write { id, file: FILE, offset: *offset, data: Blob(data.clone()) };
+        let op = DiskOp::Write { id, file: FILE, offset: *offset, data: data.clone().into() };
         see(&mut oracle, &Observed::DiskSubmitted { node: NODE, op: &op });
         let id = ids.next().expect("there are more");
         see(&mut oracle, &Observed::DiskSubmitted { node: NODE, op: &DiskOp::Barrier { id } });
@@ -188,7 +188,7 @@ fn who_reads_rot_twice_and_does_not_write_it_again_is_told() {
             see(&mut oracle, &Observed::DiskCompleted { node: NODE, done: &done });
         }
         if writes_again {
-            let op = DiskOp::Write { id: DiskOpId(9), file: FILE, offset, data: Blob(flush.clone()) };
+            let op = DiskOp::Write { id: DiskOpId(9), file: FILE, offset, data: flush.clone().into() };
             see(&mut oracle, &Observed::DiskSubmitted { node: NODE, op: &op });
         }
         let mut found = Vec::new();

@@ -76,7 +76,9 @@ impl Disk {
                 self.reads.insert(*id, (*file, *offset..offset + u64::from(*bytes)));
             }
             DiskOp::Write { file: FileId::Segment(_), offset, data, .. } if !self.rotten.is_empty() => {
-                let Ok(Some(flush)) = journal::read(&data.0, *offset, &mut Proven::default()) else { return };
+                let Ok(Some(flush)) = journal::read(&data.joined(), *offset, &mut Proven::default()) else {
+                    return;
+                };
                 for record in flush.records {
                     let is_gone = |rotten: &Rotten| match &record.kind {
                         RecordKind::Entry(entry) => rotten.op == entry.op,

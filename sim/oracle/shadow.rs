@@ -276,7 +276,7 @@ impl DiskShadow {
             }
             DiskOp::Write { id, file: file @ FileId::Segment(_), offset, data } => {
                 self.writes.insert(*id);
-                return self.write(*file, *offset, &data.0, proven, broken);
+                return self.write(*file, *offset, &data.joined(), proven, broken);
             }
             DiskOp::Write { .. } | DiskOp::Read { .. } => {}
         }

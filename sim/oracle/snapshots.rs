@@ -39,8 +39,8 @@ impl Oracle for SnapshotAtomic {
                 self.starting.insert(*node, true);
             }
             Observed::DiskSubmitted { node, op: DiskOp::Write { file: FileId::Snapshot(_), data, .. } } => {
-                let named =
-                    journal::snapshot_named(data.as_slice()).zip(journal::snapshot_hash(data.as_slice()));
+                let data = data.joined();
+                let named = journal::snapshot_named(&data).zip(journal::snapshot_hash(&data));
                 let Some(((group, op), hash)) = named else { return };
                 let (known, by) = *self.written.entry((group, op)).or_insert((hash, *node));
                 self.written_again += u64::from(by != *node);

@@ -199,14 +199,13 @@ impl Band {
 #[cfg(test)]
 mod tests {
     use chronon_core::engine::{DiskOp, DiskOpId, FileId};
-    use chronon_core::types::Blob;
 
     use super::{Bands, Phase, What};
 
     const LANE: u32 = 2;
 
     fn write(id: u64) -> DiskOp {
-        DiskOp::Write { id: DiskOpId(id), file: FileId::Manifest, offset: 0, data: Blob::default() }
+        DiskOp::Write { id: DiskOpId(id), file: FileId::Manifest, offset: 0, data: Vec::new().into() }
     }
 
     fn barrier(id: u64) -> DiskOp {

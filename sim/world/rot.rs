@@ -211,14 +211,14 @@ impl<A: ChrApplication> Machine<A> {
     pub(super) fn note_overwritten(&mut self, op: &DiskOp) {
         match op {
             DiskOp::Write { file: FileId::Manifest, offset, data, .. } => {
-                let copies = offset / COPY_BYTES..(offset + data.as_slice().len() as u64) / COPY_BYTES;
+                let copies = offset / COPY_BYTES..(offset + data.bytes() as u64) / COPY_BYTES;
                 self.rotted_copies.retain(|copy| !copies.contains(copy));
             }
             DiskOp::Write { file: file @ FileId::Segment(_), offset: 0, data, .. }
-                if without_zeros(data.as_slice()).is_empty() =>
+                if without_zeros(&data.joined()).is_empty() =>
             {
                 let mut before = self.disk.durable().clone();
-                before.put(*file, 0, data.as_slice());
+                before.put(*file, 0, &data.joined());
                 self.before_reuse.insert(*file, before);
             }
             DiskOp::Allocate { file, .. } => {

@@ -1,7 +1,7 @@
 //! Memory that begins at a multiple of the block, as `O_DIRECT` demands.
 
 use bytes::Bytes;
-use chronon_core::engine::BLOCK_BYTES;
+use chronon_core::engine::{BLOCK_BYTES, Gather};
 
 /// A buffer of a fixed length that begins at a multiple of [`BLOCK_BYTES`].
 #[derive(Debug)]
@@ -36,6 +36,20 @@ impl AlignedBuffer {
 /// Whether a device takes these bytes where they lie.
 pub(crate) fn is_aligned(bytes: &[u8]) -> bool {
     bytes.as_ptr().addr().is_multiple_of(BLOCK_BYTES)
+}
+
+/// The same bytes, of several pieces each where a device takes it: one that lies otherwise is copied. The allocator of `chronon` begins
+/// every long payload at a block; another one may not.
+pub(crate) fn align_pieces(data: Gather) -> Gather {
+    let aligned = |piece: &Bytes| {
+        if is_aligned(piece) {
+            return piece.clone();
+        }
+        let mut copy = AlignedBuffer::new(piece.len());
+        copy.as_mut_slice().copy_from_slice(piece);
+        copy.into_bytes()
+    };
+    if data.whole().is_some() { data } else { data.pieces().map(aligned).collect() }
 }
 
 #[cfg(test)]

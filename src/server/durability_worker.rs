@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
+use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, Gather};
 use chronon_core::types::Blob;
 use rustix::io::Errno;
 
-use super::aligned::{AlignedBuffer, is_aligned};
+use super::aligned::{AlignedBuffer, align_pieces, is_aligned};
 use super::disk::{DataDirectory, Pace, Unfinished};
 use super::ring::Room;
 use super::wake::Wake;
@@ -63,7 +63,14 @@ struct Write {
     id: DiskOpId,
     file: FileId,
     offset: u64,
-    data: Blob,
+    data: Gather,
+}
+
+impl Write {
+    /// Its bytes, if a device does not take them from where they lie.
+    fn unaligned(&self) -> Option<&[u8]> {
+        self.data.whole().map(|bytes| &bytes[..]).filter(|bytes| !is_aligned(bytes))
+    }
 }
 
 impl DurabilityWorker {
@@ -101,7 +108,7 @@ impl DurabilityWorker {
     fn perform(&mut self, op: DiskOp) {
         match op {
             DiskOp::Write { id, file, offset, data } => {
-                let write = Write { id, file, offset, data };
+                let write = Write { id, file, offset, data: align_pieces(data) };
                 if !self.extends_run(&write) {
                     self.write_run();
                 }
@@ -172,10 +179,9 @@ impl DurabilityWorker {
     /// Whether `write` goes on where the run ends. A run without writes is extended by anything.
     fn extends_run(&self, write: &Write) -> bool {
         let Some(last) = writes(&self.run).next_back() else { return true };
-        let bytes: usize = writes(&self.run).chain([write]).map(|write| write.data.as_slice().len()).sum();
-        let goes_on =
-            last.file == write.file && last.offset + last.data.as_slice().len() as u64 == write.offset;
-        let lies_well = is_aligned(last.data.as_slice()) && is_aligned(write.data.as_slice());
+        let bytes: usize = writes(&self.run).chain([write]).map(|write| write.data.bytes()).sum();
+        let goes_on = last.file == write.file && last.offset + last.data.bytes() as u64 == write.offset;
+        let lies_well = last.unaligned().is_none() && write.unaligned().is_none();
         goes_on && lies_well && self.run.len() < RUN_MAX && bytes <= RUN_BYTES_MAX
     }
 
@@ -327,10 +333,16 @@ fn writes(run: &[Pending]) -> impl DoubleEndedIterator<Item = &Write> {
 /// Writes the run: from where its writes lie, or, of a single one that a device does not take from there, a copy.
 fn write(file: &File, run: &[Pending], buffer: &mut Option<AlignedBuffer>) -> io::Result<()> {
     let Some(first) = writes(run).next() else { return Ok(()) };
-    if !is_aligned(first.data.as_slice()) {
-        return write_copied(file, first, buffer.get_or_insert_with(|| AlignedBuffer::new(COPY_BYTES)));
+    if let Some(bytes) = first.unaligned() {
+        return write_copied(
+            file,
+            first.offset,
+            bytes,
+            buffer.get_or_insert_with(|| AlignedBuffer::new(COPY_BYTES)),
+        );
     }
-    let mut pieces: Vec<_> = writes(run).map(|write| IoSlice::new(write.data.as_slice())).collect();
+    let mut pieces: Vec<_> =
+        writes(run).flat_map(|write| write.data.pieces()).map(|piece| IoSlice::new(piece)).collect();
     let (mut left, mut offset) = (&mut pieces[..], first.offset);
     while !left.is_empty() {
         match rustix::io::pwritev(file, left, offset) {
@@ -346,9 +358,8 @@ fn write(file: &File, run: &[Pending], buffer: &mut Option<AlignedBuffer>) -> io
     Ok(())
 }
 
-fn write_copied(file: &File, write: &Write, buffer: &mut AlignedBuffer) -> io::Result<()> {
-    let mut offset = write.offset;
-    for piece in write.data.as_slice().chunks(COPY_BYTES) {
+fn write_copied(file: &File, mut offset: u64, bytes: &[u8], buffer: &mut AlignedBuffer) -> io::Result<()> {
+    for piece in bytes.chunks(COPY_BYTES) {
         buffer.as_mut_slice()[..piece.len()].copy_from_slice(piece);
         file.write_all_at(&buffer.as_slice()[..piece.len()], offset)?;
         offset += piece.len() as u64;
@@ -389,5 +400,5 @@ const RUN_BYTES_MAX: usize = 32 << 20;
 const PUTS_MAX: usize = 16;
 /// Operations taken from the queue at once.
 const BATCH_OPERATIONS_MAX: usize = 64;
-/// Writes and barriers that wait together; far below what one system call takes.
+/// Writes and barriers that wait together.
 const RUN_MAX: usize = 128;

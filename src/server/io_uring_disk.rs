@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use bytes::Bytes;
-use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, VirtualDisk};
+use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, Gather, VirtualDisk};
 use chronon_core::types::Blob;
 
-use super::aligned::is_aligned;
+use super::aligned::{align_pieces, is_aligned};
 use super::disk::DataDirectory;
 use super::durability_worker::{
     DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, let_reader_go_on, outcome,
@@ -59,7 +59,7 @@ struct Write {
     id: DiskOpId,
     file: FileId,
     offset: u64,
-    data: Blob,
+    data: Gather,
     /// Bytes that were handed to the ring.
     handed: usize,
     /// Transfers of it that are on their way.
@@ -144,22 +144,21 @@ impl IoUringDisk {
     /// False when there was no room for all of it.
     fn hand_out_write(&mut self, number: u64) -> bool {
         let write = self.writes.get_mut(&number).expect("it was just looked at");
-        let data = write.data.as_slice();
+        let length = write.data.bytes();
         match self.files.slot(&mut self.ring, &self.directory, write.file, Direction::Write) {
             Err(error) => {
                 write.outcome = outcome(&self.directory, "write", write.file, Err(error));
-                write.handed = data.len();
+                write.handed = length;
             }
             Ok(file) => {
-                while write.handed < data.len() {
-                    let left = &data[write.handed..];
+                while write.handed < length {
                     if !self.ring.has_room() {
                         return false;
                     }
-                    let Some(memory) = self.buffers.hold(&write.data.0.slice(write.handed..)) else {
+                    let Some(memory) = self.buffers.hold(&write.data, write.handed) else {
                         return false;
                     };
-                    let bytes = left.len().min(memory.len());
+                    let bytes = (length - write.handed).min(memory.len());
                     let offset = write.offset + write.handed as u64;
                     self.ring.push(Transfer { token: number, file, offset, bytes, memory });
                     write.handed += bytes;
@@ -212,7 +211,7 @@ impl IoUringDisk {
     /// Answers a write if all of it is over.
     fn settle_write(&mut self, number: u64) {
         let write = &self.writes[&number];
-        if write.pieces > 0 || write.handed < write.data.as_slice().len() {
+        if write.pieces > 0 || write.handed < write.data.bytes() {
             return;
         }
         let Write { id, outcome, .. } = self.writes.remove(&number).expect("it was just looked at");
@@ -254,7 +253,7 @@ impl VirtualDisk for IoUringDisk {
                 self.last += 1;
                 self.queue.push_back(self.last);
                 let (handed, pieces, outcome) = (0, 0, DiskOutcome::Done);
-                let write = Write { id, file, offset, data, handed, pieces, outcome };
+                let write = Write { id, file, offset, data: align_pieces(data), handed, pieces, outcome };
                 self.writes.insert(self.last, write);
             }
             DiskOp::Read { bytes, .. } if bytes as usize >= LONG_READ_BYTES => self.reader.take(op),
@@ -378,8 +377,10 @@ struct Buffers {
 }
 
 impl Buffers {
-    /// Memory with the first of `data`, or with all of it; `None` while there is no buffer left.
-    fn hold(&mut self, data: &Bytes) -> Option<Memory> {
+    /// Memory with the next of `data` behind `handed` bytes, or with all the rest; `None` while there is no buffer left.
+    fn hold(&mut self, data: &Gather, handed: usize) -> Option<Memory> {
+        let Some(whole) = data.whole() else { return Some(Memory::gathered(data.clone())) };
+        let data = &whole.slice(handed..);
         if data.len() > BUFFER_BYTES && is_aligned(data) {
             self.lay_together(data);
             // To map it costs less than to copy it.
@@ -391,7 +392,7 @@ impl Buffers {
     }
 
     fn put_back(&mut self, memory: Memory) {
-        if !matches!(memory, Memory::Shared(_)) {
+        if matches!(memory, Memory::Registered(..) | Memory::Own(_)) {
             self.free.push(memory);
         }
     }

@@ -6,12 +6,12 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::mem::MaybeUninit;
+use std::mem::{MaybeUninit, offset_of};
 use std::os::fd::{AsRawFd, RawFd};
 use std::slice;
 
 use bytes::Bytes;
-use chronon_core::engine::BLOCK_BYTES;
+use chronon_core::engine::{BLOCK_BYTES, Gather};
 use io_uring::types::Fixed;
 use io_uring::{IoUring, Probe, opcode, squeue};
 use rustix::io::Errno;
@@ -32,9 +32,24 @@ pub(super) enum Memory {
     Own(AlignedBuffer),
     /// The same, and not the disk's alone.
     Shared(Bytes),
+    /// The same in several pieces, with the list of those that the kernel was last told of.
+    Gathered(Gather, Vec<Area>),
     /// To be read into, and mapped for one transfer.
     Room(Room),
 }
+
+/// An `iovec` that may go to another thread with the memory that it names.
+#[derive(Debug)]
+#[repr(C)]
+pub(super) struct Area {
+    address: usize,
+    bytes: usize,
+}
+
+const _: () = assert!(
+    size_of::<Area>() == size_of::<libc::iovec>()
+        && offset_of!(Area, bytes) == offset_of!(libc::iovec, iov_len)
+);
 
 /// Memory without contents, until the kernel has read something into it.
 #[derive(Debug)]
@@ -99,7 +114,8 @@ impl Ring {
             .build(TRANSFERS_MAX)?;
         let mut probe = Probe::new();
         ring.submitter().register_probe(&mut probe)?;
-        let needed = [opcode::Read::CODE, opcode::Write::CODE, opcode::WriteFixed::CODE];
+        let needed =
+            [opcode::Read::CODE, opcode::Write::CODE, opcode::WriteFixed::CODE, opcode::Writev::CODE];
         if !needed.into_iter().all(|code| probe.is_supported(code)) {
             return Err(io::ErrorKind::Unsupported.into());
         }
@@ -303,8 +319,22 @@ impl Flight {
             }
             Memory::Own(buffer) => write(&buffer.as_slice()[left]),
             Memory::Shared(data) => write(&data[left]),
+            Memory::Gathered(data, areas) => {
+                // What one call does not take follows as after any transfer of which a part arrived.
+                *areas = areas_behind(data, *moved).take(libc::UIO_MAXIOV as usize).collect();
+                opcode::Writev::new(file, areas.as_ptr().cast(), areas.len() as u32).offset(offset).build()
+            }
         }
     }
+}
+
+/// Where all but the first `skipped` bytes lie.
+fn areas_behind(data: &Gather, mut skipped: usize) -> impl Iterator<Item = Area> {
+    data.pieces().filter_map(move |piece| {
+        let left = &piece[skipped.min(piece.len())..];
+        skipped = skipped.saturating_sub(piece.len());
+        (!left.is_empty()).then(|| Area { address: left.as_ptr().expose_provenance(), bytes: left.len() })
+    })
 }
 
 impl Room {
@@ -356,6 +386,11 @@ impl AsRef<[u8]> for Room {
 }
 
 impl Memory {
+    /// Pieces of which each begins at a multiple of the block, to be written as a whole.
+    pub(super) fn gathered(data: Gather) -> Self {
+        Self::Gathered(data, Vec::new())
+    }
+
     /// Copies as much of `data` as it takes, if that is what it is for.
     pub(super) fn fill(&mut self, data: &[u8]) {
         if let Self::Registered(buffer, _) | Self::Own(buffer) = self {
@@ -369,6 +404,7 @@ impl Memory {
         match self {
             Self::Registered(buffer, _) | Self::Own(buffer) => buffer.as_slice().len(),
             Self::Shared(bytes) => bytes.len(),
+            Self::Gathered(data, _) => data.bytes(),
             Self::Room(room) => room.bytes,
         }
     }

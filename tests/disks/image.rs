@@ -40,7 +40,7 @@ impl VirtualDisk for ImageDisk {
                 DiskOutcome::Missing
             }
             DiskOp::Write { file, offset, data, .. } => {
-                write(&mut files, file, offset as usize, data.as_slice());
+                write(&mut files, file, offset as usize, &data.joined());
                 DiskOutcome::Done
             }
             DiskOp::Read { file, offset, bytes, .. } => {

@@ -45,9 +45,9 @@ impl Model {
     pub fn submit(&mut self, op: &DiskOp) {
         self.serial += 1;
         if let DiskOp::Write { file, offset, data, .. } = op {
-            let number = number_of(data);
+            let number = number_of(&Blob(data.joined()));
             let serial = self.serial;
-            for block in self.blocks(*file, *offset, data.as_slice().len()) {
+            for block in self.blocks(*file, *offset, data.bytes()) {
                 block.speculative.push((serial, number));
             }
         }

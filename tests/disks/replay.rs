@@ -14,8 +14,8 @@ use chronon::server::lone_engine::{GROUP, LoneEngine, identity};
 use chronon::server::sync_disk;
 use chronon::server::wake::Wake;
 use chronon_core::engine::{
-    Damage, DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId, ReadFile, RecoveredEntry,
-    RecoveredLog, inspect,
+    BLOCK_BYTES, Damage, DiskDone, DiskOp, DiskOpId, DiskOutcome, EngineConfig, FileId, ReadFile,
+    RecoveredEntry, RecoveredLog, inspect,
 };
 use chronon_core::types::{Archiving, EntryHeader, GroupId, Nanos, Op};
 use chronon_sim::random::{Draw, Purpose, Randomness};
@@ -70,7 +70,9 @@ fn write(backend: Backend, config: EngineConfig, path: &Path) -> (Log, Vec<Entry
         // First short flushes, one at a time: every subset of their sectors can be tried. Then longer ones that overlap.
         let (overlap, most, bytes_max) = if flush < FLUSHES / 2 { (false, 1, 2000) } else { (true, 3, 4000) };
         for _ in 0..1 + draw.below(most) {
-            let bytes = draw.below(bytes_max) as usize;
+            // Some are written from where they lie.
+            let bytes =
+                draw.below(bytes_max) as usize + if overlap && flush % 4 == 0 { 2 * BLOCK_BYTES } else { 0 };
             entries.push(lone.append(Bytes::from(vec![draw.below(256) as u8; bytes])).expect("it is open"));
         }
         lone.flush();
@@ -121,7 +123,7 @@ impl Moment {
                 match op {
                     DiskOp::Write { id, file, offset, data } => {
                         self.writing.insert(*id, self.submitted);
-                        self.uncovered.push((self.submitted, *file, *offset as usize, data.0.clone()));
+                        self.uncovered.push((self.submitted, *file, *offset as usize, data.joined()));
                     }
                     DiskOp::Barrier { id } => {
                         self.barriers.insert(*id, self.submitted);
@@ -315,7 +317,7 @@ fn holds(backend: Backend) {
         let Event::Submitted(DiskOp::Write { file: FileId::Segment(_), offset: 0, data, .. }) = event else {
             return false;
         };
-        data.as_slice().iter().all(|byte| *byte == 0)
+        data.joined().iter().all(|byte| *byte == 0)
     });
     assert!(recycled.count() > 0, "no segment was used again");
     let is_chunk =

@@ -59,7 +59,10 @@ impl Writer {
             0..55 => {
                 self.claim(file, from, blocks);
                 let offset = from * BLOCK_BYTES as u64;
-                let data = content(self.last + 1, blocks);
+                // Every other write comes in two pieces, if it has as many blocks.
+                let Blob(whole) = content(self.last + 1, blocks);
+                let cut = (self.last % 2 * blocks / 2) as usize * BLOCK_BYTES;
+                let data = [whole.slice(..cut), whole.slice(cut..)].into_iter().collect();
                 self.submit(|id| DiskOp::Write { id, file, offset, data });
             }
             55..70 => self.read(file, from, blocks),

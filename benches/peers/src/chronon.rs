@@ -248,7 +248,7 @@ impl Probe {
     /// Lengths as the head of a flush tells them (`engine/flush.rs`).
     fn look_at_write(&mut self, op: &DiskOp) {
         let DiskOp::Write { file: FileId::Segment(_), data, .. } = op else { return };
-        let bytes = data.as_slice();
+        let bytes = data.joined();
         let field =
             |at: usize| bytes[at..].first_chunk().map_or(0, |field| u32::from_le_bytes(*field) as usize);
         if bytes.starts_with(b"CHRNFLSH") {
@@ -293,7 +293,7 @@ impl InstantDisk {
             }
             DiskOp::Write { file, offset, data, .. } => match self.0.get_mut(&file) {
                 Some(held) => {
-                    held[offset as usize..][..data.as_slice().len()].copy_from_slice(data.as_slice());
+                    held[offset as usize..][..data.bytes()].copy_from_slice(&data.joined());
                     DiskOutcome::Done
                 }
                 None => DiskOutcome::Missing,

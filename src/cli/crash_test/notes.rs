@@ -130,7 +130,8 @@ impl Notes {
 /// What a write puts under a key: its number, and bytes that follow from both.
 pub(super) fn value(key: usize, number: u64) -> Vec<u8> {
     let word = (key as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ number.wrapping_mul(0xff51_afd7_ed55_8ccd);
-    let words = 1 + (word >> 8) as usize % VALUE_WORDS_MAX;
+    let is_long = (word >> 40).is_multiple_of(LONG_EVERY);
+    let words = 1 + (word >> 8) as usize % VALUE_WORDS_MAX + if is_long { LONG_WORDS } else { 0 };
     let mut value = number.to_le_bytes().to_vec();
     (0..words as u64).for_each(|index| value.extend_from_slice(&word.wrapping_add(index).to_le_bytes()));
     value
@@ -148,6 +149,9 @@ fn file(dir: &Path) -> PathBuf {
 
 /// Values are up to so many words of eight bytes long.
 const VALUE_WORDS_MAX: usize = 500;
+/// One value of so many has so many words more: the journal writes it from where it lies.
+const LONG_EVERY: u64 = 256;
+const LONG_WORDS: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use crate::engine::gather::Gather;
 use crate::types::notation::{Notation, NotationError, Scanner};
 use crate::types::{Blob, GroupId, Marks};
 
@@ -95,8 +96,8 @@ pub enum DiskOp {
         file: FileId,
         /// Bytes from its start, a multiple of [`BLOCK_BYTES`].
         offset: u64,
-        /// What to write, a multiple of [`BLOCK_BYTES`] long.
-        data: Blob,
+        /// What to write; each piece is a multiple of [`BLOCK_BYTES`] long.
+        data: Gather,
     },
     /// Completes once every write submitted before it, to any file, is durable.
     Barrier {

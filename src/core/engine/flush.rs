@@ -24,9 +24,11 @@
 //! ..   directory               a line for every copy of a record, in the order of the body
 //! ..   previous directory      the directory of the flush before, so that its loss has a name
 //! body
-//! ..   the records' bytes; zeros up to the next multiple of 4096 of the flush, and there the second copies of hard states
+//! ..   the records' bytes, a long payload behind zeros up to the next multiple of 4096 of the flush; zeros up to the next
+//!      multiple, and there the second copies of hard states
 //! padding
 //! ..   body checksum           u32  CRC32C of the body, begun with the head's: of a long body, where the block has room for it
+//!                                   or a long payload ends the body
 //! ..   zeros up to the next multiple of 4096
 //!
 //! line of a directory
@@ -52,6 +54,8 @@ use bytes::Bytes;
 
 use crate::codec::{ByteReader, ByteWriter, Truncated};
 use crate::engine::disk::BLOCK_BYTES;
+use crate::engine::flush_writer::{FlushWriter, whole_blocks};
+use crate::engine::gather::Gather;
 use crate::engine::record::{Record, RecordKind};
 use crate::types::{
     CommitIndex, ENTRY_HEADER_BYTES, Entry, EntryHeader, GroupId, Hash, Op, Ordinal, u64_of, usize_of,
@@ -68,9 +72,6 @@ const HASHED: Range<usize> = 48..112;
 const CHECKSUM: Range<usize> = 108..112;
 /// A shorter body is hashed sooner than its block is read.
 const SUMMED_BYTES_MIN: usize = 512;
-/// The checksum goes through three runs of 8 KiB side by side.
-const SUMMED_AT_ONCE: usize = 24 << 10;
-const ZEROS: &[u8] = &[0; BLOCK_BYTES];
 const MAGIC: [u8; 8] = *b"CHRNFLSH";
 
 /// One line of a directory: what a record is, and where its bytes are.
@@ -139,18 +140,22 @@ pub(in crate::engine) struct FlushPlan<'a> {
     pub commits: &'a [(GroupId, CommitIndex)],
     pub records: &'a [(Ordinal, Record)],
     pub previous_directory: &'a Directory,
+    /// A payload of so many bytes or more begins at a block, and is written from where it lies.
+    pub long_payload_bytes: usize,
 }
 
 /// A flush ready to be written.
 #[derive(Debug)]
 pub(in crate::engine) struct BuiltFlush {
-    /// They begin at a multiple of the block in memory.
-    pub bytes: Bytes,
+    pub data: Gather,
+    /// All but long payloads. It begins at a multiple of the block in memory.
+    pub copied: Bytes,
     pub hash: Hash,
     pub directory: Directory,
 }
 
-/// An upper bound of the length of a flush: `lines` bytes of directories, `body` of first copies, `doubled` of second.
+/// An upper bound of the length of a flush: `lines` bytes of directories, `body` of first copies and what lies between them, `doubled`
+/// of second. One block more is for the zeros before second copies or, without any, for a checksum.
 pub(in crate::engine) fn flush_bytes_bound(
     commits: usize,
     lines: usize,
@@ -167,12 +172,18 @@ pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFl
     let lines = plan.records.iter().map(|(_, record)| copies(record) * line_bytes(record.kind())).sum();
     let head_bytes =
         HEAD_FIXED_BYTES + plan.commits.len() * COMMIT_BYTES + lines + plan.previous_directory.bytes();
-    let placed = || placed(plan.records, head_bytes);
+    let placed = || placed(plan, head_bytes);
     let directory = Directory::of(placed().map(DirectoryLine::of), lines);
-    let body_bytes = placed().last().map_or(0, |(offset, _, record)| offset + record.body_bytes());
-    let flush_bytes = (head_bytes + body_bytes).next_multiple_of(BLOCK_BYTES);
+    let last = placed().last();
+    let body_bytes = last.map_or(0, |(offset, _, record)| offset + record.body_bytes());
+    // A long payload often fills its last block, and is what the checksum is for.
+    let ends_long = last.is_some_and(|(_, _, record)| plan.long_payload(record).is_some());
+    let checksum_bytes = if ends_long { CHECKSUM.len() } else { 0 };
+    let flush_bytes = (head_bytes + body_bytes + checksum_bytes).next_multiple_of(BLOCK_BYTES);
+    let long = plan.records.iter().filter_map(|(_, record)| plan.long_payload(record));
+    let lent_bytes: usize = long.map(|payload| whole_blocks(payload.len())).sum();
 
-    let mut writer = ByteWriter::aligned_in(buffer, flush_bytes, BLOCK_BYTES);
+    let mut writer = ByteWriter::aligned_in(buffer, flush_bytes - lent_bytes, BLOCK_BYTES);
     put_head(plan, [flush_bytes, head_bytes, body_bytes], &directory, &mut writer);
     let head = &mut writer.as_mut_slice()[..head_bytes];
     let checksum = crc32c::crc32c(&head[HASHED.end..]);
@@ -181,37 +192,37 @@ pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFl
     head[16..HASHED.start].copy_from_slice(hash.as_bytes());
 
     let has_room = flush_bytes - head_bytes - body_bytes >= CHECKSUM.len();
-    let mut sum = (has_room && body_bytes >= SUMMED_BYTES_MIN).then_some(checksum);
+    let mut writer =
+        FlushWriter::behind(writer, (has_room && body_bytes >= SUMMED_BYTES_MIN).then_some(checksum));
     for (offset, _, record) in placed() {
-        put_summed(&ZEROS[..head_bytes + offset - writer.as_slice().len()], &mut sum, &mut writer);
-        put_summed(record.body(), &mut sum, &mut writer);
+        writer.pad_up_to(head_bytes + offset);
+        match plan.long_payload(record) {
+            Some(payload) => writer.lend(payload),
+            None => writer.copy(record.body()),
+        }
     }
-    if let Some(sum) = sum {
-        writer.u32(sum);
-    }
-    writer.pad_to(BLOCK_BYTES);
-    BuiltFlush { bytes: writer.into_bytes(), hash, directory }
+    let (data, copied) = writer.finish();
+    BuiltFlush { data, copied, hash, directory }
 }
 
-/// Copies each piece while it lies in the nearest cache from being summed.
-fn put_summed(bytes: &[u8], sum: &mut Option<u32>, writer: &mut ByteWriter) {
-    for piece in bytes.chunks(SUMMED_AT_ONCE) {
-        *sum = sum.map(|sum| crc32c::crc32c_append(sum, piece));
-        writer.put(piece);
+impl FlushPlan<'_> {
+    fn long_payload<'a>(&self, record: &'a Record) -> Option<&'a Bytes> {
+        record.long_payload(self.long_payload_bytes)
     }
 }
 
 /// Every copy of a record with its offset in the body: first copies, then, in blocks of their own, the second ones of hard
 /// states.
-fn placed(
-    records: &[(Ordinal, Record)],
+fn placed<'a>(
+    plan: &'a FlushPlan<'_>,
     head_bytes: usize,
-) -> impl Iterator<Item = (usize, Ordinal, &Record)> {
+) -> impl Iterator<Item = (usize, Ordinal, &'a Record)> {
+    let records = plan.records;
     let hard_states = records.iter().filter(|(_, record)| record.kind() == RecordKind::HardState);
     let second = hard_states.enumerate().map(|(index, record)| (record, index == 0));
     let mut end = 0;
     records.iter().map(|record| (record, false)).chain(second).map(move |((ordinal, record), parts)| {
-        if parts {
+        if parts || plan.long_payload(record).is_some() {
             end = (head_bytes + end).next_multiple_of(BLOCK_BYTES) - head_bytes;
         }
         let offset = end;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::engine::disk::{DiskOp, DiskOpId, FileId};
 use crate::engine::identity::{FormatError, Identity};
 use crate::engine::manifest::{FILE_BYTES, Manifest};
-use crate::types::{Blob, u64_of};
+use crate::types::u64_of;
 
 /// The operations that make an empty directory the first data directory of `identity`, to be done one by one.
 ///
@@ -20,7 +20,7 @@ pub fn format(identity: &Identity) -> Result<Vec<DiskOp>, FormatError> {
     let file = FileId::Manifest;
     Ok(vec![
         DiskOp::Allocate { id: DiskOpId(1), file, bytes: u64_of(FILE_BYTES) },
-        DiskOp::Write { id: DiskOpId(2), file, offset: 0, data: Blob::from(area.repeat(2)) },
+        DiskOp::Write { id: DiskOpId(2), file, offset: 0, data: area.repeat(2).into() },
         DiskOp::Barrier { id: DiskOpId(3) },
     ])
 }

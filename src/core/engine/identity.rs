@@ -8,7 +8,7 @@ use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::flush::COMMIT_BYTES;
 use crate::engine::footer::footer_bytes;
 use crate::engine::snapshot_file::CHUNK_BYTES_MAX;
-use crate::types::{ClusterId, GroupInit, GroupInitError, Nanos, NodeId, u64_of};
+use crate::types::{ClusterId, GroupInit, GroupInitError, Nanos, NodeId, u64_of, usize_of};
 
 /// Bounds and paces of the engine.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -154,12 +154,21 @@ impl EngineConfig {
         self.flush_bytes_most(groups) + 2 * u64_of(footer_bytes(groups))
     }
 
+    /// From this length on a payload is not copied into its flush. A flush has few such, so that one system call takes all its pieces;
+    /// and the zeros before one are less than half of it.
+    pub(in crate::engine) fn long_payload_bytes(&self) -> usize {
+        (usize_of(u64::from(self.flush_bytes_max)) / LONG_PAYLOADS_MAX).max(2 * BLOCK_BYTES)
+    }
+
     /// Bytes of the largest flush.
     pub(in crate::engine) fn flush_bytes_most(&self, groups: usize) -> u64 {
         let block = u64_of(BLOCK_BYTES);
         // Beside its records a flush repeats the directory of the one before, which is no longer than half of that one,
-        // pads twice, and tells a commit of each group.
+        // has zeros before long payloads, which are less than half of these, pads twice, and tells a commit of each group.
         let commits = u64_of(groups * COMMIT_BYTES);
         (2 * u64::from(self.flush_bytes_max) + commits).next_multiple_of(block) + 2 * block
     }
 }
+
+/// So many long payloads fill a flush.
+const LONG_PAYLOADS_MAX: usize = 64;

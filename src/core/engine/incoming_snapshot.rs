@@ -158,7 +158,7 @@ impl IncomingSnapshot {
         if let Some((index, data)) = self.unwritten.pop_front() {
             let id = ids();
             let offset = self.meta.name.offset(index);
-            out.push(DiskOp::Write { id, file: self.meta.file(), offset, data });
+            out.push(DiskOp::Write { id, file: self.meta.file(), offset, data: data.into() });
             self.step = Step::Writing(id);
         } else if self.payloads.iter().all(Option::is_some) {
             let id = ids();

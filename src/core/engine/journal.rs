@@ -26,7 +26,7 @@ use crate::engine::log_writer::{LogWriter, Measure};
 use crate::engine::manifest::SegmentMeta;
 use crate::engine::record::Record;
 use crate::engine::retention::{FlushPlace, SegmentContents};
-use crate::types::{Blob, GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
+use crate::types::{GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
 
 /// A long flush starts while fewer than so many are on their way.
 const LONG_FLUSHES_MAX: usize = 8;
@@ -72,7 +72,8 @@ struct OpenSegment {
 #[derive(Clone, Debug)]
 struct InFlight {
     number: u64,
-    bytes: Bytes,
+    /// The memory of all but its long payloads.
+    copied: Bytes,
     last_ordinal: Option<Ordinal>,
     promises: Vec<(GroupId, Ordinal)>,
     started: Monotonic,
@@ -232,7 +233,8 @@ impl Journal {
             self.start(now, Measure::default(), writer, &mut ids, out);
         } else if self.wants_flush(writer) {
             self.idle_since = None;
-            let measure = writer.measure(usize_of(u64::from(self.config.flush_bytes_max)));
+            let bytes_max = usize_of(u64::from(self.config.flush_bytes_max));
+            let measure = writer.measure(bytes_max, self.config.long_payload_bytes());
             self.start(now, measure, writer, &mut ids, out);
         }
     }
@@ -265,7 +267,7 @@ impl Journal {
             }
             through = flush.last_ordinal.or(through);
             self.promised.extend(flush.promises);
-            self.buffers.put_back(flush.bytes, LONG_FLUSHES_MAX);
+            self.buffers.put_back(flush.copied, LONG_FLUSHES_MAX);
             let idle = self.in_flight.is_empty() && flush.last_ordinal.is_some();
             self.idle_since = idle.then_some(now);
         }
@@ -301,6 +303,9 @@ impl Journal {
         if !self.has_room_in_flight() {
             out.marks.hit(Mark::LongFlushWaitsForNone);
         }
+        if measure.lent > 0 {
+            out.marks.hit(Mark::PayloadLent);
+        }
         let records: Vec<_> = writer.take(measure.records).collect();
         let plan = FlushPlan {
             generation: self.segment.meta.generation,
@@ -311,14 +316,15 @@ impl Journal {
             commits: &commits,
             records: &records,
             previous_directory: &self.directory,
+            long_payload_bytes: self.config.long_payload_bytes(),
         };
         let longest = usize_of(u64::from(self.config.flush_bytes_max)) + 2 * BLOCK_BYTES;
-        let built = build(&plan, self.buffers.take(bound, longest));
+        let built = build(&plan, self.buffers.take(bound - measure.lent, longest));
         let (write, barrier) = (ids(), ids());
         self.number = plan.number;
         self.in_flight.push_back(InFlight {
             number: self.number,
-            bytes: built.bytes.clone(),
+            copied: built.copied,
             last_ordinal: records.last().map(|(ordinal, _)| *ordinal),
             promises: promises(&records),
             started: now,
@@ -328,11 +334,11 @@ impl Journal {
             synced: false,
         });
         let (file, offset) = (FileId::Segment(self.segment.meta.slot), self.segment.at);
-        self.segment.note(self.number, u64_of(built.bytes.len()), &records);
+        self.segment.note(self.number, u64_of(built.data.bytes()), &records);
         self.segment.fresh &= !whole;
         self.hash = built.hash;
         self.directory = built.directory;
-        out.push(DiskOp::Write { id: write, file, offset, data: Blob(built.bytes) });
+        out.push(DiskOp::Write { id: write, file, offset, data: built.data });
         out.push(DiskOp::Barrier { id: barrier });
     }
 
@@ -366,8 +372,7 @@ impl Journal {
                 .map(|(group, (op, ordinal, hash))| (*group, *op, *ordinal, *hash))
                 .collect(),
         };
-        let (file, data) =
-            (FileId::Segment(self.segment.meta.slot), Blob::from(footer.to_layout(copy_bytes)));
+        let (file, data) = (FileId::Segment(self.segment.meta.slot), footer.to_layout(copy_bytes).into());
         out.push(DiskOp::Write { id: ids(), file, offset: footers_at, data });
         let full = core::mem::replace(&mut self.segment, OpenSegment::behind(self.number, spare));
         self.sealed.push_back(full.contents);

@@ -3,7 +3,9 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::flush::{HEAD_FIXED_BYTES, line_bytes};
+use crate::engine::flush_writer::whole_blocks;
 use crate::engine::record::{Record, RecordKind};
 use crate::types::{CommitIndex, GroupId, Ordinal};
 
@@ -120,14 +122,18 @@ impl LogWriter {
     }
 
     /// How many of the first records go into a flush of at most `bytes_max` bytes, never parting those that belong
-    /// together, and at least one such unit.
-    pub(in crate::engine) fn measure(&self, bytes_max: usize) -> Measure {
+    /// together, and at least one such unit. Payloads of `long_payload_bytes` and more begin at a block.
+    pub(in crate::engine) fn measure(&self, bytes_max: usize, long_payload_bytes: usize) -> Measure {
         let mut best = Measure::default();
         let mut so_far = Measure::default();
         for staged in &self.staged {
             so_far.records += 1;
             so_far.body += staged.record.body_bytes();
             so_far.lines += line_bytes(staged.record.kind());
+            if let Some(payload) = staged.record.long_payload(long_payload_bytes) {
+                so_far.body += BLOCK_BYTES;
+                so_far.lent += whole_blocks(payload.len());
+            }
             if staged.record.kind() == RecordKind::HardState {
                 so_far.doubled += staged.record.body_bytes();
                 so_far.lines += line_bytes(RecordKind::HardState);
@@ -162,6 +168,9 @@ pub(in crate::engine) struct Measure {
     pub records: usize,
     /// Bytes of their directory.
     pub lines: usize,
+    /// With as many zeros as may lie before long payloads.
     pub body: usize,
+    /// What of the body is not copied.
+    pub lent: usize,
     pub doubled: usize,
 }

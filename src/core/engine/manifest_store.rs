@@ -133,7 +133,7 @@ impl Writing {
         self.reads_left = READS_MAX;
         let (id, file, offset) = (ids(), FileId::Manifest, self.offset);
         self.barrier = ids();
-        out.push(DiskOp::Write { id, file, offset, data: self.area.clone() });
+        out.push(DiskOp::Write { id, file, offset, data: self.area.clone().into() });
         out.push(DiskOp::Barrier { id: self.barrier });
     }
 

@@ -20,7 +20,7 @@ use crate::engine::segment_reads::{SegmentReads, Span};
 use crate::engine::snapshot_reads::{FoundSnapshots, SnapshotReads};
 use crate::engine::snapshot_store::SnapshotStore;
 use crate::engine::{EngineConfig, EngineError, Opened};
-use crate::types::{Blob, ClusterId, Mark, NodeId, usize_of};
+use crate::types::{ClusterId, Mark, NodeId, usize_of};
 
 /// An engine that is being opened.
 #[derive(Clone, Debug)]
@@ -266,7 +266,7 @@ impl Opening {
         let read = Read { snapshots, log, empty, is_full: false };
         if is_there {
             // The end of the journal is told by what stands there, and it must be readable.
-            let (id, file, data) = (ids(), FileId::Segment(meta.slot), Blob::from(vec![0; BLOCK_BYTES]));
+            let (id, file, data) = (ids(), FileId::Segment(meta.slot), vec![0; BLOCK_BYTES].into());
             out.push(DiskOp::Write { id, file, offset: meta.from, data });
             out.marks.hit(if meta.from > 0 { Mark::WentOnBehind } else { Mark::WentOnInSpare });
             return self.record(manifest, body, read, ids, out);

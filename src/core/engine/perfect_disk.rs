@@ -26,7 +26,7 @@ impl PerfectDisk {
             }
             DiskOp::Write { file, offset, data, .. } => {
                 let at = usize_of(offset);
-                let bytes = data.as_slice();
+                let bytes = &data.joined();
                 self.0.get_mut(&file).expect("the file was made")[at..at + bytes.len()]
                     .copy_from_slice(bytes);
                 DiskOutcome::Done

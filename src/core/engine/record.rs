@@ -47,6 +47,12 @@ impl Record {
         }
     }
 
+    /// Its payload, if that has so many bytes at least.
+    pub(in crate::engine) fn long_payload(&self, bytes_min: usize) -> Option<&Bytes> {
+        let Self::Entry(entry) = self else { return None };
+        Some(entry.payload()).filter(|payload| payload.len() >= bytes_min)
+    }
+
     /// Bytes of one copy of the record in a flush's body.
     pub(in crate::engine) fn body_bytes(&self) -> usize {
         self.body().len()

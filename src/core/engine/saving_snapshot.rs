@@ -63,7 +63,7 @@ impl SavingSnapshot {
             self.step = Step::Writing(next);
             let (id, file, offset) = (self.awaited, self.meta.file(), name.offset(next));
             let payload = self.body.payload(usize_of(u64::from(next)));
-            out.push(DiskOp::Write { id, file, offset, data: name.seal(group, next, payload) });
+            out.push(DiskOp::Write { id, file, offset, data: name.seal(group, next, payload).into() });
         } else {
             self.step = Step::Barrier;
             out.push(DiskOp::Barrier { id: self.awaited });

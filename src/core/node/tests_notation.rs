@@ -281,7 +281,7 @@ fn disk_ops() -> impl Strategy<Value = DiskOp> {
             id,
             file,
             offset,
-            data
+            data: data.into()
         }),
         ids().prop_map(|id| DiskOp::Barrier { id }),
         (ids(), files(), any::<u64>(), any::<u32>()).prop_map(|(id, file, offset, bytes)| DiskOp::Read {

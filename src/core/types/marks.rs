@@ -100,6 +100,7 @@ marks! {
     SegmentsFreed => "engine: segments freed",
     IdleBarrier => "engine: idle journal notes its last barrier",
     FlushesOverlap => "engine: flush starts while another is in flight",
+    PayloadLent => "engine: long payload is written from where it lies",
     LongFlushWaitsForNone => "engine: long flush does not wait for the one before",
     FlushCompletedEarly => "engine: flush completes before an older one",
     ManifestBusy => "engine: manifest changes wait for those being written",

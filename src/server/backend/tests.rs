@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use chronon_core::engine::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, VirtualDisk};
+use chronon_core::engine::{
+    BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, Gather, VirtualDisk,
+};
 use chronon_core::types::{Blob, GroupId};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Backend;
+use crate::server::aligned::AlignedBuffer;
 use crate::server::disk::DataDirectory;
 use crate::server::durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
 use crate::server::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
@@ -75,7 +78,7 @@ fn allocate_file(id: u64, file: FileId, blocks: u64) -> DiskOp {
 }
 
 fn write(id: u64, block: u64, byte: u8) -> DiskOp {
-    let data = Blob::from(vec![byte; BLOCK_BYTES]);
+    let data = vec![byte; BLOCK_BYTES].into();
     DiskOp::Write { id: DiskOpId(id), file: SEGMENT, offset: block * BLOCK_BYTES as u64, data }
 }
 
@@ -147,6 +150,28 @@ fn more_operations_than_the_bound_wait_for_their_turn() {
 }
 
 #[test]
+fn the_pieces_of_a_write_follow_each_other_wherever_they_lie_and_however_many_they_are() {
+    on_both(|disk| {
+        let piece = |index: usize| {
+            let (off_the_block, bytes) = (index % 3 * 8, (1 + index % 2) * BLOCK_BYTES);
+            let mut buffer = AlignedBuffer::new(off_the_block + bytes);
+            buffer.as_mut_slice()[off_the_block..]
+                .copy_from_slice(&(index as u32).to_le_bytes().repeat(bytes / 4));
+            buffer.into_bytes().slice(off_the_block..)
+        };
+        // One system call takes 1024.
+        for pieces in [2, 7, 2500] {
+            let data: Gather = (0..pieces).map(piece).collect();
+            let (blocks, whole) = (data.bytes() / BLOCK_BYTES, Blob(data.joined()));
+            assert_eq!(disk.one(allocate(1, 1 + blocks as u64)), DiskOutcome::Done);
+            let write = DiskOp::Write { id: DiskOpId(2), file: SEGMENT, offset: BLOCK_BYTES as u64, data };
+            assert_eq!(disk.one(write), DiskOutcome::Done);
+            assert!(disk.one(read(3, 1, blocks as u32)) == DiskOutcome::Read(whole), "{pieces} pieces");
+        }
+    });
+}
+
+#[test]
 fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
     on_both(|disk| {
         let files = FILES_MAX + 40;
@@ -155,7 +180,7 @@ fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
         disk.wait(files as usize);
         // Not one of them is on its way before the last was submitted.
         for index in 0..files {
-            let (id, data) = (DiskOpId(u64::from(index)), Blob::from(vec![index as u8; BLOCK_BYTES]));
+            let (id, data) = (DiskOpId(u64::from(index)), vec![index as u8; BLOCK_BYTES].into());
             disk.submit(DiskOp::Write { id, file: file(index), offset: 0, data });
         }
         let done = disk.wait(files as usize);

@@ -126,30 +126,44 @@ fn on_disk(
     Ok(rows)
 }
 
-/// What the processor has to do for short entries, and for long ones beside what it takes to hash these.
+/// What the processor has to do for short entries, and for long ones beside what it takes to hash these, and to sum them too: the
+/// format asks for both, so no journal is faster on this processor.
 fn processor(span: Duration) -> anyhow::Result<Vec<Row>> {
     let short = processor_time(SHORT_BYTES, SHORT_A_FLUSH, span)?;
     let rate = |took: Duration| LARGE_BYTES as f64 / took.as_secs_f64();
-    let Paired { figure, raw, ratio } = Paired::measure(
-        TURNS,
-        || Ok(rate(hash_time(span / TURNS))),
-        || Ok(rate(processor_time(LARGE_BYTES, 1, span / TURNS)?)),
-    )?;
+    let long = |what: &str, alone: fn(&[u8])| {
+        let Paired { figure, raw, ratio } = Paired::measure(
+            TURNS,
+            || Ok(rate(time_of(alone, span / TURNS))),
+            || Ok(rate(processor_time(LARGE_BYTES, 1, span / TURNS)?)),
+        )?;
+        anyhow::Ok(Row {
+            what: what.to_owned(),
+            unit: Unit::BytesPerSecond,
+            figure,
+            beside: Some((raw, ratio)),
+        })
+    };
+    let hashed = long("processor: entries of 1 MiB; raw: their hash alone", |payload| {
+        black_box(Hash::of(payload));
+    })?;
+    let summed = long("processor: the same; raw: their hash and their CRC32C alone", |payload| {
+        black_box((Hash::of(payload), crc32c::crc32c(payload)));
+    })?;
     let what = format!("processor: an entry of {SHORT_BYTES} B, {SHORT_A_FLUSH} a flush");
     let short = Row { what, unit: Unit::Nanoseconds, figure: short.as_nanos() as f64, beside: None };
-    let what = "processor: entries of 1 MiB; raw: their hash alone".to_owned();
-    Ok(vec![short, Row { what, unit: Unit::BytesPerSecond, figure, beside: Some((raw, ratio)) }])
+    Ok(vec![short, hashed, summed])
 }
 
-/// To hash what a long entry holds.
-fn hash_time(span: Duration) -> Duration {
+/// To do this with what a long entry holds.
+fn time_of(work: fn(&[u8]), span: Duration) -> Duration {
     let payload = vec![7; LARGE_BYTES];
-    let (began, mut hashes) = (Instant::now(), 0_u32);
+    let (began, mut times) = (Instant::now(), 0_u32);
     while began.elapsed() < span {
-        black_box(Hash::of(black_box(&payload)));
-        hashes += 1;
+        work(black_box(&payload));
+        times += 1;
     }
-    began.elapsed() / hashes
+    began.elapsed() / times
 }
 
 /// For an entry of this length, on a disk that takes no time.

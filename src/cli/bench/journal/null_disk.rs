@@ -1,9 +1,12 @@
 //! A disk that takes no time, to see what the processor alone has to do.
 
 use std::collections::BTreeMap;
+use std::hint::black_box;
 
 use chronon_core::engine::{DiskDone, DiskOp, DiskOutcome, FileId, VirtualDisk};
 use chronon_core::types::Blob;
+
+use crate::server::aligned::align_pieces;
 
 /// Keeps what is read back, and of the journal nothing.
 #[derive(Default)]
@@ -16,9 +19,12 @@ impl VirtualDisk for NullDisk {
     fn submit(&mut self, op: DiskOp) {
         let id = op.id();
         let outcome = match op {
-            DiskOp::Barrier { .. }
-            | DiskOp::Allocate { file: FileId::Segment(_), .. }
-            | DiskOp::Write { file: FileId::Segment(_), .. } => DiskOutcome::Done,
+            DiskOp::Barrier { .. } | DiskOp::Allocate { file: FileId::Segment(_), .. } => DiskOutcome::Done,
+            DiskOp::Write { file: FileId::Segment(_), data, .. } => {
+                // What a real disk would have to copy is the processor's work too.
+                black_box(align_pieces(data));
+                DiskOutcome::Done
+            }
             DiskOp::Allocate { file, bytes, .. } => {
                 self.files.insert(file, vec![0; bytes as usize]);
                 DiskOutcome::Done
@@ -29,7 +35,7 @@ impl VirtualDisk for NullDisk {
             }
             DiskOp::Write { file, offset, data, .. } => match self.files.get_mut(&file) {
                 Some(held) => {
-                    held[offset as usize..][..data.as_slice().len()].copy_from_slice(data.as_slice());
+                    held[offset as usize..][..data.bytes()].copy_from_slice(&data.joined());
                     DiskOutcome::Done
                 }
                 None => DiskOutcome::Missing,

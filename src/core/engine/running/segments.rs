@@ -8,7 +8,7 @@ use crate::engine::EngineConfig;
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
 use crate::engine::manifest::SegmentMeta;
 use crate::engine::retention::{Pins, SegmentContents};
-use crate::types::{Blob, GroupId, Mark, Marks, Op, Ordinal};
+use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 
 /// Slots behind the highest one in use that may have been used before.
 const NAMELESS_BEHIND: u32 = 8;
@@ -73,7 +73,7 @@ impl Running {
         if let Some(index) = self.recycled.iter().position(fits) {
             let SegmentMeta { slot, bytes, .. } = self.recycled.swap_remove(index);
             let id = ids();
-            let data = Blob::from(vec![0; BLOCK_BYTES]);
+            let data = vec![0; BLOCK_BYTES].into();
             out.push(DiskOp::Write { id, file: FileId::Segment(slot), offset: 0, data });
             let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
             self.spare = Some(MakingSpare { id, meta, is_new: false, was_let_go: false });

@@ -5,7 +5,8 @@ use alloc::string::String;
 use proptest::prelude::*;
 
 use super::*;
-use crate::engine::flush::{Directory, FlushPlan, Found, build, read_head};
+use crate::engine::flush::{BuiltFlush, Directory, FlushPlan, Found, build, flush_bytes_bound, read_head};
+use crate::engine::log_writer::LogWriter;
 use crate::engine::manifest::{AREA_BYTES, COPY_BYTES, Manifest, places};
 use crate::types::{Archiving, CommitIndex, Hash};
 
@@ -82,21 +83,24 @@ fn sample_flush() -> Vec<u8> {
 }
 
 fn long_flush(byte: u8) -> Vec<u8> {
+    flush_of(entry_of(vec![byte; 5000]))
+}
+
+fn entry_of(payload: Vec<u8>) -> Entry {
     let parent = *first_entry().header();
-    flush_of(Entry::next(
-        &parent,
-        parent.kind(),
-        parent.view(),
-        parent.timestamp(),
-        Bytes::from(vec![byte; 5000]),
-    ))
+    Entry::next(&parent, parent.kind(), parent.view(), parent.timestamp(), Bytes::from(payload))
 }
 
 fn flush_of(entry: Entry) -> Vec<u8> {
-    let records = [
-        (Ordinal::new(1), Record::Entry(entry)),
-        (Ordinal::new(2), Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") }),
-    ];
+    let records = [(Ordinal::new(1), Record::Entry(entry)), (Ordinal::new(2), promise())];
+    built(&records).data.joined().to_vec()
+}
+
+fn promise() -> Record {
+    Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") }
+}
+
+fn built(records: &[(Ordinal, Record)]) -> BuiltFlush {
     let plan = FlushPlan {
         generation: 5,
         at: 0,
@@ -104,10 +108,20 @@ fn flush_of(entry: Entry) -> Vec<u8> {
         previous: Hash::of(b"before"),
         barrier: 8,
         commits: &[(GROUP, CommitIndex::At(Op::new(0)))],
-        records: &records,
+        records,
         previous_directory: &Directory::default(),
+        long_payload_bytes: LONG_PAYLOAD_BYTES,
     };
-    build(&plan, Vec::new()).bytes.to_vec()
+    build(&plan, Vec::new())
+}
+
+const LONG_PAYLOAD_BYTES: usize = 2 * BLOCK_BYTES;
+
+/// Lengths of payloads, of which many end at a block or next to one; `None` stands for a hard state.
+fn lengths() -> impl Strategy<Value = Vec<Option<usize>>> {
+    let near_a_block = (1..5_usize, 0..10_usize).prop_map(|(blocks, more)| blocks * BLOCK_BYTES + more - 5);
+    let length = prop_oneof![0..5 * BLOCK_BYTES, near_a_block];
+    proptest::collection::vec(proptest::option::weighted(0.9, length), 1..6)
 }
 
 #[test]
@@ -147,6 +161,34 @@ fn the_checksum_of_a_body_vouches_for_that_body_under_that_head_alone() {
 }
 
 proptest! {
+    #[test]
+    fn long_payloads_are_written_from_where_they_lie_and_read_back_like_others(lengths in lengths()) {
+        let mut writer = LogWriter::after(Ordinal::default());
+        for (first, length) in (0..=u8::MAX).zip(&lengths) {
+            let entry = |bytes| Record::Entry(entry_of((first..251).cycle().take(bytes).collect()));
+            writer.append(length.map_or_else(promise, entry));
+        }
+        let measure = writer.measure(usize::MAX, LONG_PAYLOAD_BYTES);
+        let records: Vec<_> = writer.take(measure.records).collect();
+        let BuiltFlush { data, copied, .. } = built(&records);
+
+        prop_assert!(data.pieces().all(|piece| piece.len().is_multiple_of(BLOCK_BYTES)));
+        prop_assert!(data.bytes() <= flush_bytes_bound(1, measure.lines, measure.body, measure.doubled));
+        prop_assert_eq!(copied.len() + measure.lent, data.bytes());
+        let long = records.iter().filter_map(|(_, record)| record.long_payload(LONG_PAYLOAD_BYTES));
+        let lent = data.pieces().filter(|piece| !copied.as_ptr_range().contains(&piece.as_ptr()));
+        prop_assert!(lent.map(|piece| piece.as_ptr()).eq(long.map(|payload| payload.as_ptr())));
+
+        let bytes = data.joined();
+        let head = read_head(&bytes, 5, 0).expect("it was just built");
+        let whole: Vec<_> = records.into_iter().map(|(ordinal, record)| (ordinal, Found::Whole(record))).collect();
+        prop_assert_eq!(head.flush_bytes, bytes.len());
+        prop_assert_eq!(&head.body(&bytes).records, &whole);
+        if lengths.iter().all(|length| length.is_some_and(|bytes| bytes >= LONG_PAYLOAD_BYTES)) {
+            prop_assert_eq!(head.summed_body(&bytes).map(|body| body.records), Some(whole));
+        }
+    }
+
     #[test]
     fn arbitrary_bytes_are_no_flush(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
         prop_assert!(read_head(&bytes, 5, 0).is_err());

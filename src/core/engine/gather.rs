@@ -1,0 +1,83 @@
+//! The gather list of a write: bytes that are to lie together on a disk, and need not in memory.
+
+use alloc::vec::Vec;
+use core::{fmt, iter};
+
+use bytes::Bytes;
+
+use crate::types::Blob;
+use crate::types::notation::{Notation, NotationError, Scanner};
+
+/// Pieces that follow each other, as `pwritev` takes them. Where one ends means nothing: lists of the same bytes are equal.
+#[derive(Clone, Debug, Default)]
+pub struct Gather {
+    /// Most writes have no other, and allocate nothing for their list.
+    first: Bytes,
+    rest: Vec<Bytes>,
+}
+
+impl Gather {
+    /// In their order.
+    pub fn pieces(&self) -> impl Iterator<Item = &Bytes> {
+        iter::once(&self.first).chain(&self.rest)
+    }
+
+    /// The length of all pieces together.
+    pub fn bytes(&self) -> usize {
+        self.pieces().map(Bytes::len).sum()
+    }
+
+    /// All of it, if it is one piece.
+    pub fn whole(&self) -> Option<&Bytes> {
+        self.rest.is_empty().then_some(&self.first)
+    }
+
+    /// All of it in one piece: a copy, if there are several.
+    pub fn joined(&self) -> Bytes {
+        let copy = || self.pieces().map(|piece| &piece[..]).collect::<Vec<_>>().concat().into();
+        self.whole().cloned().unwrap_or_else(copy)
+    }
+}
+
+/// Empty pieces are left out.
+impl FromIterator<Bytes> for Gather {
+    fn from_iter<I: IntoIterator<Item = Bytes>>(pieces: I) -> Self {
+        let mut pieces = pieces.into_iter().filter(|piece| !piece.is_empty());
+        Self { first: pieces.next().unwrap_or_default(), rest: pieces.collect() }
+    }
+}
+
+impl From<Bytes> for Gather {
+    fn from(first: Bytes) -> Self {
+        Self { first, rest: Vec::new() }
+    }
+}
+
+impl From<Blob> for Gather {
+    fn from(Blob(bytes): Blob) -> Self {
+        bytes.into()
+    }
+}
+
+impl From<Vec<u8>> for Gather {
+    fn from(bytes: Vec<u8>) -> Self {
+        Bytes::from(bytes).into()
+    }
+}
+
+impl PartialEq for Gather {
+    fn eq(&self, other: &Self) -> bool {
+        self.joined() == other.joined()
+    }
+}
+
+impl Eq for Gather {}
+
+impl Notation for Gather {
+    fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Blob(self.joined()).show(f)
+    }
+    fn scan(scanner: &mut Scanner<'_>) -> Result<Self, NotationError> {
+        Blob::scan(scanner).map(Self::from)
+    }
+}
