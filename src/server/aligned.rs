@@ -39,7 +39,7 @@ pub(crate) fn is_aligned(bytes: &[u8]) -> bool {
 }
 
 /// The same bytes, of several pieces each where a device takes it: one that lies otherwise is copied. The allocator of `chronon` begins
-/// every long payload at a block; another one may not.
+/// long allocations at a block; another one may not.
 pub(crate) fn align_pieces(data: Gather) -> Gather {
     let aligned = |piece: &Bytes| {
         if is_aligned(piece) {

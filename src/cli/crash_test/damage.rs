@@ -130,8 +130,8 @@ fn tear(path: &Path, flushes: &[InspectedFlush], acknowledged: Op) -> anyhow::Re
     let file = open(path, last.slot)?;
     let is_newer = |name: &RecordName| matches!(name, RecordName::Entry(_, op) if *op > acknowledged);
     let is_new = !last.records.is_empty() && last.records.iter().all(|record| is_newer(&record.what));
-    let at = if is_new { last.offset } else { last.offset + last.bytes };
-    let mut torn = vec![0; BLOCK_BYTES];
+    let (at, bytes) = if is_new { (last.offset, last.bytes) } else { (last.offset + last.bytes, BLOCK) };
+    let mut torn = vec![0; bytes as usize];
     file.read_exact_at(&mut torn[..SECTOR_BYTES], last.offset)?;
     file.write_all_at(&torn, at)?;
     file.sync_all()?;
