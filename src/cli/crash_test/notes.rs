@@ -149,9 +149,9 @@ fn file(dir: &Path) -> PathBuf {
 
 /// Values are up to so many words of eight bytes long.
 const VALUE_WORDS_MAX: usize = 500;
-/// One value of so many has so many words more: the journal writes it from where it lies.
-const LONG_EVERY: u64 = 256;
-const LONG_WORDS: usize = 16 << 10;
+/// One value of so many has so many words more, nearly all that a register takes. An entry with two of them is written from where it lies.
+const LONG_EVERY: u64 = 32;
+const LONG_WORDS: usize = 7500;
 
 #[cfg(test)]
 mod tests {
