@@ -149,7 +149,10 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
     verb(&from, 0, &["publish", "jobs", "later", "--id", "later", "--in", "1h"]).unwrap();
     verb(&from, 0, &["publish", "jobs", "no", "--id", "taken back", "--in", "1h"]).unwrap();
     verb(&from, 0, &["schedule", "cancel", "jobs", "taken back"]).unwrap();
-    verb(&from, 0, &["publish", "jobs", "tick", "--id", "hourly", "--every", "1h", "--ttl", "5m"]).unwrap();
+    // An occurrence that fell due meanwhile would be one event more.
+    let in_half_an_hour = format!("{} * * * *", (jiff::Timestamp::now().as_second() / 60 + 30) % 60);
+    let hourly = ["publish", "jobs", "tick", "--id", "hourly", "--cron", &in_half_an_hour, "--ttl", "5m"];
+    verb(&from, 0, &hourly).unwrap();
     // It begins with what comes from here on: the others are not for it.
     let endpoint = ["endpoint", "set", "jobs", "hook", "http://127.0.0.1:9/in", "--rate", "7"];
     verb(&from, 0, &endpoint).unwrap();
