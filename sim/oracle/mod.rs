@@ -310,7 +310,8 @@ pub struct Stall {
     pub group: GroupId,
     /// The entry's op.
     pub op: Op,
-    /// No snapshot will do in its place: an archive wants the entry itself, and another voter may come back with it.
+    /// No snapshot will do in its place: an archive wants the entry itself, and another voter may come back with it, or a learner
+    /// is to have it.
     pub wants_payload: bool,
 }
 

@@ -255,7 +255,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// The entry for want of which a change is hopeless: it must be whole on no disk.
     pub(super) fn stall_of_change(&self, init: &GroupInit) -> Option<Stall> {
         match self.hopeless_change(init).and(self.rot_of_only_voter(init))? {
-            ArchiveRot::Entry(op) => Some(Stall { group: init.group, op, wants_payload: false }),
+            ArchiveRot::Entry(op) => Some(Stall { group: init.group, op, wants_payload: true }),
             ArchiveRot::Chunk(_) => None,
         }
     }
