@@ -340,7 +340,7 @@ impl Replication {
     }
 
     /// A group stands still for want of an entry: no voter that runs has it.
-    fn judge_stall(&mut self, stall: Stall, halted: &[NodeId]) -> Option<Violation> {
+    fn judge_stall(&mut self, stall: Stall, absent: &[NodeId]) -> Option<Violation> {
         let (group, op) = (stall.group, stall.op.get());
         let is_missed = |entry: &Durable| stall.wants_payload && entry.is_covered();
         self.stalls += 1;
@@ -351,7 +351,7 @@ impl Replication {
             let what = format!("it stands still for want of op {op}, which rotted nowhere");
             return Some(Violation::new("Heals", what).of(group));
         };
-        let mut running = entries().filter(|(node, _)| !halted.contains(node));
+        let mut running = entries().filter(|(node, _)| !absent.contains(node));
         let (node, _) =
             running.find(|(_, entry)| entry.hash == lost.hash && entry.is_whole() && !is_missed(entry))?;
         let what = format!("it stands still for want of op {op}, which is whole on the disk of a voter");
@@ -541,9 +541,9 @@ impl Oracle for Replication {
                 self.epoch(*node, *group, membership, *led);
                 node
             }
-            Observed::Stalled { stalls, halted } => {
+            Observed::Stalled { stalls, absent } => {
                 for stall in *stalls {
-                    found.extend(self.judge_stall(*stall, halted));
+                    found.extend(self.judge_stall(*stall, absent));
                 }
                 self.judge_histories(found);
                 return;

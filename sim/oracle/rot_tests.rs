@@ -134,12 +134,12 @@ fn header_of(op: u64, writes: &[(u64, Bytes)]) -> EntryHeader {
 #[test]
 fn a_stall_for_want_of_an_entry_that_somebody_has_is_told() {
     let (mut oracle, writes) = written();
-    let stalled = |op, halted: &[NodeId], oracle: &mut Replication| {
+    let stalled = |op, absent: &[NodeId], oracle: &mut Replication| {
         see(
             oracle,
             &Observed::Stalled {
                 stalls: &[Stall { group: GROUP, op: Op::new(op), wants_payload: false }],
-                halted,
+                absent,
             },
         )
     };
@@ -155,7 +155,7 @@ fn a_snapshot_ends_a_stall_unless_an_archive_wants_the_entry_itself() {
     let (mut oracle, writes) = written();
     let stalled = |wants_payload, oracle: &mut Replication| {
         let stalls = &[Stall { group: GROUP, op: Op::new(2), wants_payload }];
-        see(oracle, &Observed::Stalled { stalls, halted: &[] })
+        see(oracle, &Observed::Stalled { stalls, absent: &[] })
     };
     let changed = [GroupStatus { saved: Op::new(2), ..primary(GROUP, Op::new(2)) }];
     let saves = Observed::Step { node: NODE, effects: &[], status: &idle(), changed: &changed };

@@ -178,8 +178,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.spare_the_rest();
         let line = format_args!("{stalls:?}");
         self.trace.note(self.now, Entity::World, "stalled", [self.steps, stalls.len() as u64], line);
-        let halted: Vec<NodeId> = self.nodes.iter().copied().filter(|node| self.has_halted(*node)).collect();
-        self.judges.see(self.now, &Observed::Stalled { stalls, halted: &halted });
+        let is_absent = |node: &NodeId| self.has_halted(*node) || self.is_lost(*node);
+        let absent: Vec<NodeId> = self.nodes.iter().copied().filter(is_absent).collect();
+        self.judges.see(self.now, &Observed::Stalled { stalls, absent: &absent });
         self.stage = Stage::Over;
     }
 
