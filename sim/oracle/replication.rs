@@ -352,8 +352,10 @@ impl Replication {
             return Some(Violation::new("Heals", what).of(group));
         };
         let mut running = entries().filter(|(node, _)| !absent.contains(node));
-        let (node, _) =
-            running.find(|(_, entry)| entry.hash == lost.hash && entry.is_whole() && !is_missed(entry))?;
+        let lacks_payload =
+            |entry: &Durable| is_missed(entry) || stall.wants_payload && entry.has_no_record();
+        let (node, _) = running
+            .find(|(_, entry)| entry.hash == lost.hash && entry.is_whole() && !lacks_payload(entry))?;
         let what = format!("it stands still for want of op {op}, which is whole on the disk of a voter");
         Some(Violation::new("Heals", what).at(node).of(group))
     }

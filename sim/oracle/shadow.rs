@@ -141,6 +141,11 @@ impl Durable {
         self.harm == Harm::Covered
     }
 
+    /// It never lay here: a snapshot of a peer stands in its place.
+    pub(super) fn has_no_record(&self) -> bool {
+        self.ordinal == 0
+    }
+
     /// No process that runs now can have read the entry.
     pub(super) fn is_faulty(&self) -> bool {
         self.harm == Harm::Read(Rotten::Payload)
