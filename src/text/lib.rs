@@ -1,0 +1,48 @@
+//! Times, spans and time zones as people write them, and text that is safe in a terminal.
+//!
+//! Every flag, variable and key of `chronon` and `chronon-sim` that takes a time or a span is read
+//! here. No function reads a clock. `docs/times.md` lists the accepted forms.
+
+mod escape;
+mod span;
+#[cfg(test)]
+mod tests;
+mod time;
+mod zone;
+
+use std::fmt;
+
+pub use escape::{escape_block, escape_line};
+pub use jiff::tz::TimeZone;
+pub use span::{Span, format_span, format_span_ms, parse_seconds, parse_span, parse_span_or_number};
+pub use time::{Time, format_time_ms, format_time_seconds};
+pub use zone::zone;
+
+/// A refused time, span or zone. The message gives the value, the cause and the remedy.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Error(String);
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&escape_line(&self.0))
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Trims a time or span and checks its length.
+fn bounded(text: &str) -> Result<&str, Error> {
+    let text = text.trim();
+    if text.len() > TEXT_BYTES_MAX {
+        let bytes = text.len();
+        return Err(Error(format!("a time or span has at most {TEXT_BYTES_MAX} bytes; this has {bytes}")));
+    }
+    Ok(text)
+}
+
+/// Returns true for a non-empty run of ASCII digits.
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+const TEXT_BYTES_MAX: usize = 256;

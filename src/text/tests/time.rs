@@ -1,0 +1,113 @@
+use std::time::{Duration, SystemTime};
+
+use proptest::prelude::*;
+
+use crate::{Error, Time, format_time_ms, format_time_seconds, zone};
+
+fn read(text: &str, name: Option<&str>) -> Result<SystemTime, Error> {
+    text.parse::<Time>()?.resolve(name.map(zone).transpose()?.as_ref())
+}
+
+#[test]
+fn times_are_read_as_people_write_them() {
+    for text in [
+        "2027-01-05",
+        "2027-01-05 UTC",
+        " 2027-01-05 00:00\n",
+        "2027-01-05  0:00",
+        "2027-01-05t00:00:00z",
+        "2027-01-05 00:00:00 Z",
+        "2027-01-05T00:00:00UTC",
+        "2027-01-05 00:00:00 +0000 UTC",
+        "2027-01-05 00:00 Etc/UTC",
+        "2027-01-05T00:00:00.0000000001Z",
+        "20270105T000000Z",
+        "2027-01-05T09:00:00.000000+09:00",
+        "2027-01-05T09:00+0900",
+        "2027-01-05 09:00:00 +09",
+        "2027-01-04T19:00:00,0-05:00",
+        "2027-01-05T01:00[Europe/Berlin]",
+        "2027-01-05 01:00 [Europe/Berlin]",
+        "2027-01-05 01:00 europe/berlin",
+        "2027-01-05T01:00+01:00[Europe/Berlin]",
+        "2027-01-05T00:00Z[Europe/Berlin]",
+    ] {
+        assert_eq!(
+            read(text, None),
+            Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(1_799_107_200)),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_zone_applies_to_civil_times_and_agrees_with_offsets() {
+    for (text, expected) in [
+        ("2027-01-05", "2027-01-04T23:00:00Z"),
+        ("2027-07-05 09:00", "2027-07-05T07:00:00Z"),
+        ("2027-07-05 09:00+02:00", "2027-07-05T07:00:00Z"),
+        ("2027-07-05 09:00Z", "2027-07-05T09:00:00Z"),
+        ("2027-10-31T02:30:00+02", "2027-10-31T00:30:00Z"),
+        ("2027-10-31T02:30:00+01", "2027-10-31T01:30:00Z"),
+    ] {
+        assert_eq!(read(text, Some("Europe/Berlin")).map(format_time_seconds).as_deref(), Ok(expected));
+    }
+}
+
+#[test]
+fn a_refusal_names_the_cause() {
+    for (text, name, cause) in [
+        ("2027-03-28 02:30", Some("Europe/Berlin"), "does not exist in Europe/Berlin"),
+        ("2027-10-31 02:30", Some("Europe/Berlin"), "2027-10-31T02:30:00+02 for the first"),
+        ("2027-01-05 09:00+09:00", Some("Europe/Berlin"), "Europe/Berlin is at +01"),
+        ("2027-01-05 09:00+09:00[Europe/Berlin]", None, "Europe/Berlin is at +01"),
+        ("2027-01-05 09:00[Asia/Tokyo]", Some("Europe/Berlin"), "Europe/Berlin is at +01"),
+        ("2027-01-05 09:00[Mars/Olympus]", None, "no such time zone"),
+        ("2027-01-05", Some("Etc/Unknown"), "no such time zone"),
+        ("2027-01-05 09:00 +0900 UTC", None, "both an offset and UTC"),
+        ("1799107200", None, "a bare number"),
+        ("2027-02-30", None, "is not a time"),
+        ("2027-01-05 09:00 PM", None, "is not a time"),
+        ("2027-01-05 09:00 PST", None, "is not a time"),
+        ("2027-01-05 09 30", None, "is not a time"),
+        ("01/05/2027", None, "is not a time"),
+        ("", None, "is not a time"),
+    ] {
+        let error = read(text, name).expect_err(text).to_string();
+        assert!(error.contains(cause), "{text}: {error}");
+    }
+}
+
+#[test]
+fn the_ends_of_the_range_are_read_and_printed() {
+    for text in ["1969-12-31T23:59:59Z", "1970-01-01T00:00:00Z", "9999-12-31T23:59:59Z"] {
+        assert_eq!(read(text, None).map(format_time_seconds).as_deref(), Ok(text));
+    }
+    assert_eq!(format_time_ms(0), "1970-01-01T00:00:00.000Z");
+    assert_eq!(format_time_ms(i64::MAX), "9223372036854775807 ms");
+}
+
+proptest! {
+    #![proptest_config(super::seeded())]
+
+    #[test]
+    fn a_fraction_and_an_offset_are_both_kept(ms in 86_400_000..250_000_000_000_000_i64, minutes in -840..=840_i64) {
+        let local = format_time_ms(ms + minutes * 60_000).replace('Z', "456");
+        let sign = if minutes < 0 { '-' } else { '+' };
+        let text = format!("{local}{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60);
+        let expected = SystemTime::UNIX_EPOCH + Duration::from_micros(ms.unsigned_abs() * 1000 + 456);
+        prop_assert_eq!(read(&text, None), Ok(expected));
+    }
+
+    #[test]
+    fn any_tail_is_refused_or_stays_near_its_date(tail in "([T ][0-9]{1,2}:[0-9]{2})?[-+0-9:. Zé/\\[\\]]{0,12}") {
+        let midnight = read("2027-01-05", None).unwrap();
+        match read(&format!("2027-01-05{tail}"), None) {
+            Ok(at) => {
+                let distance = at.duration_since(midnight).unwrap_or_else(|before| before.duration());
+                prop_assert!(distance < Duration::from_secs(50 * 3600));
+            }
+            Err(error) => prop_assert!(!error.to_string().is_empty()),
+        }
+    }
+}

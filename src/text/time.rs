@@ -1,0 +1,161 @@
+//! Points in time: `2027-01-05T09:00:00+09:00`, `2027-01-05 09:00`, `2027-01-05`.
+//!
+//! Reading has two steps, because the zone can come from another flag: [`Time`] holds the text's
+//! parts, and [`Time::resolve`] makes an instant of them. Instants are computed from civil times,
+//! because `jiff::Timestamp` ends a day before `9999-12-31T23:59:59Z`, a usual way to say "never".
+
+use std::str::FromStr;
+use std::time::SystemTime;
+
+use jiff::SignedDuration;
+use jiff::civil::{self, DateTime};
+use jiff::fmt::temporal::{Pieces, PiecesOffset, TimeZoneAnnotationKind};
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
+
+use crate::{Error, bounded, is_digits, zone};
+
+/// A date and a time of day, with the offset and the zone that were written beside them.
+#[derive(Clone, Debug)]
+pub struct Time {
+    text: Box<str>,
+    civil: DateTime,
+    offset: Option<PiecesOffset>,
+    zone: Option<TimeZone>,
+}
+
+impl Time {
+    /// Returns true if the text has neither an offset nor a zone, so that a zone decides its meaning.
+    pub fn is_civil(&self) -> bool {
+        self.offset.is_none() && self.zone.is_none()
+    }
+
+    /// The instant that the time means in `zone`, or in UTC if there is no zone at all.
+    ///
+    /// # Errors
+    /// A clock change skips or repeats the time, or its offset and the zones disagree. `Z` names an
+    /// instant and no local offset (RFC 9557), so it agrees with every zone.
+    pub fn resolve(&self, zone: Option<&TimeZone>) -> Result<SystemTime, Error> {
+        let mut zones = self.zone.iter().chain(zone);
+        let offset = match self.offset {
+            Some(offset) => offset.to_numeric_offset(),
+            None => zones.next().map_or(Ok(Offset::UTC), |zone| self.offset_in(zone))?,
+        };
+        if !matches!(self.offset, Some(PiecesOffset::Zulu)) {
+            zones.try_for_each(|zone| self.check_offset(offset, zone))?;
+        }
+        let since = self.civil.duration_since(EPOCH) - SignedDuration::from_secs(offset.seconds().into());
+        let instant = if since.is_negative() {
+            SystemTime::UNIX_EPOCH.checked_sub(since.unsigned_abs())
+        } else {
+            SystemTime::UNIX_EPOCH.checked_add(since.unsigned_abs())
+        };
+        instant.ok_or_else(|| Error(format!("`{}` is outside the range of this system's clock", self.text)))
+    }
+
+    fn offset_in(&self, zone: &TimeZone) -> Result<Offset, Error> {
+        let (text, civil, name) = (&self.text, self.civil, name(zone));
+        match zone.to_ambiguous_timestamp(civil).offset() {
+            AmbiguousOffset::Unambiguous { offset } => Ok(offset),
+            AmbiguousOffset::Gap { before, after } => Err(Error(format!(
+                "`{text}` does not exist in {name}: the clocks skip it, going from {before} to {after}; choose a time before or after the change"
+            ))),
+            AmbiguousOffset::Fold { before, after } => Err(Error(format!(
+                "`{text}` occurs twice in {name}, because the clocks go back; write {civil}{before} for the first or {civil}{after} for the second"
+            ))),
+        }
+    }
+
+    fn check_offset(&self, offset: Offset, zone: &TimeZone) -> Result<(), Error> {
+        let actual = match zone.to_ambiguous_timestamp(self.civil).offset() {
+            AmbiguousOffset::Fold { before, after } if offset == before || offset == after => offset,
+            _ => self.offset_in(zone)?,
+        };
+        if actual == offset {
+            return Ok(());
+        }
+        Err(Error(format!(
+            "`{}` has the offset {offset}, but {} is at {actual} then; give only one of the two",
+            self.text,
+            name(zone)
+        )))
+    }
+}
+
+impl FromStr for Time {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let text = bounded(text)?;
+        let refuse = |cause: &str| {
+            Error(format!(
+                "`{text}` is not a time ({cause}); write it as 2027-01-05, 2027-01-05 09:00 or 2027-01-05T09:00:00+01:00"
+            ))
+        };
+        if is_digits(text) {
+            return Err(refuse("a bare number can be a date, seconds or milliseconds"));
+        }
+        let utc = UTC_SUFFIXES.iter().find_map(|suffix| text.strip_suffix(suffix));
+        // `Etc/UTC` is a zone name, not a suffix.
+        let utc = utc.filter(|rest| !rest.ends_with('/'));
+        let iso = to_iso(utc.unwrap_or(text));
+        let pieces = Pieces::parse(&iso).map_err(|error| refuse(&error.to_string()))?;
+        let offset = match (utc, pieces.to_numeric_offset()) {
+            (None, _) => pieces.offset(),
+            (Some(_), None | Some(Offset::UTC)) => Some(PiecesOffset::Zulu),
+            (Some(_), Some(_)) => return Err(refuse("it has both an offset and UTC")),
+        };
+        let zone = match pieces.time_zone_annotation().map(|annotation| annotation.kind()) {
+            None => None,
+            Some(TimeZoneAnnotationKind::Named(name)) => Some(zone(name.as_str())?),
+            Some(TimeZoneAnnotationKind::Offset(offset)) => Some(TimeZone::fixed(*offset)),
+            Some(_) => return Err(refuse("its zone is of an unknown kind")),
+        };
+        let civil = pieces.date().to_datetime(pieces.time().unwrap_or(civil::Time::midnight()));
+        Ok(Self { text: text.into(), civil, offset, zone })
+    }
+}
+
+/// Formats milliseconds since 1970 as `2027-01-05T09:00:00.000Z`; beyond the year 9999, as a number.
+pub fn format_time_ms(ms: i64) -> String {
+    let civil = EPOCH.checked_add(SignedDuration::from_millis(ms));
+    civil.map_or_else(|_| format!("{ms} ms"), |civil| format!("{civil:.3}Z"))
+}
+
+/// Formats an instant as `2027-01-05T09:00:00Z`, within the years -9999 to 9999.
+pub fn format_time_seconds(at: SystemTime) -> String {
+    let civil = match at.duration_since(SystemTime::UNIX_EPOCH) {
+        Ok(since) => EPOCH.saturating_add(since),
+        Err(before) => EPOCH.saturating_sub(before.duration()),
+    };
+    format!("{civil:.0}Z")
+}
+
+/// Rewrites the loose parts of a time for jiff: blanks before the offset, a one-digit hour, a zone
+/// name without brackets, and a fraction finer than nanoseconds.
+fn to_iso(text: &str) -> String {
+    let mut iso = String::new();
+    for (place, word) in text.split_whitespace().enumerate() {
+        match place {
+            1 if word.find(':') == Some(1) => iso.push_str(&format!("T0{word}")),
+            1 if word.starts_with(|c: char| c.is_ascii_digit()) => iso.push_str(&format!("T{word}")),
+            1.. if word.starts_with(char::is_alphabetic) && word.contains('/') => {
+                iso.push_str(&format!("[{word}]"));
+            }
+            // The blank stays, so that jiff refuses `09:00 30` and does not read `09:0030`.
+            2.. if word.starts_with(|c: char| c.is_ascii_digit()) => iso.push_str(&format!(" {word}")),
+            _ => iso.push_str(word),
+        }
+    }
+    if let Some(dot) = iso.find('.') {
+        let digits = iso[dot + 1..].bytes().take_while(u8::is_ascii_digit).count();
+        iso.replace_range(dot + 1 + digits.min(9)..dot + 1 + digits, "");
+    }
+    iso
+}
+
+fn name(zone: &TimeZone) -> &str {
+    zone.iana_name().unwrap_or("the zone")
+}
+
+const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+const UTC_SUFFIXES: [&str; 4] = ["UTC", "utc", "GMT", "gmt"];
