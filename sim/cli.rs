@@ -240,7 +240,7 @@ fn replay<A: ChrApplication, W: Workload<A>>(
         simulation.check_determinism(config)
     } else if trace {
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-        let mut tell = |line: &str| print::end_unless(writeln!(out, "{line}"));
+        let mut tell = |line: &str| print::line(&mut out, format_args!("{line}"));
         let report = simulation.run(config.clone(), Some(&mut tell));
         print::end_unless(out.flush());
         simulation.confirm(report, config)
@@ -282,6 +282,7 @@ fn tell_record(record: &Record, json: bool) {
         (None, Some(_)) => "held, stalled",
         (None, None) => "held",
     };
+    let name = chronon_text::escape_line(&name);
     println!(
         "{verdict} {name}: {nodes} nodes, {groups} groups, {:.1} s simulated in {wall:.3} s, {steps} steps, {} \
          operations, {} view changes, trace {trace:.8}",

@@ -22,24 +22,12 @@ pub fn parse_seed(text: &str) -> Result<u64, String> {
     })
 }
 
-/// Reads a span such as `10s`, `1.5ms`, `2m`; in nanoseconds.
+/// Reads a span such as `10s`, `1.5ms`, `1m30s` or `PT5M`; in nanoseconds.
 ///
 /// # Errors
 /// What was found and what is allowed.
 pub fn parse_span(text: &str) -> Result<u64, String> {
-    let refuse =
-        || format!("`{text}` is not a span: a number and ns, us, ms, s, m or h, such as 250ms or 1.5s");
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(refuse)?;
-    let (number, unit) = text.split_at(end);
-    let (_, scale) = UNITS.into_iter().find(|(word, _)| *word == unit).ok_or_else(refuse)?;
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() || fraction.len() > 9 || (number.contains('.') && fraction.is_empty()) {
-        return Err(refuse());
-    }
-    let whole: u64 = whole.parse().map_err(|_| refuse())?;
-    let parts: u64 = if fraction.is_empty() { 0 } else { fraction.parse().map_err(|_| refuse())? };
-    let parts = u128::from(parts) * u128::from(scale) / 10_u128.pow(fraction.len() as u32);
-    let total = u128::from(whole) * u128::from(scale) + parts;
+    let total = chronon_text::parse_span(text).map_err(|error| error.to_string())?.as_nanos();
     u64::try_from(total).map_err(|_| format!("`{text}` is longer than 64 bits of nanoseconds"))
 }
 
@@ -92,15 +80,6 @@ impl fmt::Display for Shard {
         write!(f, "{}/{}", self.index, self.of)
     }
 }
-
-const UNITS: [(&str, u64); 6] = [
-    ("ns", 1),
-    ("us", MICROSECOND),
-    ("ms", MILLISECOND),
-    ("s", SECOND),
-    ("m", 60 * SECOND),
-    ("h", 3600 * SECOND),
-];
 
 /// A view for people: its epoch, unless that is the first, is a word of its own.
 pub fn in_words(view: View) -> String {
@@ -163,9 +142,10 @@ mod tests {
     fn spans_have_a_unit() {
         assert_eq!(parse_span("10s"), Ok(10 * SECOND));
         assert_eq!(parse_span("1.5ms"), Ok(1_500_000));
+        assert_eq!(parse_span("1m30s"), Ok(90 * SECOND));
         assert_eq!(parse_span("2m"), Ok(120 * SECOND));
         assert_eq!(parse_span("0.000001s"), Ok(MILLISECOND / 1000));
-        for wrong in ["", "10", "s", "1.s", ".5s", "1..5s", "10 s", "10d", "-1s", "99999999999h"] {
+        for wrong in ["", "10", "s", "1.s", ".5s", "1..5s", "1mo", "5M", "-1s", "99999999999h"] {
             assert!(parse_span(wrong).is_err(), "{wrong}");
         }
     }

@@ -18,7 +18,7 @@ fn main() -> ExitCode {
     match chronon::cli::run(std::env::args_os()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error:#}");
+            chronon::cli::print_error(&error);
             ExitCode::FAILURE
         }
     }

@@ -46,6 +46,7 @@ pub fn picture(history: &History, violation: &Violation, colours: bool) -> Strin
             let failed = index == evidence.failed;
             let mark = if failed { "   <== nothing explains this" } else { "" };
             let line = format!("{bar:<pad$}  {}{mark}", tell(operation(index)), pad = right + 2);
+            let line = chronon_text::escape_line(&line).into_owned();
             let line = if failed && colours { format!("{RED}{line}{PLAIN}") } else { line };
             let _ = writeln!(text, "  {lane:<margin$}  {line}");
         }

@@ -19,7 +19,7 @@ pub(super) struct BenchArgs {
     #[command(subcommand)]
     what: Option<What>,
     /// Simulated seconds.
-    #[arg(long, default_value = "600", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, default_value = "600", value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     seconds: u64,
 }
 

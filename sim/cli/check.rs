@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
 
+use chronon_text::escape_line;
 use clap::Args;
 
 use crate::checker::{History, Limit, Limits, MODELS, Value, Verdict, Violation, check, picture, tell};
@@ -78,7 +79,10 @@ fn to_text(model: &str, history: &History, verdict: &Verdict, limits: Limits, co
                 Limit::Configurations => format!("{} configurations", limits.configurations_max),
                 Limit::Steps => format!("{} steps", limits.steps_max),
             };
-            format!("gave up: key {key} is neither proven nor refuted within {limit}\n")
+            format!(
+                "gave up: key {} is neither proven nor refuted within {limit}\n",
+                escape_line(&key.to_string())
+            )
         }
         Verdict::Violation(violation) => violation_text(model, history, violation, colours),
     }
@@ -87,11 +91,12 @@ fn to_text(model: &str, history: &History, verdict: &Verdict, limits: Limits, co
 fn violation_text(model: &str, history: &History, violation: &Violation, colours: bool) -> String {
     let Violation { key, evidence } = violation;
     let failed = &history.operations()[evidence.failed];
-    let key = if *key == Value::Null { String::new() } else { format!(", key {key}") };
+    let key =
+        if *key == Value::Null { String::new() } else { format!(", key {}", escape_line(&key.to_string())) };
     let count = evidence.operations.len();
     let mut text = format!(
         "not linearizable as a {model}{key}: nothing explains {} of process {}\n",
-        tell(failed),
+        escape_line(&tell(failed)),
         failed.process
     );
     text += &match (count, evidence.is_smallest) {
@@ -109,7 +114,7 @@ fn violation_text(model: &str, history: &History, violation: &Violation, colours
     let shown: Vec<String> = evidence.states.iter().take(STATES_SHOWN).map(ToString::to_string).collect();
     let more = evidence.states.len().saturating_sub(STATES_SHOWN);
     let more = if more > 0 { format!(" or {more} others") } else { String::new() };
-    text + &format!("\npossible just before that answer: {}{more}\n", shown.join(" or "))
+    text + &format!("\npossible just before that answer: {}{more}\n", escape_line(&shown.join(" or ")))
 }
 
 fn to_json(model: &str, history: &History, verdict: &Verdict) -> serde_json::Value {

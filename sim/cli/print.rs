@@ -19,9 +19,9 @@ macro_rules! eprintln {
     };
 }
 
-/// Writes a line; the process ends when nobody reads it.
+/// Writes a line with its control characters escaped; the process ends when nobody reads it.
 pub(super) fn line(to: &mut impl Write, text: fmt::Arguments<'_>) {
-    end_unless(to.write_fmt(format_args!("{text}\n")));
+    end_unless(writeln!(to, "{}", chronon_text::escape_block(&text.to_string())));
 }
 
 /// Ends the process when what was printed did not arrive: quietly when the reader is gone.

@@ -187,7 +187,7 @@ fn impossible_faults_are_refused_with_their_place() {
     let cases = [
         ("crash = { at = \"1s\", node = 4, down = \"1s\" }", "there is no node 4; there are 1, 2, 3"),
         ("crash = { at = \"20s\", node = 1, down = \"1s\" }", "the scenario's length is 20"),
-        ("crash = { at = \"1s\", node = 1, down = \"1 week\" }", "`1 week` is not a span"),
+        ("crash = { at = \"1s\", node = 1, down = \"1 moon\" }", "`1 moon` is not a span"),
         ("crash = { at = \"1s\", node = 1 }", "missing field `down`"),
         ("crsh = { at = \"1s\", node = 1, down = \"1s\" }", "did you mean `crash`?"),
         ("cut = { at = \"1s\", for = \"1s\", from = [1], to = [1] }", "stands on both sides"),
@@ -198,7 +198,7 @@ fn impossible_faults_are_refused_with_their_place() {
         ("crash_at_disk_op = { at = \"1s\", node = 1, nth = 0, down = \"1s\" }", "disk operation 0"),
         ("disk_stall = { at = \"1s\", node = 1, for = \"1s\", every = \"0s\" }", "more than 20000 times"),
         ("pause = { at = \"1s\", node = 1, for = \"1s\", every = \"1us\" }", "more than 20000 times"),
-        ("clock_jump = { at = \"1s\", node = 1, by = \"--1s\" }", "is not a span"),
+        ("clock_jump = { at = \"1s\", node = 1, by = \"--1s\" }", "is negative"),
         ("clog = { at = \"1s\", for = \"1s\", links = [\"1-2\"] }", "`1-2` is not a link"),
         ("clog = { at = \"1s\", for = \"1s\", links = [\"1>4\"] }", "there is no node 4"),
         ("clog = { at = \"1s\", for = \"1s\", links = [\"1>2\"], from = [1] }", "either `from`"),

@@ -12,6 +12,7 @@ use comfy_table::presets::NOTHING;
 use serde_json::json;
 
 use super::events::{self, BackupArgs, RestoreArgs};
+use super::output::note;
 use super::status::view;
 use super::{Answer, NodesArgs, parse_group};
 use crate::client::{self, ClientError};
@@ -103,8 +104,8 @@ pub(super) struct ReplaceArgs {
 
 #[derive(Args, Clone, Copy, Debug)]
 struct PatienceArgs {
-    /// Seconds that a node may take to learn the log of a group.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86400))]
+    /// How long a node may take to learn the log of a group, as in 10m; a bare number is seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     patience: u64,
 }
 
@@ -301,7 +302,7 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
             // Who leads declines to be handed what it has: the next look shows it.
             Err(ClientError::Declined { .. }) if leads(nodes, *group, *node) => {}
             Err(ClientError::TimedOut { last, .. }) if start.elapsed() < patience => {
-                eprintln!("group {group}: {last}");
+                note(format_args!("group {group}: {last}"));
             }
             Err(error) => return Err(error.into()),
             // No entry does it.
@@ -357,7 +358,7 @@ impl Changing<'_> {
             }
             match why {
                 ClientError::TimedOut { last, .. } if start.elapsed() < patience => {
-                    eprintln!("group {}, {change}: {last}", self.group);
+                    note(format_args!("group {}, {change}: {last}", self.group));
                 }
                 why => return Err(why.into()),
             }

@@ -3,12 +3,14 @@
 use chronon_core::kernel::{Dead, DeadPage, DeadQuery, DeadRow, DeadView, SideEffectId};
 use chronon_core::node::{Deed, Order};
 use chronon_core::types::GroupId;
+use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use serde_json::{Value, json};
 
 use super::events::{self, EndpointArgs, ServerArgs, effect};
+use super::output::cells;
 use super::work::{self, WorkArgs};
 use super::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
 use crate::client;
@@ -117,7 +119,13 @@ fn list(args: &EffectArgs, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
     for row in &rows {
         let why: String = show(&row.why).chars().take(WHY_SHOWN).collect();
         let id = row.id.to_string();
-        table.add_row([id, format!("op {}", row.since), row.attempts.to_string(), row.target.clone(), why]);
+        table.add_row(cells([
+            id,
+            format!("op {}", row.since),
+            row.attempts.to_string(),
+            row.target.clone(),
+            why,
+        ]));
     }
     let mut text = if rows.is_empty() { "none".to_owned() } else { table.to_string() };
     if dropped > 0 {
@@ -154,8 +162,9 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
     let (target, body, why) = (side_effect.target(), show(side_effect.body()), show(&why));
     let retry = side_effect.retry();
     let text = format!(
-        "emitted by op {}, to {target}: {body:?}\ngiven up by op {since} after {attempts} attempts; the last that was said: {why:?}",
-        place.op
+        "emitted by op {}, to {}: {body:?}\ngiven up by op {since} after {attempts} attempts; the last that was said: {why:?}",
+        place.op,
+        escape_line(target)
     );
     let json = json!({
         "op": op.get(),

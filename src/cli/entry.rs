@@ -5,9 +5,11 @@ use std::fmt::Write as _;
 use chronon_core::engine::{At, Found};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op, Timestamp};
+use chronon_text::{Time, escape_line};
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::times::{ZoneArgs, since_1970};
 use super::{Answer, NodesArgs, parse_group};
 use crate::client;
 use crate::server::protocol::LookUp;
@@ -21,6 +23,8 @@ pub(super) struct EntryArgs {
     #[command(flatten)]
     at: AtArgs,
     #[command(flatten)]
+    zone: ZoneArgs,
+    #[command(flatten)]
     nodes: NodesArgs,
 }
 
@@ -30,17 +34,34 @@ struct AtArgs {
     /// The entry of this op.
     #[arg(long, value_name = "N")]
     op: Option<u64>,
-    /// The first entry of this consensus time or later, in nanoseconds since 1970.
-    #[arg(long, value_name = "NANOSECONDS")]
-    time: Option<u64>,
+    /// The first entry of this consensus time or later, as in 2027-01-05 09:00; a bare number is nanoseconds since 1970.
+    #[arg(long, value_name = "TIME|NANOSECONDS", value_parser = moment)]
+    time: Option<Moment>,
+}
+
+#[derive(Clone, Debug)]
+enum Moment {
+    Nanos(u64),
+    Time(Time),
+}
+
+fn moment(text: &str) -> Result<Moment, chronon_text::Error> {
+    text.trim().parse().map(Moment::Nanos).or_else(|_| text.parse().map(Moment::Time))
 }
 
 /// The first node that has it answers; what the last one said otherwise.
 pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
-    let at = match (args.at.op, args.at.time) {
-        (Some(op), _) => At::Op(Op::new(op)),
-        (None, time) => At::Time(Timestamp::from_nanos(time.unwrap_or_default())),
+    let (nanos, time) = match &args.at.time {
+        Some(Moment::Nanos(nanos)) => (*nanos, None),
+        Some(Moment::Time(time)) => (0, Some(time)),
+        None => (0, None),
     };
+    let nanos = match args.zone.instants([time])? {
+        [Some(at)] => u64::try_from(since_1970(at)?.as_nanos())
+            .map_err(|_| anyhow::anyhow!("--time is too late: consensus time ends in the year 2554"))?,
+        [None] => nanos,
+    };
+    let at = args.at.op.map_or(At::Time(Timestamp::from_nanos(nanos)), |op| At::Op(Op::new(op)));
     let mut why = String::from("no node was named");
     for address in &args.nodes.nodes {
         let look_up = LookUp { group: args.group, sought: at.into() };
@@ -73,7 +94,7 @@ fn show(entry: &Entry) -> Answer {
     {
         for command in commands {
             let (client, number, body) = (command.client, command.number, super::show(&command.body));
-            let _ = write!(text, "\n  client {client} request {number}: {body}");
+            let _ = write!(text, "\n  client {client} request {number}: {}", escape_line(&body));
             shown.push(json!({ "client": client.to_string(), "number": number.get(), "body": body }));
         }
     }

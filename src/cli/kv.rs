@@ -3,6 +3,7 @@
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId};
+use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -52,7 +53,7 @@ pub(super) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
                 anyhow::bail!("group {} holds no registers", args.group);
             };
             let value = value.as_ref().map(show);
-            let text = value.clone().unwrap_or_else(|| format!("{key} is not set"));
+            let text = value.clone().unwrap_or_else(|| format!("{} is not set", escape_line(key)));
             return Ok(Answer { text, json: json!({ "key": key, "value": value, "op": op.get() }) });
         }
         KvVerb::Set { key, value } => (key, RegisterCommand::Write { key: blob(key), value: blob(value) }),
@@ -65,11 +66,13 @@ pub(super) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
     Ok(match answer {
         RegisterAnswer::Value(_) => anyhow::bail!("a write was answered like a read"),
         RegisterAnswer::Written | RegisterAnswer::Swapped => {
-            Answer { text: format!("{key} is set"), json: json!({ "key": key, "written": true }) }
+            Answer::line(format!("{key} is set"), json!({ "key": key, "written": true }))
         }
-        RegisterAnswer::Mismatch { found: None } => anyhow::bail!("{key} was left as it was: it is not set"),
+        RegisterAnswer::Mismatch { found: None } => {
+            anyhow::bail!("{} was left as it was: it is not set", escape_line(key))
+        }
         RegisterAnswer::Mismatch { found: Some(found) } => {
-            anyhow::bail!("{key} was left as it was: it is {:?}", show(&found))
+            anyhow::bail!("{} was left as it was: it is {:?}", escape_line(key), show(&found))
         }
     })
 }

@@ -13,14 +13,17 @@ mod group;
 mod kv;
 pub mod local_cluster;
 mod log;
+mod logging;
 pub mod loop_disk;
+mod output;
 mod post;
 mod serve;
 mod status;
+mod times;
 mod work;
 
 use std::ffi::OsString;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -34,6 +37,9 @@ use tracing::level_filters::LevelFilter;
 
 use crate::client::{ClientConfig, LastAnswered};
 use crate::server::whereabouts::{NoPlace, Place};
+use logging::start_logs;
+pub use output::print_error;
+use output::{exit_with_usage, print};
 
 /// Chronon: schedule it, and it happens once.
 #[derive(Debug, Parser)]
@@ -131,9 +137,9 @@ struct NodesArgs {
         value_parser = found
     )]
     nodes: Vec<SocketAddr>,
-    /// Seconds to wait for an answer.
-    #[arg(long, global = true, env = "CHRONON_TIMEOUT", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    timeout: u64,
+    /// How long to wait for an answer, as in 10s; a bare number is seconds.
+    #[arg(long, global = true, env = "CHRONON_TIMEOUT", default_value = "10", value_parser = times::up_to_an_hour(Duration::from_millis(1)))]
+    timeout: Duration,
     /// Lasts over all that a verb asks.
     #[arg(skip)]
     last_answered: LastAnswered,
@@ -147,7 +153,7 @@ fn found(text: &str) -> Result<SocketAddr, String> {
 
 impl NodesArgs {
     fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout)
+        self.timeout
     }
 
     fn client(&self) -> ClientConfig {
@@ -178,7 +184,8 @@ impl FreshnessArgs {
 /// # Errors
 /// Whatever went wrong, in words for a person. Wrong usage prints help and ends the process with status 2.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
-    let matches = Cli::command().get_matches_from(arguments);
+    let matches =
+        Cli::command().try_get_matches_from(arguments).unwrap_or_else(|error| exit_with_usage(error));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_server = matches!(cli.verb, Verb::Serve(_));
     start_logs(if is_server { LevelFilter::INFO } else { LevelFilter::WARN })?;
@@ -270,49 +277,6 @@ pub fn serve_own<A: ChrApplication>(
     let served = serve::Served { application, groups, invitation: "" };
     let answer = serve::run(served, &args, &given, Format::Text)?;
     print(Format::Text, &answer);
-    Ok(())
-}
-
-fn print(format: Format, answer: &Answer) {
-    let mut out = std::io::stdout().lock();
-    let written = match format {
-        Format::Text => writeln!(out, "{}", answer.text),
-        Format::Json => writeln!(out, "{}", answer.json),
-    };
-    match written {
-        Ok(()) => {}
-        // Whoever reads has seen enough, as `head` has.
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
-        Err(error) => {
-            eprintln!("error: nothing can be written to standard output: {error}");
-            std::process::exit(1);
-        }
-    }
-}
-
-/// Logs go to standard error, from the level that `CHRONON_LOG` names upwards: lines for people, or JSON objects if
-/// `CHRONON_LOG_FORMAT` says so.
-fn start_logs(default: LevelFilter) -> anyhow::Result<()> {
-    let level = match std::env::var("CHRONON_LOG") {
-        Ok(text) => text.parse().ok().with_context(|| {
-            format!("variable CHRONON_LOG: {text:?} is not allowed; it takes off, error, warn, info, debug or trace")
-        })?,
-        Err(_) => default,
-    };
-    let is_json = match std::env::var("CHRONON_LOG_FORMAT").as_deref() {
-        Ok("json") => true,
-        Ok("text") | Err(_) => false,
-        Ok(other) => {
-            anyhow::bail!("variable CHRONON_LOG_FORMAT: {other:?} is not allowed; it takes text or json")
-        }
-    };
-    // A second run in one process, as in tests, keeps the first one's logs.
-    let logs = tracing_subscriber::fmt().with_max_level(level).with_writer(std::io::stderr);
-    let _ = if is_json {
-        logs.json().flatten_event(true).try_init()
-    } else {
-        logs.with_ansi(std::io::stderr().is_terminal()).try_init()
-    };
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use serde_json::json;
 
+use super::output::cells;
 use super::{Answer, NodesArgs};
 use crate::client;
 use crate::server::status::{AHEAD_TOLD, GroupReport, HaltReport, StatusReport, WaitingReport};
@@ -35,7 +36,7 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<(Answer, bool)> {
                 all.push(json!(report));
             }
             Err(error) => {
-                table.add_row([format!("{address}: {error}")]);
+                table.add_row(cells([format!("{address}: {error}")]));
                 all.push(json!({ "address": address.to_string(), "error": error.to_string() }));
             }
         }
@@ -96,7 +97,7 @@ fn rows(report: &StatusReport, table: &mut Table) {
             None if group.lacks_clock => format!("{}, no majority of clocks agrees", group.role),
             None if group.is_outvoted => format!("{}, the node's clock is off", group.role),
             None if Duration::from_millis(group.ahead_ms) >= AHEAD_TOLD => {
-                let ahead = humantime::format_duration(Duration::from_secs(group.ahead_ms / 1000));
+                let ahead = chronon_text::format_span(Duration::from_secs(group.ahead_ms / 1000));
                 format!("{}, its time is {ahead} ahead of the clocks and stands still", group.role)
             }
             None if group.keeps_too_much => format!("{}, keeps too much of the journal", group.role),
@@ -122,12 +123,12 @@ fn rows(report: &StatusReport, table: &mut Table) {
     for (group, halt) in report.groups.iter().filter_map(|group| Some((group.group, group.halted.as_ref()?)))
     {
         let HaltReport { op, index, what, .. } = halt;
-        table.add_row([
+        table.add_row(cells([
             report.node.to_string(),
             String::new(),
             group.to_string(),
             format!("op {op}, event {index}: {what}"),
-        ]);
+        ]));
     }
 }
 

@@ -11,6 +11,7 @@ use chronon_core::types::GroupId;
 use clap::Args;
 use serde_json::json;
 
+use super::times::up_to_an_hour;
 use super::{Answer, NodesArgs};
 use crate::client::{ClientError, Worker};
 
@@ -23,9 +24,10 @@ pub(super) struct WorkArgs {
     /// it printed as answer; with 65 it is given up; with anything else it is tried again. It is killed when its lease is lost.
     #[arg(long)]
     exec: String,
-    /// Seconds until somebody else may have what this worker does not finish; it renews the lease while it works.
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    lease: u64,
+    /// Other workers may take unfinished work after this span, as in 30s; a bare number is seconds. The worker
+    /// renews the lease while it works.
+    #[arg(long, default_value = "30", value_parser = up_to_an_hour(Duration::from_secs(1)))]
+    lease: Duration,
     /// End after so many.
     #[arg(long)]
     count: Option<u64>,
@@ -41,8 +43,7 @@ struct Tally {
 }
 
 pub(super) fn run(args: &WorkArgs, nodes: &NodesArgs, group: GroupId) -> anyhow::Result<Answer> {
-    let lease = Duration::from_secs(args.lease);
-    let mut worker = Worker::new(nodes.client(), group, args.queue.clone(), lease);
+    let mut worker = Worker::new(nodes.client(), group, args.queue.clone(), args.lease);
     let mut tally = Tally::default();
     let is_over = |tally: &Tally| args.count.is_some_and(|count| tally.total() >= count);
     while !is_over(&tally) {

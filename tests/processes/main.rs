@@ -22,6 +22,7 @@ mod standstill;
 mod support;
 mod tls;
 mod transfer;
+mod typed_input;
 mod versions;
 mod webhooks;
 mod workers;

@@ -28,7 +28,7 @@ pub(in crate::cli) struct FailoverArgs {
     #[arg(long)]
     silent: bool,
     /// Before the first kill, write for so long, such as 10m, and fail if any group changes its view meanwhile.
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", value_parser = crate::cli::times::fixed_span)]
     quiet: Option<Duration>,
     /// A folder on the disk to be used; a new one in it is used, and removed afterwards.
     #[arg(long, default_value = ".")]
@@ -42,7 +42,7 @@ pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Answer> {
     cluster.start_all()?;
     if let Some(span) = args.quiet {
         let writes = write_without_election(&cluster, span)?;
-        eprintln!("no election in {}, and {writes} writes", humantime::format_duration(span));
+        eprintln!("no election in {}, and {writes} writes", chronon_text::format_span(span));
     }
     let mut histogram = Histogram::<u64>::new(3)?;
     for kill in 1..=args.kills {

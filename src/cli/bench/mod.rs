@@ -55,7 +55,7 @@ pub(super) enum BenchVerb {
 #[derive(Args, Debug)]
 pub(super) struct ClusterArgs {
     /// Seconds to measure each window.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 5, value_parser = crate::cli::times::bench_seconds)]
     seconds: u64,
     /// Writes in flight, then reads; a line each.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = clap::value_parser!(u32).range(1..=4096))]

@@ -36,7 +36,7 @@ use crate::gateway::proto::ext::topic_service_client::TopicServiceClient;
 #[derive(Args, Debug)]
 pub(in crate::cli) struct PublishArgs {
     /// Seconds to measure each line.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 5, value_parser = crate::cli::times::bench_seconds)]
     seconds: u64,
     /// Events in flight that are published one by one, over one stream a node.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=4096))]

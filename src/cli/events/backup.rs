@@ -58,10 +58,8 @@ pub(in crate::cli) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     })?;
     std::fs::rename(&partial, &args.file)
         .with_context(|| format!("cannot rename {} to {}", partial.display(), args.file.display()))?;
-    Ok(Answer {
-        text: format!("{events} events in {}", args.file.display()),
-        json: json!({ "file": args.file, "events": events, "records": records }),
-    })
+    let text = format!("{events} events in {}", args.file.display());
+    Ok(Answer::line(text, json!({ "file": args.file, "events": events, "records": records })))
 }
 
 fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {

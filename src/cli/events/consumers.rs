@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use chronon_text::{Time, escape_line, format_span_ms};
 use clap::{ArgGroup, Args, Subcommand};
 use comfy_table::Table;
 use serde_json::{Value, json};
 
+use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::publish::pair;
-use super::{ServerArgs, block_on, connect, millis_of, span_millis};
+use super::{ServerArgs, block_on, connect};
 use crate::cli::Answer;
+use crate::cli::times::{ZoneArgs, fixed_span, span_ms, span_ms_or_unset};
 use crate::client::events::Events;
 use crate::gateway::proto::cronos_db::{self as pb, GroupMode};
 use crate::gateway::proto::ext;
@@ -42,7 +45,7 @@ enum ConsumersVerb {
         #[arg(long, value_name = "N", default_value_t = 0)]
         max_deliver: u32,
         /// A delivery that is not settled for so long has failed [default: 30s].
-        #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         ack_timeout: Option<Duration>,
         /// It is for events with this meta, and for no others; may be given several times.
         #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
@@ -59,8 +62,10 @@ enum ConsumersVerb {
         #[command(flatten)]
         of: Of,
         /// The beginning or the end, a time at which events became ready, or a place of each partition's ready sequence.
-        #[arg(long, value_name = "beginning|end|RFC3339|OFFSET", value_parser = to)]
-        to: To,
+        #[arg(long, value_name = "beginning|end|TIME|OFFSET", value_parser = target)]
+        to: Target,
+        #[command(flatten)]
+        zone: ZoneArgs,
         /// One partition, by its id [default: all].
         #[arg(long, value_name = "ID")]
         partition: Option<i32>,
@@ -74,13 +79,13 @@ enum ConsumersVerb {
         #[arg(long, group = "change", value_name = "N")]
         max_deliver: Option<u32>,
         /// A delivery that is not settled for so long has failed.
-        #[arg(long, group = "change", value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         ack_timeout: Option<Duration>,
         /// A delivery rests for so long after its first failure, twice as long after each further one.
-        #[arg(long, group = "change", value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         backoff: Option<Duration>,
         /// And no longer than this.
-        #[arg(long, group = "change", value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         backoff_max: Option<Duration>,
     },
     /// Delete a consumer group and its dead letters; what nobody else has settled waits for a group that comes later.
@@ -102,7 +107,33 @@ pub(super) struct Of {
     group: String,
 }
 
+impl Of {
+    pub(super) fn names(&self) -> (&str, &str) {
+        (&self.topic, &self.group)
+    }
+}
+
+/// The `--to` of a seek, before `--zone` is applied.
+#[derive(Clone, Debug)]
+enum Target {
+    Place(To),
+    Time(Time),
+}
+
 pub(in crate::cli) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> {
+    let named = match &args.verb {
+        ConsumersVerb::List { .. } | ConsumersVerb::Create { .. } => None,
+        ConsumersVerb::Describe(of)
+        | ConsumersVerb::Pause(of)
+        | ConsumersVerb::Resume(of)
+        | ConsumersVerb::Seek { of, .. }
+        | ConsumersVerb::Alter { of, .. }
+        | ConsumersVerb::Delete { of, .. } => Some(of.names()),
+    };
+    with_endpoint_hint(&args.server, named, run(args))
+}
+
+fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         match &args.verb {
@@ -121,10 +152,11 @@ pub(in crate::cli) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> 
                     mode: mode.into(),
                     start_offset: if *latest { -1 } else { 0 },
                     max_deliver: *max_deliver,
-                    ack_timeout_ms: ack_timeout.map(span_ms).transpose()?.unwrap_or_default(),
+                    ack_timeout_ms: span_ms_or_unset("--ack-timeout", *ack_timeout)?,
                     filter: filters.iter().cloned().collect(),
                     ..pb::CreateConsumerGroupRequest::default()
                 };
+                warn_of_new_group(&events, &of.topic, &of.group).await;
                 let create = |channel, request| async move {
                     GroupServiceClient::new(channel).create_group(request).await
                 };
@@ -143,24 +175,27 @@ pub(in crate::cli) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> 
                 };
                 Ok(behaves(&events.call(request(of), resume).await?))
             }
-            ConsumersVerb::Seek { of: Of { topic, group }, to, partition } => {
+            ConsumersVerb::Seek { of: Of { topic, group }, to, zone, partition } => {
+                let to = match to {
+                    Target::Place(place) => zone.find(false).map(|_| Some(*place))?,
+                    Target::Time(time) => zone.millis([Some(time)])?[0].map(To::ReadyTs),
+                };
                 let (topic, consumer_group) = (topic.clone(), group.clone());
-                let request =
-                    ext::SeekGroupRequest { topic, consumer_group, to: Some(*to), partition_id: *partition };
+                let request = ext::SeekGroupRequest { topic, consumer_group, to, partition_id: *partition };
                 let seek = |channel, request| async move {
                     GroupServiceClient::new(channel).seek_group(request).await
                 };
                 Ok(sought(group, &events.call(request, seek).await?.partitions))
             }
             ConsumersVerb::Alter { of, max_deliver, ack_timeout, backoff, backoff_max } => {
-                let ms = |span: &Option<Duration>| span.map(span_ms).transpose();
+                let ms = |flag, span: &Option<Duration>| span.map(|span| span_ms(flag, span)).transpose();
                 let request = ext::AlterGroupRequest {
                     topic: of.topic.clone(),
                     consumer_group: of.group.clone(),
                     max_deliver: *max_deliver,
-                    ack_timeout_ms: ms(ack_timeout)?,
-                    backoff_ms: ms(backoff)?,
-                    backoff_max_ms: ms(backoff_max)?,
+                    ack_timeout_ms: ms("--ack-timeout", ack_timeout)?,
+                    backoff_ms: ms("--backoff", backoff)?,
+                    backoff_max_ms: ms("--backoff-max", backoff_max)?,
                 };
                 let alter = |channel, request| async move {
                     GroupServiceClient::new(channel).alter_group(request).await
@@ -178,7 +213,7 @@ pub(in crate::cli) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> 
                     "consumer group {group} is deleted: {} deliveries are over, {} dead letters are gone",
                     gone.closed, gone.dead
                 );
-                Ok(Answer { text, json: json!({ "group": group, "closed": gone.closed, "dead": gone.dead }) })
+                Ok(Answer::line(text, json!({ "group": group, "closed": gone.closed, "dead": gone.dead })))
             }
         }
     })
@@ -196,23 +231,16 @@ fn request(of: &Of) -> ext::GroupRequest {
     ext::GroupRequest { topic: of.topic.clone(), consumer_group: of.group.clone() }
 }
 
-fn to(text: &str) -> Result<To, String> {
-    match text {
-        "beginning" => return Ok(To::Beginning(true)),
-        "end" => return Ok(To::End(true)),
-        _ => {}
+fn target(text: &str) -> Result<Target, String> {
+    match text.trim() {
+        "beginning" => Ok(Target::Place(To::Beginning(true))),
+        "end" => Ok(Target::Place(To::End(true))),
+        text if let Ok(place) = text.parse::<u32>() => Ok(Target::Place(To::ReadySeq(i64::from(place)))),
+        text => text
+            .parse()
+            .map(Target::Time)
+            .map_err(|error| format!("neither beginning, end, an offset nor a time: {error}")),
     }
-    if let Ok(place) = text.parse::<u32>() {
-        return Ok(To::ReadySeq(i64::from(place)));
-    }
-    let time = super::parse_time(text)
-        .map_err(|error| format!("neither beginning, end, an offset nor a time: {error}"))?;
-    millis_of(time).map(To::ReadyTs).map_err(|error| error.to_string())
-}
-
-fn span_ms(span: Duration) -> anyhow::Result<u32> {
-    let ms = u32::try_from(span_millis(span)?);
-    ms.map_err(|_| anyhow::anyhow!("{} is too long: 49 days at most", humantime::format_duration(span)))
 }
 
 fn word(info: &ext::GroupInfo) -> &'static str {
@@ -220,7 +248,7 @@ fn word(info: &ext::GroupInfo) -> &'static str {
 }
 
 fn behaves(info: &ext::GroupInfo) -> Answer {
-    let span = |ms: u32| humantime::format_duration(Duration::from_millis(u64::from(ms))).to_string();
+    let span = |ms: u32| format_span_ms(ms.into());
     let text = format!(
         "consumer group {} is {}{}: {} attempts, {} to settle, rests {} to {}",
         info.consumer_group,
@@ -231,7 +259,7 @@ fn behaves(info: &ext::GroupInfo) -> Answer {
         span(info.backoff_ms),
         span(info.backoff_max_ms),
     );
-    Answer { text, json: json_of(info) }
+    Answer::line(text, json_of(info))
 }
 
 fn json_of(info: &ext::GroupInfo) -> Value {
@@ -269,8 +297,8 @@ fn listed(groups: &[ext::GroupInfo]) -> Answer {
         let sum =
             |of: fn(&ext::GroupPartition) -> i64| info.partitions.iter().map(of).sum::<i64>().to_string();
         table.add_row([
-            info.topic.clone(),
-            info.consumer_group.clone(),
+            escape_line(&info.topic).into_owned(),
+            escape_line(&info.consumer_group).into_owned(),
             word(info).to_owned(),
             sum(|row| row.lag),
             sum(|row| row.open),
@@ -302,7 +330,7 @@ fn lag(info: &ext::GroupInfo) -> Answer {
     }
     let total: i64 = info.partitions.iter().map(|row| row.lag).sum();
     let pauses = if info.paused { ", and pauses" } else { "" };
-    let text = format!("{} is {total} events behind{pauses}\n{table}", info.consumer_group);
+    let text = format!("{} is {total} events behind{pauses}\n{table}", escape_line(&info.consumer_group));
     Answer { text, json: json_of(info) }
 }
 
@@ -314,5 +342,5 @@ fn sought(group: &str, partitions: &[ext::SoughtPartition]) -> Answer {
     }
     let row = |row: &ext::SoughtPartition| json!({ "partition": row.partition_id, "ready_seq": row.ready_seq, "closed": row.closed });
     let json = json!({ "group": group, "partitions": partitions.iter().map(row).collect::<Vec<Value>>() });
-    Answer { text: format!("consumer group {group} begins anew\n{table}"), json }
+    Answer { text: format!("consumer group {} begins anew\n{table}", escape_line(group)), json }
 }

@@ -1,12 +1,15 @@
 //! `chronon dlq`.
 
+use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::hint::with_endpoint_hint;
 use super::letters::{check_found, letter_name};
 use super::redrive::{RedriveArgs, redrive};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::cli::Answer;
+use crate::cli::output::rows;
 use crate::client::events::Events;
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::ext;
@@ -50,12 +53,20 @@ enum DlqVerb {
 }
 
 pub(in crate::cli) fn dlq(args: &DlqArgs) -> anyhow::Result<Answer> {
+    let (DlqVerb::List { topic, group, .. }
+    | DlqVerb::Show { topic, group, .. }
+    | DlqVerb::Redrive(RedriveArgs { topic, group, .. })
+    | DlqVerb::Discard { topic, group, .. }) = &args.verb;
+    with_endpoint_hint(&args.server, Some((topic, group)), run(args))
+}
+
+fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         match &args.verb {
             DlqVerb::List { topic, group, limit } => {
                 let letters = list(&events, (topic, group), limit.unwrap_or(usize::MAX)).await?;
-                let text = letters.iter().map(line).collect::<Vec<String>>().join("\n");
+                let text = rows(letters.iter().map(line));
                 Ok(Answer { text, json: letters.iter().map(row).collect() })
             }
             DlqVerb::Show { topic, group, letter } => show(&events, (topic, group), letter).await,
@@ -108,7 +119,7 @@ async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> an
     let request = ext::GetDeadRequest { topic, consumer_group, letter: Some(letter_name(letter)?) };
     let letter = events.call(request, get).await?;
     let (_, event) = name(&letter);
-    Ok(Answer { text: format!("{}\n{}", line(&letter), contents(&event)), json: row(&letter) })
+    Ok(Answer { text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event)), json: row(&letter) })
 }
 
 /// How it is named to other verbs, and its event.

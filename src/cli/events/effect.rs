@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use chronon_text::escape_line;
 use clap::Args;
 use serde_json::json;
 
+use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::letters::{check_found, letter_name};
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, span_millis, text, time};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
 use crate::cli::Answer;
+use crate::cli::output::{hanging, rows};
+use crate::cli::times::{fixed_span, span_ms, span_ms_or_unset};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::ext;
 use crate::gateway::proto::ext::effect_service_client::EffectServiceClient;
@@ -26,10 +29,10 @@ pub(in crate::cli) struct ClaimArgs {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     count: u32,
     /// Wait for this span until there is one; a minute at most.
-    #[arg(long = "within", value_name = "SPAN", value_parser = humantime::parse_duration)]
+    #[arg(long = "within", value_name = "SPAN", value_parser = fixed_span)]
     within: Option<Duration>,
     /// Of a consumer group that is made by it: others may have what was not finished after this span [default: 30s].
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     lease: Option<Duration>,
     /// Of a consumer group that is made by it: what fails so often is a dead letter [default: without end].
     #[arg(long, default_value_t = 0, hide_default_value = true)]
@@ -55,7 +58,7 @@ pub(in crate::cli) struct FailArgs {
     #[arg(long, conflicts_with = "retry_in")]
     give_up: bool,
     /// Try it again after this span, and not after the group's back-off.
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     retry_in: Option<Duration>,
 }
 
@@ -85,8 +88,8 @@ pub(in crate::cli) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Re
         consumer_group: args.consumer_group.clone(),
         worker: args.worker.clone(),
         count: args.count,
-        wait_ms: ms(within)?,
-        lease_ms: ms(args.lease.unwrap_or_default())?,
+        wait_ms: span_ms("--within", within)?,
+        lease_ms: span_ms_or_unset("--lease", args.lease)?,
         max_deliver: args.attempts,
         ..ext::ClaimRequest::default()
     };
@@ -94,6 +97,7 @@ pub(in crate::cli) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Re
     let server = ServerArgs { wait: server.wait.saturating_add(within), ..server.clone() };
     let claimed = block_on(async {
         let events = connect(&server).await?;
+        warn_of_new_group(&events, &args.topic, &args.consumer_group).await;
         let ask = |channel, request| async move {
             EffectServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).claim(request).await
         };
@@ -103,7 +107,8 @@ pub(in crate::cli) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Re
         let event = delivery.event.clone().unwrap_or_default();
         let until = time(delivery.lease_expires_ts);
         let (id, attempt) = (&delivery.delivery_id, delivery.attempt);
-        format!("{id} {} attempt {attempt}, until {until}: {}", event.message_id, text(&event.payload))
+        let head = format!("{id} {} attempt {attempt}, until {until}", event.message_id);
+        format!("{}: {}", escape_line(&head), hanging(&text(&event.payload)))
     };
     let row = |delivery: &pb::Delivery| {
         let event = delivery.event.clone().unwrap_or_default();
@@ -142,7 +147,9 @@ pub(in crate::cli) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Resu
         delivery_id: delivery.clone(),
         error: error.clone(),
         give_up: *give_up,
-        retry_delay_ms: ms(retry_in.unwrap_or_default())?,
+        // A delay of 0 would mean the group's backoff.
+        retry_delay_ms: retry_in
+            .map_or(Ok(0), |delay| span_ms("--retry-in", delay.max(Duration::from_millis(1))))?,
     };
     let failed = block_on(async {
         let ask = |channel, request| async move { EffectServiceClient::new(channel).fail(request).await };
@@ -177,7 +184,8 @@ pub(in crate::cli) fn unended(
             Ok((answer.events, answer.next_page))
         })
         .await
-    })?;
+    });
+    let listed = with_endpoint_hint(server, Some((topic, consumer_group)), listed)?;
     let place = |listed: &ext::ListedEvent| {
         let event = listed.event.clone().unwrap_or_default();
         (format!("{}:{}", event.partition_id, listed.ready_seq), event.message_id)
@@ -192,8 +200,7 @@ pub(in crate::cli) fn unended(
         let ext::DeliveryFate { state, attempts, until_ts, why, .. } = fate;
         json!({ "letter": place, "id": id, "state": state, "attempts": attempts, "ts": until_ts, "why": why })
     };
-    let lines: Vec<String> = listed.iter().map(line).collect();
-    let text = if lines.is_empty() { "none".to_owned() } else { lines.join("\n") };
+    let text = if listed.is_empty() { "none".to_owned() } else { rows(listed.iter().map(line)) };
     Ok(Answer { text, json: listed.iter().map(row).collect() })
 }
 
@@ -203,7 +210,8 @@ pub(in crate::cli) fn retry(args: &RetryArgs, server: &ServerArgs) -> anyhow::Re
     let revived = block_on(async {
         let ask = |channel, request| async move { EffectServiceClient::new(channel).retry(request).await };
         Ok(connect(server).await?.call(request, ask).await?)
-    })?;
+    });
+    let revived = with_endpoint_hint(server, Some((topic, consumer_group)), revived)?;
     check_found(letters, revived.count)?;
     let text = format!("{} are delivered again", revived.count);
     Ok(Answer { text, json: json!({ "retried": revived.count }) })
@@ -215,7 +223,8 @@ pub(in crate::cli) fn abandon(args: &AbandonArgs, server: &ServerArgs) -> anyhow
     let revived = block_on(async {
         let ask = |channel, request| async move { EffectServiceClient::new(channel).abandon(request).await };
         Ok(connect(server).await?.call(request, ask).await?)
-    })?;
+    });
+    let revived = with_endpoint_hint(server, Some((topic, consumer_group)), revived)?;
     check_found(letters, revived.count)?;
     let text = format!("{} are forgotten", revived.count);
     Ok(Answer { text, json: json!({ "abandoned": revived.count }) })
@@ -228,10 +237,6 @@ fn revive(topic: &str, consumer_group: &str, letters: &[String]) -> anyhow::Resu
 
 fn settled(delivery: &str, how: &str, answer: ext::SettleResponse) -> anyhow::Result<Answer> {
     let ext::SettleResponse { success, error } = answer;
-    anyhow::ensure!(success, "delivery {delivery}: {error}");
-    Ok(Answer { text: format!("{delivery} {how}"), json: json!({ "delivery": delivery, "success": true }) })
-}
-
-fn ms(span: Duration) -> anyhow::Result<u32> {
-    u32::try_from(span_millis(span)?).context("a span has 49 days at most")
+    anyhow::ensure!(success, "delivery {}: {}", escape_line(delivery), escape_line(&error));
+    Ok(Answer::line(format!("{delivery} {how}"), json!({ "delivery": delivery, "success": true })))
 }

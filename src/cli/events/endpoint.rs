@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use chronon_text::format_span;
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::{ServerArgs, block_on, connect, span_millis};
+use super::{ServerArgs, block_on, connect};
 use crate::cli::Answer;
+use crate::cli::output::{cells, warn};
+use crate::cli::times::{fixed_span, span_ms_or_unset};
+use crate::client::events::EventsError;
 use crate::gateway::proto::ext;
 use crate::gateway::proto::ext::effect_service_client::EffectServiceClient;
 use crate::gateway::proto::ext::endpoint_breaker::State;
@@ -34,7 +39,7 @@ enum EndpointVerb {
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         concurrency: u32,
         /// A post that has no answer for this span has failed [default: 10s].
-        #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         timeout: Option<Duration>,
         /// Post events of one ordering key one after the other.
         #[arg(long)]
@@ -43,7 +48,7 @@ enum EndpointVerb {
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         attempts: u32,
         /// It rests for this span after a failure, twice as long after each further one [default: 1s].
-        #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         backoff: Option<Duration>,
         /// Events that are posted in a second, of all partitions; 0 is as fast as they come [default: 0].
         #[arg(long, value_name = "PER_SECOND")]
@@ -52,6 +57,7 @@ enum EndpointVerb {
         #[arg(long, value_name = "FAILURES")]
         breaker: Option<u32>,
         /// Sign what is posted with this, the newest first: `whsec_` and base64 of 24 to 64 bytes; may be repeated.
+        /// `chronon endpoint secret` makes one.
         #[arg(
             long = "secret",
             value_name = "SECRET",
@@ -65,12 +71,15 @@ enum EndpointVerb {
     Remove { topic: String, name: String },
     /// The endpoints of a topic, or of all.
     List { topic: Option<String> },
+    /// Print a new random secret for `endpoint set --secret`. It needs no node.
+    Secret,
 }
 
 pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     block_on(async {
-        let events = connect(&args.server).await?;
+        let events = connect(&args.server);
         match &args.verb {
+            EndpointVerb::Secret => secret(),
             EndpointVerb::Set {
                 topic,
                 name,
@@ -89,10 +98,10 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     name: name.clone(),
                     target: target.clone(),
                     concurrency: *concurrency,
-                    timeout_ms: ms(*timeout)?,
+                    timeout_ms: span_ms_or_unset("--timeout", *timeout)?,
                     ordered: ordered.then_some(true),
                     attempts_max: *attempts,
-                    backoff_ms: ms(*backoff)?,
+                    backoff_ms: span_ms_or_unset("--backoff", *backoff)?,
                     backoff_max_ms: 0,
                     rate_per_s: *rate,
                     breaker_failures: *breaker,
@@ -101,29 +110,31 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 };
                 let request = ext::SetEndpointRequest { endpoint: Some(endpoint), secrets: secrets.clone() };
                 let set = events
+                    .await?
                     .call(request, |channel, request| async move {
                         EffectServiceClient::new(channel).set_endpoint(request).await
                     })
-                    .await?;
+                    .await
+                    .map_err(with_secret_hint)?;
                 warn_if_forbidden(&set);
-                Ok(Answer {
-                    text: format!("events of {topic} are posted to {} as endpoint {name}", set.target),
-                    json: row(&set),
-                })
+                let text = format!("events of {topic} are posted to {} as endpoint {name}", set.target);
+                Ok(Answer::line(text, row(&set)))
             }
             EndpointVerb::Remove { topic, name } => {
                 let request = ext::RemoveEndpointRequest { topic: topic.clone(), name: name.clone() };
                 events
+                    .await?
                     .call(request, |channel, request| async move {
                         EffectServiceClient::new(channel).remove_endpoint(request).await
                     })
                     .await?;
                 let text = format!("events of {topic} are posted to endpoint {name} no more");
-                Ok(Answer { text, json: json!({ "topic": topic, "name": name }) })
+                Ok(Answer::line(text, json!({ "topic": topic, "name": name })))
             }
             EndpointVerb::List { topic } => {
                 let request = ext::ListEndpointsRequest { topic: topic.clone().unwrap_or_default() };
                 let endpoints = events
+                    .await?
                     .call(request, |channel, request| async move {
                         EffectServiceClient::new(channel).list_endpoints(request).await
                     })
@@ -143,7 +154,7 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     };
                     let ext::Endpoint { topic, name, target, .. } = endpoint;
                     let breaker = breaker(endpoint);
-                    table.add_row([topic, name, target, &concurrency, &rate, &attempts, &breaker]);
+                    table.add_row(cells([topic, name, target, &concurrency, &rate, &attempts, &breaker]));
                 }
                 let json = endpoints.iter().map(row).collect();
                 Ok(Answer { text: table.to_string(), json })
@@ -152,11 +163,27 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     })
 }
 
+fn secret() -> anyhow::Result<Answer> {
+    let mut key = [0; SECRET_BYTES];
+    getrandom::fill(&mut key).map_err(EventsError::Entropy)?;
+    let secret = format!("whsec_{}", BASE64_STANDARD.encode(key));
+    Ok(Answer::line(&secret, json!({ "secret": secret })))
+}
+
+fn with_secret_hint(error: EventsError) -> anyhow::Error {
+    match &error {
+        EventsError::Refused { why } if why.contains("`whsec_`") => {
+            anyhow::anyhow!("{why}; `chronon endpoint secret` makes one")
+        }
+        _ => error.into(),
+    }
+}
+
 fn warn_if_forbidden(ext::Endpoint { forbidden, name, target, .. }: &ext::Endpoint) {
     if *forbidden {
-        eprintln!(
-            "warning: posts of endpoint {name} fail until the nodes may post to {target}: add it to their key `webhooks` (`serve --webhooks`)"
-        );
+        warn(format_args!(
+            "posts of endpoint {name} fail until the nodes may post to {target}: add it to their key `webhooks` (`serve --webhooks`)"
+        ));
     }
 }
 
@@ -182,13 +209,10 @@ fn breaker(endpoint: &ext::Endpoint) -> String {
         State::HalfOpen => format!("half-open after {} failures", breaker.failures),
         State::Open => {
             let rest = Duration::from_secs(breaker.open_ms.div_ceil(1000));
-            format!("open for {} after {} failures", humantime::format_duration(rest), breaker.failures)
+            format!("open for {} after {} failures", format_span(rest), breaker.failures)
         }
     }
 }
 
-/// Zero is what is usual.
-fn ms(span: Option<Duration>) -> anyhow::Result<u32> {
-    let ms = span.map(span_millis).transpose()?.unwrap_or_default();
-    u32::try_from(ms).context("a span of an endpoint has 49 days at most")
-}
+/// Standard Webhooks allows 24 to 64.
+const SECRET_BYTES: usize = 32;

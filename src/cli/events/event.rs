@@ -1,10 +1,13 @@
 //! `chronon event`.
 
+use chronon_text::escape_line;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tonic::Code;
 
+use super::hint::with_endpoint_hint;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
+use crate::cli::output::rows;
 use crate::cli::{Answer, Format, print};
 use crate::client::events::EventId;
 use crate::gateway::proto::ext;
@@ -73,7 +76,8 @@ pub(in crate::cli) fn event(args: &EventArgs, output: Format) -> anyhow::Result<
         EventVerb::Show(name) => show(name, &args.server),
         EventVerb::Watch(name) => watch(name, &args.server, output),
         EventVerb::List { topic, state, group, limit } => {
-            list(topic, *state, group, limit.unwrap_or(usize::MAX), &args.server)
+            let listed = list(topic, *state, group, limit.unwrap_or(usize::MAX), &args.server);
+            with_endpoint_hint(&args.server, Some((topic, group)), listed)
         }
     }
 }
@@ -86,7 +90,12 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
             |channel, request| async move { LifecycleServiceClient::new(channel).get_event(request).await };
         Ok(events.call(request, get).await?)
     })?;
-    anyhow::ensure!(fate.found, "no event {} of topic {} is remembered", name.id, name.topic);
+    anyhow::ensure!(
+        fate.found,
+        "no event {} of topic {} is remembered",
+        escape_line(&name.id),
+        escape_line(&name.topic)
+    );
     Ok(told(&fate))
 }
 
@@ -145,7 +154,7 @@ fn list(topic: &str, state: State, group: &str, limit: usize, server: &ServerArg
         })
         .await
     })?;
-    let text = listed.iter().map(line).collect::<Vec<String>>().join("\n");
+    let text = rows(listed.iter().map(line));
     Ok(Answer { text, json: listed.iter().map(row).collect() })
 }
 
@@ -171,17 +180,17 @@ fn row(listed: &ext::ListedEvent) -> Value {
 
 /// A fate in both forms.
 fn told(fate: &ext::EventFate) -> Answer {
-    let mut text = format!("{}: {}", fate.state, fate.why);
+    let mut text = format!("{}: {}", fate.state, escape_line(&fate.why));
     if fate.schedule_ts > 0 {
         text.push_str(&format!("\ndue {}", time(fate.schedule_ts)));
     }
     for delivery in &fate.deliveries {
-        text.push_str(&format!("\n{}: {}", delivery.consumer_group, delivery.state));
+        text.push_str(&format!("\n{}: {}", escape_line(&delivery.consumer_group), delivery.state));
         if delivery.attempts > 0 {
             text.push_str(&format!(", attempt {}", delivery.attempts));
         }
         if !delivery.why.is_empty() {
-            text.push_str(&format!(", {}", delivery.why));
+            text.push_str(&format!(", {}", escape_line(&delivery.why)));
         }
     }
     let json = json!({

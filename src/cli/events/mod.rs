@@ -6,6 +6,7 @@ mod dlq;
 pub(super) mod effect;
 mod endpoint;
 mod event;
+mod hint;
 mod letters;
 mod progress;
 mod publish;
@@ -16,15 +17,18 @@ mod schedule;
 mod subscribe;
 mod topic;
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use chronon_text::{escape_line, format_span, format_time_ms as time};
 use clap::Args;
 use serde_json::Value;
 
+use super::output::{note, rows};
+use super::times::fixed_span;
 use crate::client::events::{Events, EventsError};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::tls;
@@ -61,17 +65,36 @@ pub(super) struct ServerArgs {
     /// The private key of that, in PEM.
     #[arg(long, global = true, env = "CHRONON_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// How long to wait for an answer, as in 10s.
-    #[arg(long, global = true, env = "CHRONON_WAIT", default_value = "10s", value_parser = humantime::parse_duration)]
+    /// How long to wait for a node to listen, and then for each answer, as in 10s.
+    #[arg(long, global = true, env = "CHRONON_WAIT", default_value = "10s", value_parser = fixed_span)]
     wait: Duration,
 }
 
-/// Runs what talks to a server.
+/// Runs a command that talks to a server. Its error becomes one line, because servers repeat names.
 fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+    let result = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work);
+    result.map_err(|error| anyhow::anyhow!("{}", escape_line(&format!("{error:#}"))))
 }
 
+/// Connects to a node. One that does not listen yet has `--wait` to start.
 async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
+    let start = Instant::now();
+    let mut is_announced = !std::io::stderr().is_terminal();
+    loop {
+        let error = match connect_once(args).await {
+            Err(error) if matches!(error.downcast_ref(), Some(EventsError::Unreachable { .. })) => error,
+            other => return other,
+        };
+        let wait = format_span(args.wait);
+        anyhow::ensure!(start.elapsed() < args.wait, "{error}; gave up after {wait} (--wait)");
+        if !std::mem::replace(&mut is_announced, true) {
+            note(format_args!("waiting up to {wait} for a node at {} ...", args.server.join(", ")));
+        }
+        tokio::time::sleep(CONNECT_PAUSE).await;
+    }
+}
+
+async fn connect_once(args: &ServerArgs) -> anyhow::Result<Events> {
     let addresses = args.server.iter().cloned();
     let (ca, shown) = match (&args.tls_ca, &args.tls_certificate, &args.tls_key) {
         (None, None, None) => return Ok(Events::connect(addresses, args.wait).await?),
@@ -102,30 +125,6 @@ async fn pages<T>(
     Ok(rows)
 }
 
-/// A time as a person writes it: with an offset, or in UTC.
-fn parse_time(text: &str) -> Result<SystemTime, String> {
-    let with_offset = || text.parse::<jiff::Timestamp>().ok().map(SystemTime::from);
-    let parsed = humantime::parse_rfc3339_weak(text).ok().or_else(with_offset);
-    parsed.ok_or_else(|| "a time is as in 2026-12-24T18:00:00Z, or 2026-12-24T20:00:00+02:00".to_owned())
-}
-
-fn time(ms: i64) -> String {
-    let since = Duration::from_millis(u64::try_from(ms).unwrap_or_default());
-    match SystemTime::UNIX_EPOCH.checked_add(since) {
-        Some(at) if ms < YEAR_10_000_MS => humantime::format_rfc3339_millis(at).to_string(),
-        _ => format!("{ms} ms"),
-    }
-}
-
-/// A time in milliseconds since the Unix epoch.
-fn millis_of(at: SystemTime) -> anyhow::Result<i64> {
-    span_millis(at.duration_since(SystemTime::UNIX_EPOCH).context("a time is after 1970")?)
-}
-
-fn span_millis(span: Duration) -> anyhow::Result<i64> {
-    i64::try_from(span.as_millis()).context("that is further away than an event can be")
-}
-
 /// A payload for a person: text as it is, anything else in hex.
 fn text(payload: &[u8]) -> String {
     match std::str::from_utf8(payload) {
@@ -138,8 +137,7 @@ fn text(payload: &[u8]) -> String {
 fn contents(event: &pb::Event) -> String {
     let mut lines: Vec<String> = event.meta.iter().map(|(key, value)| format!("{key}={value}")).collect();
     lines.sort();
-    lines.push(text(&event.payload));
-    lines.join("\n")
+    if lines.is_empty() { text(&event.payload) } else { format!("{}\n{}", rows(lines), text(&event.payload)) }
 }
 
 /// A payload for a program: text at `payload`, anything else at `payload_base64`.
@@ -150,7 +148,7 @@ fn put_payload(payload: &[u8], row: &mut Value) {
     }
 }
 
-/// Beyond it a time has no form.
-const YEAR_10_000_MS: i64 = 253_402_300_800_000;
+/// Between two attempts to connect.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// Of an answer that lists events.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -4,39 +4,46 @@ use std::io::Read as _;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
+use chronon_text::{Span, Time, TimeZone};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
 use super::{ServerArgs, block_on, connect, recurring, time};
 use crate::cli::Answer;
+use crate::cli::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
 use crate::client::events::{Due, NewEvent, draw_name};
 
 /// Publish an event: now, after a while, or at a time.
 #[derive(Args, Debug)]
+#[command(
+    group = clap::ArgGroup::new("when").args(["after", "at", "cron", "every"]).multiple(true),
+    mut_arg("zone", |zone| zone.requires("when").help(
+        "The time zone of --at, --cron, and days or longer units in --in, as in Europe/Berlin [default: UTC]"
+    ))
+)]
 pub(in crate::cli) struct PublishArgs {
     /// The topic.
     topic: String,
     /// What it says; `-` reads it from standard input.
     payload: String,
-    /// It is due after this span, as in 10s or 2h 30m.
-    #[arg(long = "in", value_name = "SPAN", value_parser = humantime::parse_duration, conflicts_with = "at")]
-    after: Option<Duration>,
-    /// It is due at this time, as in 2026-12-24T18:00:00Z.
-    #[arg(long, value_name = "RFC3339", value_parser = super::parse_time)]
-    at: Option<SystemTime>,
+    /// It is due after this span, as in 10s, 2h 30m or 1mo.
+    #[arg(long = "in", value_name = "SPAN", conflicts_with = "at")]
+    after: Option<Span>,
+    /// It is due at this time, as in 2026-12-24T18:00:00Z or "2026-12-24 18:00".
+    #[arg(long, value_name = "TIME")]
+    at: Option<Time>,
     /// Publish it again and again, as a cron expression says: minute, hour, day, month, weekday.
     #[arg(long, value_name = "EXPR", conflicts_with_all = ["after", "at", "every"], requires = "id")]
     cron: Option<String>,
-    /// The time zone of the cron expression, as in Europe/Berlin.
-    #[arg(long, value_name = "ZONE", default_value = "UTC", requires = "cron")]
-    zone: String,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// Publish it again and again, each time this span is over, as in 15m.
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration, conflicts_with_all = ["after", "at"], requires = "id")]
-    every: Option<Duration>,
+    #[arg(long, value_name = "SPAN", conflicts_with_all = ["after", "at"], requires = "id")]
+    every: Option<Span>,
     /// It is of use for this span after it is due, as in 5m; then it is delivered no more.
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
-    ttl: Option<Duration>,
+    #[arg(long, value_name = "SPAN")]
+    ttl: Option<Span>,
     /// Its name, or that of its schedule, by which it is accepted once; drawn when there is none.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
@@ -51,28 +58,21 @@ pub(in crate::cli) struct PublishArgs {
 }
 
 pub(in crate::cli) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
-    let payload = if args.payload == "-" {
-        let mut read = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut read).context("standard input cannot be read")?;
-        read
-    } else {
-        args.payload.clone().into_bytes()
-    };
+    let payload = if args.payload == "-" { read_payload()? } else { args.payload.clone().into_bytes() };
     let message_id = args.id.clone().map_or_else(draw_name, Ok)?;
-    let due = match (args.after, args.at) {
-        (Some(after), _) => Due::In(after),
-        (None, at) => Due::At(at.unwrap_or_else(SystemTime::now)),
-    };
-    let event = NewEvent::new(&args.topic, payload).named(&message_id).due(due).key(&args.key);
-    let event = args.ttl.into_iter().fold(event, NewEvent::ttl);
+    let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
     let event = args.meta.iter().fold(event, |event, (key, value)| event.meta(key, value));
+    let now = SystemTime::now();
     if args.cron.is_some() || args.every.is_some() {
-        let every_ms =
-            u64::try_from(args.every.unwrap_or_default().as_millis()).context("that is too long")?;
-        let cron = args.cron.clone().map(|cron| (cron, args.zone.clone()));
+        let every_ms = args.every.map(|every| every_ms(every, &args.zone)).transpose()?.unwrap_or_default();
+        // The node checks this zone against its own table. Without one, CRON_TZ= or UTC applies.
+        let cron = args.cron.clone().map(|cron| (cron, args.zone.zone.clone().unwrap_or_default()));
+        let event = with_ttl(event.due(Due::At(now)), args.ttl.map(fixed_length))?;
         let wanted = recurring::Wanted { name: message_id, cron, every_ms };
         return block_on(async { recurring::set(&connect(&args.server).await?, event, wanted).await });
     }
+    let due = args.zone.due(args.after, args.at.as_ref(), now)?;
+    let event = with_ttl(event.due(due), args.ttl.map(|ttl| ttl_from(due, ttl, now)).transpose()?)?;
     let published = block_on(async { Ok(connect(&args.server).await?.publish(event).await?) })?;
     let (partition, offset) = (published.partition, published.offset);
     let is_duplicate = published.is_duplicate;
@@ -86,10 +86,56 @@ pub(in crate::cli) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
         "id": message_id, "status": if is_duplicate { "duplicate" } else { "accepted" },
         "partition": partition, "offset": offset, "due": published.due_ms.unwrap_or_default(),
     });
-    Ok(Answer { text, json })
+    Ok(Answer::line(text, json))
+}
+
+fn read_payload() -> anyhow::Result<Vec<u8>> {
+    let mut payload = Vec::new();
+    let mut input = std::io::stdin().lock().take(PAYLOAD_BYTES_MAX as u64 + 1);
+    input.read_to_end(&mut payload).context("standard input cannot be read")?;
+    anyhow::ensure!(
+        payload.len() <= PAYLOAD_BYTES_MAX,
+        "standard input has more than {PAYLOAD_BYTES_MAX} bytes, the limit of a payload; store the data elsewhere and publish a reference"
+    );
+    Ok(payload)
+}
+
+/// The period of `--every`. It is a fixed length, so it can follow no calendar.
+fn every_ms(every: Span, zone: &ZoneArgs) -> anyhow::Result<u64> {
+    let period = every.fixed().with_context(|| {
+        format!("--every {every} has no fixed length; use --cron, as in --cron '0 0 1 * *' for every month")
+    })?;
+    if zone.find(every.has_calendar_units())?.is_some_and(|zone| zone != TimeZone::UTC) {
+        anyhow::ensure!(
+            !every.has_calendar_units(),
+            "--every {every} is a fixed length and cannot follow the clock changes of --zone; use --cron, as in --cron '0 9 * * *'"
+        );
+    }
+    anyhow::ensure!(!period.is_zero(), "--every 0s never ends a period; use a longer span, as in 15m");
+    span_ms("--every", period).map(i64::unsigned_abs)
+}
+
+/// The time to live of one event. Months and years are counted from its due time, in UTC.
+fn ttl_from(due: Due, ttl: Span, now: SystemTime) -> anyhow::Result<Duration> {
+    if let Some(fixed) = ttl.fixed() {
+        return Ok(fixed);
+    }
+    let start = match due {
+        Due::At(at) => at,
+        Due::In(delay) => now + delay,
+    };
+    Ok(ttl.length_from(start, &TimeZone::UTC)?)
+}
+
+fn with_ttl(event: NewEvent, ttl: Option<Duration>) -> anyhow::Result<NewEvent> {
+    let ms: i64 = span_ms_or_unset("--ttl", ttl)?;
+    Ok(event.ttl(Duration::from_millis(ms.unsigned_abs())))
 }
 
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("a pair is KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
+
+/// No node accepts a longer payload.
+const PAYLOAD_BYTES_MAX: usize = 4 << 20;

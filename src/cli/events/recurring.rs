@@ -1,12 +1,9 @@
 //! Recurring schedules: `publish --cron`, `publish --every`, and the verbs of `chronon schedule` about them.
 
-use std::time::SystemTime;
-
-use anyhow::Context as _;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::{connect, span_millis, time};
+use super::{connect, time};
 use crate::cli::Answer;
 use crate::client::events::{Events, NewEvent};
 use crate::gateway::proto::ext;
@@ -27,11 +24,8 @@ pub(super) enum RecurringVerb {
     Backfill {
         topic: String,
         name: String,
-        /// As in 2026-12-24T18:00:00Z.
-        #[arg(long, value_name = "RFC3339", value_parser = super::parse_time)]
-        from: SystemTime,
-        #[arg(long, value_name = "RFC3339", value_parser = super::parse_time)]
-        to: SystemTime,
+        #[command(flatten)]
+        window: crate::cli::times::WindowArgs,
     },
     /// Delete a recurring schedule: what it has planned is taken back.
     Delete { topic: String, name: String },
@@ -93,9 +87,10 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let text = format!("an occurrence of {name} is accepted: partition {partition}, offset {offset}");
             Ok(Answer { text, json: json!({ "partition": partition, "offset": offset }) })
         }
-        RecurringVerb::Backfill { topic, name, from, to } => {
+        RecurringVerb::Backfill { topic, name, window } => {
+            let (from_ts, to_ts) = window.millis()?;
             let (topic, name) = (topic.clone(), name.clone());
-            let request = ext::BackfillRequest { topic, name, from_ts: millis(*from)?, to_ts: millis(*to)? };
+            let request = ext::BackfillRequest { topic, name, from_ts, to_ts };
             let backfill = |channel, request| async move {
                 ScheduleServiceClient::new(channel).backfill_recurring(request).await
             };
@@ -133,8 +128,4 @@ fn row(schedule: &ext::Recurring) -> Value {
         "topic": schedule.topic, "name": schedule.name, "cron": schedule.cron, "zone": schedule.zone,
         "every_ms": schedule.every_ms, "paused": schedule.paused, "next": schedule.next_ts,
     })
-}
-
-fn millis(at: SystemTime) -> anyhow::Result<i64> {
-    span_millis(at.duration_since(SystemTime::UNIX_EPOCH).context("a time is after 1970")?)
 }

@@ -1,15 +1,14 @@
 //! `chronon dlq redrive`.
 
-use std::time::SystemTime;
-
+use chronon_text::Time;
 use clap::Args;
 use serde_json::json;
 
 use super::letters::{check_found, letter_name};
 use super::progress::Progress;
 use super::publish::pair;
-use super::{millis_of, parse_time};
 use crate::cli::Answer;
+use crate::cli::times::ZoneArgs;
 use crate::client::events::Events;
 use crate::gateway::proto::ext;
 use crate::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
@@ -17,8 +16,8 @@ use crate::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceCli
 /// Which dead letters, and how fast.
 #[derive(Args, Debug)]
 pub(super) struct RedriveArgs {
-    topic: String,
-    group: String,
+    pub(super) topic: String,
+    pub(super) group: String,
     /// As PARTITION:SEQUENCE [default: all that are dead now].
     #[arg(conflicts_with_all = ["filters", "why", "from", "before"])]
     letters: Vec<String>,
@@ -29,11 +28,13 @@ pub(super) struct RedriveArgs {
     #[arg(long, value_name = "TEXT")]
     why: Option<String>,
     /// Only those that died at this time or later, as in 2026-12-24T18:00:00Z.
-    #[arg(long, value_name = "RFC3339", value_parser = parse_time)]
-    from: Option<SystemTime>,
+    #[arg(long, value_name = "TIME")]
+    from: Option<Time>,
     /// Only those that died before this time.
-    #[arg(long, value_name = "RFC3339", value_parser = parse_time)]
-    before: Option<SystemTime>,
+    #[arg(long, value_name = "TIME")]
+    before: Option<Time>,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// So many a second at most; Ctrl-C leaves the rest dead [default: all at once].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
@@ -81,14 +82,15 @@ pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Resu
 
 impl RedriveArgs {
     fn request(&self) -> anyhow::Result<ext::RedriveRequest> {
+        let [died_from_ts, died_before_ts] = self.zone.millis([self.from.as_ref(), self.before.as_ref()])?;
         Ok(ext::RedriveRequest {
             topic: self.topic.clone(),
             consumer_group: self.group.clone(),
             letters: self.letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?,
             filter: self.filters.iter().cloned().collect(),
             why_contains: self.why.clone().unwrap_or_default(),
-            died_from_ts: self.from.map(millis_of).transpose()?,
-            died_before_ts: self.before.map(millis_of).transpose()?,
+            died_from_ts,
+            died_before_ts,
             rate_per_s: self.rate.unwrap_or_default(),
             dry_run: self.dry_run,
         })

@@ -1,12 +1,13 @@
 //! `chronon replay`.
 
-use std::time::SystemTime;
-
+use chronon_text::{Time, escape_line};
 use clap::Args;
 use serde_json::json;
 use tokio_stream::StreamExt as _;
 
-use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, millis_of, put_payload, text, time};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, put_payload, text, time};
+use crate::cli::output::hanging;
+use crate::cli::times::ZoneArgs;
 use crate::cli::{Answer, Format, print};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::event_service_client::EventServiceClient;
@@ -17,11 +18,13 @@ pub(in crate::cli) struct ReplayArgs {
     /// The topic.
     topic: String,
     /// Begin with what became ready at this time, or at this place of the ready sequence.
-    #[arg(long, value_name = "RFC3339|OFFSET", default_value = "0", value_parser = from)]
+    #[arg(long, value_name = "TIME|OFFSET", default_value = "0", value_parser = from)]
     from: From,
     /// End with what became ready at this time.
-    #[arg(long, value_name = "RFC3339", value_parser = humantime::parse_rfc3339_weak)]
-    to: Option<SystemTime>,
+    #[arg(long, value_name = "TIME")]
+    to: Option<Time>,
+    #[command(flatten)]
+    zone: ZoneArgs,
     /// So many events at most.
     #[arg(long, value_name = "N")]
     count: Option<u32>,
@@ -35,22 +38,24 @@ pub(in crate::cli) struct ReplayArgs {
     server: ServerArgs,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum From {
-    Time(SystemTime),
+    Time(Time),
     Offset(u32),
 }
 
 pub(in crate::cli) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer> {
-    let (start_ts, start_offset) = match args.from {
-        From::Time(at) => (millis_of(at)?, 0),
-        From::Offset(offset) => (0, i64::from(offset)),
+    let (from, start_offset) = match &args.from {
+        From::Time(at) => (Some(at), 0),
+        From::Offset(offset) => (None, i64::from(*offset)),
     };
+    let [start_ts, end_ts] = args.zone.millis([from, args.to.as_ref()])?;
     let request = pb::ReplayRequest {
         topic: args.topic.clone(),
         partition_id: args.partition.unwrap_or(-1),
-        start_ts,
-        end_ts: args.to.map(millis_of).transpose()?.unwrap_or_default(),
+        start_ts: start_ts.unwrap_or_default(),
+        // An end of 0 would mean no end.
+        end_ts: end_ts.map_or(0, |ms| ms.max(1)),
         start_offset,
         count: args.count.map(i64::from).unwrap_or_default(),
         speed: args.speed.unwrap_or_default(),
@@ -83,15 +88,18 @@ fn shown(replayed: &pb::ReplayEvent) -> Answer {
         "offset": event.offset, "ready": replayed.replay_offset, "meta": event.meta,
     });
     put_payload(&event.payload, &mut json);
-    let payload = text(&event.payload);
+    let payload = hanging(&text(&event.payload));
     let (due, ready) = (time(event.schedule_ts), replayed.replay_offset);
-    Answer { text: format!("{due} {}:{ready} {} {payload}", event.partition_id, event.message_id), json }
+    Answer {
+        text: format!("{due} {}:{ready} {} {payload}", event.partition_id, escape_line(&event.message_id)),
+        json,
+    }
 }
 
 fn from(text: &str) -> Result<From, String> {
-    if let Ok(offset) = text.parse() {
+    if let Ok(offset) = text.trim().parse() {
         return Ok(From::Offset(offset));
     }
-    let time = super::parse_time(text);
+    let time = text.parse::<Time>();
     time.map(From::Time).map_err(|error| format!("neither an offset nor a time: {error}"))
 }

@@ -1,7 +1,8 @@
 //! `chronon schedule`.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
+use chronon_text::{Span, Time, escape_line};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -9,7 +10,9 @@ use super::event::NameArgs;
 use super::recurring::{self, RecurringVerb};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
 use crate::cli::Answer;
-use crate::client::events::{Changed, Due, Events};
+use crate::cli::output::rows;
+use crate::cli::times::ZoneArgs;
+use crate::client::events::{Changed, Events};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::ext;
 use crate::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
@@ -41,11 +44,13 @@ enum ScheduleVerb {
         #[command(flatten)]
         name: NameArgs,
         /// After this span from now, as in 10s.
-        #[arg(long = "in", value_name = "SPAN", value_parser = humantime::parse_duration, conflicts_with = "at", required_unless_present = "at")]
-        after: Option<Duration>,
+        #[arg(long = "in", value_name = "SPAN", conflicts_with = "at", required_unless_present = "at")]
+        after: Option<Span>,
         /// At this time, as in 2026-12-24T18:00:00Z.
-        #[arg(long, value_name = "RFC3339", value_parser = humantime::parse_rfc3339_weak)]
-        at: Option<SystemTime>,
+        #[arg(long, value_name = "TIME")]
+        at: Option<Time>,
+        #[command(flatten)]
+        zone: ZoneArgs,
     },
     /// Have an event that is not due yet be due now.
     RunNow(NameArgs),
@@ -60,7 +65,7 @@ pub(in crate::cli) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
             ScheduleVerb::List { topic, limit } => {
                 let events = list(&events, topic, limit.unwrap_or(usize::MAX)).await?;
                 let line = |event: &pb::Event| format!("{} {}", time(event.schedule_ts), event.message_id);
-                let text = events.iter().map(line).collect::<Vec<String>>().join("\n");
+                let text = rows(events.iter().map(line));
                 let row = |event: &pb::Event| json!({ "id": event.message_id, "due": event.schedule_ts });
                 Ok(Answer { text, json: events.iter().map(row).collect() })
             }
@@ -69,11 +74,8 @@ pub(in crate::cli) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
                 let changed = events.cancel(&name.topic, name.event()).await?;
                 Ok(answer(format!("{} is cancelled", name.id), changed))
             }
-            ScheduleVerb::Reschedule { name, after, at } => {
-                let due = match at {
-                    Some(at) => Due::At(*at),
-                    None => Due::In(after.unwrap_or_default()),
-                };
+            ScheduleVerb::Reschedule { name, after, at, zone } => {
+                let due = zone.due(*after, at.as_ref(), SystemTime::now())?;
                 let changed = events.reschedule(&name.topic, name.event(), due).await?;
                 Ok(answer(format!("{} is due {}", name.id, time(changed.due_ms)), changed))
             }
@@ -111,9 +113,12 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
         "meta": event.meta,
     });
     put_payload(&event.payload, &mut json);
-    Ok(Answer { text: format!("{} is due {}\n{}", name.id, time(event.schedule_ts), contents(&event)), json })
+    Ok(Answer {
+        text: format!("{} is due {}\n{}", escape_line(&name.id), time(event.schedule_ts), contents(&event)),
+        json,
+    })
 }
 
 fn answer(text: String, changed: Changed) -> Answer {
-    Answer { text, json: json!({ "offset": changed.offset, "due": changed.due_ms }) }
+    Answer::line(text, json!({ "offset": changed.offset, "due": changed.due_ms }))
 }

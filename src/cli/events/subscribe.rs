@@ -3,11 +3,13 @@
 use std::io::IsTerminal as _;
 
 use anyhow::Context as _;
+use chronon_text::escape_line;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
 use super::publish::pair;
 use super::{ServerArgs, block_on, connect, put_payload, text, time};
+use crate::cli::output::{hanging, note};
 use crate::cli::{Answer, Format, print};
 use crate::client::events::Subscribe;
 use crate::gateway::proto::cronos_db as pb;
@@ -63,7 +65,10 @@ pub(in crate::cli) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow:
         let wanted = wanted.at_most(args.count.unwrap_or_default());
         let mut deliveries = connect(&args.server).await?.subscribe(wanted)?;
         if std::io::stderr().is_terminal() && output == Format::Text {
-            eprintln!("waiting for events of {} as a member of {}; Ctrl-C ends it", args.topic, args.group);
+            note(format_args!(
+                "waiting for events of {} as a member of {}; Ctrl-C ends it",
+                args.topic, args.group
+            ));
         }
         let mut count = 0;
         while args.count.is_none_or(|most| count < most) {
@@ -73,7 +78,7 @@ pub(in crate::cli) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow:
             if args.ack == Acks::Auto
                 && let Err(error) = delivered.ack().await
             {
-                eprintln!("not acknowledged: {error}");
+                note(format_args!("not acknowledged: {error}"));
             }
         }
         Ok(Answer { text: format!("{count} deliveries"), json: json!({ "deliveries": count }) })
@@ -88,6 +93,6 @@ fn shown(delivery: &pb::Delivery) -> Answer {
         "offset": event.offset, "attempt": delivery.attempt, "delivery_id": delivery.delivery_id, "meta": event.meta,
     });
     put_payload(&event.payload, &mut json);
-    let payload = text(&event.payload);
-    Answer { text: format!("{} {} {payload}{again}", time(event.schedule_ts), event.message_id), json }
+    let (id, payload) = (escape_line(&event.message_id), hanging(&text(&event.payload)));
+    Answer { text: format!("{} {id} {payload}{again}", time(event.schedule_ts)), json }
 }

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use chronon_text::{escape_line, format_span};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use serde_json::json;
 
 use super::consumers::{Of, describe};
-use super::{ServerArgs, block_on, connect, span_millis};
+use super::hint::with_endpoint_hint;
+use super::{ServerArgs, block_on, connect};
 use crate::cli::Answer;
+use crate::cli::output::rows;
+use crate::cli::times::{fixed_span, span_ms, span_ms_or_unset};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
 use crate::gateway::proto::ext;
@@ -32,7 +36,7 @@ enum TopicVerb {
         #[arg(long, default_value_t = 0)]
         partitions: u32,
         /// A message id is remembered for so long.
-        #[arg(long, value_parser = humantime::parse_duration)]
+        #[arg(long, value_parser = fixed_span)]
         dedup_window: Option<Duration>,
         /// Message ids that a partition remembers.
         #[arg(long, default_value_t = 0)]
@@ -44,7 +48,7 @@ enum TopicVerb {
         #[arg(long, default_value_t = 0)]
         pending: u64,
         /// Let go of what has been ready for so long.
-        #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         retain_age: Option<Duration>,
         /// Let go of the oldest while the events of a partition have more bytes.
         #[arg(long, value_name = "BYTES", default_value_t = 0, hide_default_value = true)]
@@ -65,7 +69,7 @@ enum TopicVerb {
         #[arg(long, group = "change")]
         payload_bytes: Option<u32>,
         /// A message id is remembered for so long.
-        #[arg(long, group = "change", value_parser = humantime::parse_duration)]
+        #[arg(long, group = "change", value_parser = fixed_span)]
         dedup_window: Option<Duration>,
         /// Message ids that a partition remembers.
         #[arg(long, group = "change")]
@@ -83,7 +87,7 @@ enum TopicVerb {
         #[arg(long, group = "change")]
         dead: Option<u32>,
         /// Let go of what has been ready for so long; 0s keeps it.
-        #[arg(long, group = "change", value_name = "SPAN", value_parser = humantime::parse_duration)]
+        #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         retain_age: Option<Duration>,
         /// Let go of the oldest while the events of a partition have more bytes; 0 keeps them.
         #[arg(long, group = "change", value_name = "BYTES")]
@@ -108,6 +112,11 @@ enum TopicVerb {
 }
 
 pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
+    let named = if let TopicVerb::Lag(of) = &args.verb { Some(of.names()) } else { None };
+    with_endpoint_hint(&args.server, named, run(args))
+}
+
+fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         match &args.verb {
@@ -126,11 +135,11 @@ pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
                     topic: topic.clone(),
                     partitions: *partitions,
                     payload_bytes_max: 0,
-                    dedup_window_ms: dedup_window.map(span_millis).transpose()?.unwrap_or_default(),
+                    dedup_window_ms: span_ms_or_unset("--dedup-window", *dedup_window)?,
                     dedup_ids_max: *dedup_ids,
                     strict: *strict,
                     pending_max: *pending,
-                    retain_age_ms: retain_age.map(span_millis).transpose()?.unwrap_or_default(),
+                    retain_age_ms: span_ms_or_unset("--retain-age", *retain_age)?,
                     retain_bytes: *retain_bytes,
                     expires_unsettled: *expire_unsettled,
                 };
@@ -139,10 +148,7 @@ pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
                         TopicServiceClient::new(channel).create_topic(request).await
                     })
                     .await?;
-                Ok(Answer {
-                    text: format!("topic {} is there", made.topic),
-                    json: json!({ "topic": made.topic }),
-                })
+                Ok(Answer::line(format!("topic {} is there", made.topic), json!({ "topic": made.topic })))
             }
             TopicVerb::List => {
                 let request = ext::ListTopicsRequest {};
@@ -151,7 +157,7 @@ pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
                         TopicServiceClient::new(channel).list_topics(request).await
                     })
                     .await?;
-                Ok(Answer { text: listed.topics.join("\n"), json: json!(listed.topics) })
+                Ok(Answer { text: rows(&listed.topics), json: json!(listed.topics) })
             }
             TopicVerb::Describe { topic } => {
                 let request = ext::DescribeTopicRequest { topic: topic.clone() };
@@ -185,13 +191,13 @@ pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
                 let request = ext::AlterTopicRequest {
                     topic: topic.clone(),
                     payload_bytes_max: *payload_bytes,
-                    dedup_window_ms: dedup_window.map(span_millis).transpose()?,
+                    dedup_window_ms: dedup_window.map(|span| span_ms("--dedup-window", span)).transpose()?,
                     dedup_ids_max: *dedup_ids,
                     strict: *strict,
                     pending_max: *pending,
                     kept_max: *kept,
                     dead_max: *dead,
-                    retain_age_ms: retain_age.map(span_millis).transpose()?,
+                    retain_age_ms: retain_age.map(|span| span_ms("--retain-age", span)).transpose()?,
                     retain_bytes: *retain_bytes,
                     expires_unsettled: *expire_unsettled,
                 };
@@ -228,7 +234,7 @@ pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
                 let json = json!({
                     "topic": topic, "scheduled": gone.scheduled, "ready": gone.ready, "dead": gone.dead,
                 });
-                Ok(Answer { text, json })
+                Ok(Answer::line(text, json))
             }
         }
     })
@@ -245,11 +251,11 @@ fn behaves(info: &ext::TopicInfo) -> Answer {
         if info.paused { ", which pauses" } else { "" },
         info.payload_bytes_max,
         info.dedup_ids_max,
-        humantime::format_duration(window),
+        format_span(window),
         if info.strict { ", strictly" } else { "" },
         info.pending_max,
         info.kept_max,
-        if age.is_zero() { String::new() } else { format!(" for {}", humantime::format_duration(age)) },
+        if age.is_zero() { String::new() } else { format!(" for {}", format_span(age)) },
         if info.retain_bytes == 0 { String::new() } else { format!(" of {} bytes", info.retain_bytes) },
         if info.expires_unsettled { ", settled or not" } else { "" },
         info.dead_max,
@@ -261,7 +267,7 @@ fn behaves(info: &ext::TopicInfo) -> Answer {
         "retain_age_ms": info.retain_age_ms, "retain_bytes": info.retain_bytes,
         "expires_unsettled": info.expires_unsettled, "paused": info.paused,
     });
-    Answer { text, json }
+    Answer::line(text, json)
 }
 
 fn described(info: &ext::TopicInfo, groups: &[pb::ConsumerGroupMetadata]) -> Answer {
@@ -284,7 +290,7 @@ fn described(info: &ext::TopicInfo, groups: &[pb::ConsumerGroupMetadata]) -> Ans
         let counts =
             [group.lag, group.open, group.resting, group.dead, group.expired, i64::from(group.members)];
         let cells = counts.iter().map(ToString::to_string);
-        consumers.add_row(std::iter::once(group.group_id.clone()).chain(cells));
+        consumers.add_row(std::iter::once(escape_line(&group.group_id).into_owned()).chain(cells));
     }
     let row = |row: &ext::PartitionState| {
         json!({

@@ -37,7 +37,7 @@ pub enum EventsError {
         why: String,
     },
     /// No address could be connected to.
-    #[error("no node serves gRPC at {addresses}: {last}")]
+    #[error("no node serves gRPC at {addresses}: {}", without_repeats(.last))]
     Unreachable {
         /// All that were tried.
         addresses: String,
@@ -78,6 +78,13 @@ impl EventsError {
             _ => Self::Refused { why },
         }
     }
+}
+
+/// Drops a cause that repeats the one before it: the layers of the transport wrap each other's text.
+fn without_repeats(causes: &str) -> String {
+    let mut causes: Vec<&str> = causes.split(": ").collect();
+    causes.dedup();
+    causes.join(": ")
 }
 
 /// Whether it may go better the next time, or at another node.

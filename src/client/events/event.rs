@@ -157,7 +157,18 @@ pub fn draw_name() -> Result<String, EventsError> {
     Ok(format!("{:032x}", u128::from_be_bytes(drawn)))
 }
 
-/// Milliseconds; the end of i64 is further away than anything.
+/// Whole milliseconds, saturating. A span below 1 ms counts as 1, because 0 means "not set".
 pub(super) fn millis(span: Duration) -> i64 {
-    i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX).max(i64::from(!span.is_zero()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, NewEvent};
+
+    #[test]
+    fn a_time_to_live_below_a_millisecond_still_expires() {
+        let ttl_ms = |span| NewEvent::new("t", "").ttl(span).0.ttl_ms;
+        assert_eq!([0, 500, 2500].map(Duration::from_micros).map(ttl_ms), [0, 1, 2]);
+    }
 }

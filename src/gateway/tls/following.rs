@@ -51,8 +51,7 @@ impl Following {
             Ok(None) => self.refused = None,
             Ok(Some(shown)) => {
                 (self.shown, self.refused, self.warned) = (Arc::new(shown), None, None);
-                let expires =
-                    self.shown.expires().map(|at| humantime::format_rfc3339_seconds(at).to_string());
+                let expires = self.shown.expires().map(chronon_text::format_time_seconds);
                 tracing::info!(expires, "new files for TLS are in force");
                 return true;
             }
@@ -75,7 +74,7 @@ impl Following {
         self.metrics.certificate_expires(expires);
         if expires < SystemTime::now() && self.warned.is_none_or(|warned| warned.elapsed() >= WARN_EACH) {
             self.warned = Some(Instant::now());
-            let expired = humantime::format_rfc3339_seconds(expires).to_string();
+            let expired = chronon_text::format_time_seconds(expires);
             let certificate = self.shown.files.certificate.display();
             tracing::warn!(expired, %certificate, "the certificate for gRPC has expired: clients refuse it");
         }

@@ -33,7 +33,7 @@ use sink::{NAME_HEADER, Sink, Tally};
 #[derive(Args, Debug)]
 pub(in crate::cli) struct EffectsArgs {
     /// Seconds to measure each line.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 5, value_parser = crate::cli::times::bench_seconds)]
     seconds: u64,
     /// Events that are on their way to the receiver at once.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=1000))]

@@ -35,7 +35,7 @@ use raw::RawWrites;
 #[derive(Args, Debug)]
 pub(in crate::cli) struct JournalArgs {
     /// Seconds to measure each figure.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 3, value_parser = crate::cli::times::bench_seconds)]
     seconds: u64,
     /// What drives the disk; what the kernel refuses is left out.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]

@@ -27,7 +27,7 @@ pub(in crate::cli) struct TimersArgs {
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(8..=100_000_000))]
     timers: u64,
     /// Seconds in which events fire one after the other.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
+    #[arg(long, default_value_t = 10, value_parser = crate::cli::times::bench_seconds)]
     seconds: u64,
     /// Events that fire in each of these seconds.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]

@@ -1,0 +1,239 @@
+//! Times, spans, zones and names as people type them, and users' text as the commands show it.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use chronon::cli::local_cluster::LocalCluster;
+use serde_json::Value;
+
+use crate::folder::{CHRONON, Folder};
+
+/// One node. Commands are given as one string, with `|` between the arguments.
+struct Node {
+    cluster: LocalCluster,
+    _folder: Folder,
+}
+
+impl Node {
+    fn formatted(name: &str) -> Self {
+        let folder = Folder::new(name);
+        let cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
+        cluster.format_all().unwrap();
+        Self { cluster, _folder: folder }
+    }
+
+    /// A running node with the topic `t`.
+    fn start(name: &str) -> Self {
+        let mut node = Self::formatted(name);
+        node.cluster.start_all().unwrap();
+        node.cluster.wait_ready(Duration::from_secs(60)).unwrap();
+        node.text("topic|create|t|--partitions|1");
+        node
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(CHRONON);
+        command.args(words.split('|')).env("CHRONON_WAIT", "1m").env("CHRONON_TIMEOUT", "PT1M");
+        command.env("CHRONON_SERVER", format!("http://{}", self.cluster.grpc_address(0)));
+        command.env("CHRONON_NODES", self.cluster.addresses()[0].to_string());
+        command
+    }
+
+    fn succeed(&self, words: &str) -> Output {
+        let output = self.command(words).output().unwrap();
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        output
+    }
+
+    fn text(&self, words: &str) -> String {
+        String::from_utf8(self.succeed(words).stdout).unwrap()
+    }
+
+    fn json(&self, words: &str) -> Value {
+        serde_json::from_str(self.text(&format!("-o|json|{words}")).lines().last().unwrap()).unwrap()
+    }
+
+    fn warning(&self, words: &str) -> String {
+        String::from_utf8(self.succeed(words).stderr).unwrap()
+    }
+
+    fn error(&self, words: &str) -> String {
+        let output = self.command(words).output().unwrap();
+        assert!(matches!(output.status.code(), Some(1 | 2)), "{words:?}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text:?}");
+}
+
+#[test]
+fn every_command_that_takes_a_time_applies_offsets_and_zones() {
+    let node = Node::start("typed-times");
+    let due = "2099-06-01T09:00:00.123Z";
+    assert_has(&node.text("publish|t|x|--id|a|--at|2099-06-01T18:00:00.123456+09:00"), due);
+    assert_has(&node.text("publish|t|x|--at|2099-06-01 18:00:00.123|--zone|Asia/Tokyo"), due);
+    assert_has(&node.text("schedule|reschedule|t|a|--at|2099-07-01|--zone|Asia/Tokyo"), "2099-06-30T15:00");
+
+    // This civil time is an hour ago in Etc/GMT-12, and eleven hours ahead in UTC.
+    let civil = jiff::tz::Offset::constant(11).to_datetime(jiff::Timestamp::now());
+    let past = format!("{civil}|--zone|Etc/GMT-12");
+    node.text("publish|t|x|--id|ready");
+    let delivery = node.json("effect|claim|t|g|--within|PT50S")[0]["delivery"].clone();
+    node.text(&format!("effect|fail|{}|--give-up", delivery.as_str().unwrap()));
+    for (time, count) in [(past.clone(), 1), (civil.to_string(), 0)] {
+        assert_eq!(node.json(&format!("replay|t|--from|{time}"))["events"], count);
+        assert_eq!(node.json(&format!("replay|t|--to|{time}"))["events"], 1 - count);
+        assert_eq!(node.json(&format!("dlq|redrive|t|g|--dry-run|--from|{time}"))["matched"], count);
+        assert_eq!(node.json(&format!("dlq|redrive|t|g|--dry-run|--before|{time}"))["matched"], 1 - count);
+    }
+    let sought = |time: &str| node.json(&format!("consumers|seek|t|g|--to|{time}"))["partitions"][0].clone();
+    assert_eq!(
+        (&sought(&past)["ready_seq"], &sought(&civil.to_string())["ready_seq"]),
+        (&0.into(), &1.into())
+    );
+    assert_eq!(node.json(&format!("log|entry|--group|0|--time|{past}"))["op"], 1);
+    assert_eq!(node.json("replay|t|--to|1970-01-01")["events"], 0);
+    assert_eq!(node.json("replay|t|--to|9999-12-31T23:59:59Z")["events"], 1);
+    assert_has(&node.error("replay|t|--from|1969-12-31"), "before 1970");
+
+    node.text("publish|t|x|--id|noon|--cron|0 12 * * *|--zone|Asia/Tokyo");
+    let backfill = "schedule|backfill|t|noon|--from|2020-01-01 11:00|--to|2020-01-01 13:00";
+    assert_eq!(node.json(backfill)["published"], 0);
+    assert_eq!(node.json(&format!("{backfill}|--zone|Asia/Tokyo"))["published"], 1);
+}
+
+#[test]
+fn no_zone_or_span_changes_its_meaning_silently() {
+    let node = Node::start("typed-spans");
+    for (flags, cause) in [
+        ("--in|5m|--zone|Nowhere/Land", "no such time zone"),
+        ("--every|5m|--zone|Nowhere/Land", "no such time zone"),
+        ("--every|1d|--zone|Europe/Berlin", "use --cron"),
+        ("--every|1mo", "use --cron"),
+        ("--every|0s", "--every 0s"),
+        ("--zone|Europe/Berlin", "--at"),
+        ("--at|2099-01-01T09:00+09:00|--zone|Europe/Berlin", "Europe/Berlin is at +01"),
+        ("--in|5M", "5m for minutes or 5mo for months"),
+        ("--ttl|500us", "--ttl 500us is too short"),
+    ] {
+        assert_has(&node.error(&format!("publish|t|x|--id|refused|{flags}")), cause);
+    }
+    assert_has(&node.warning("publish|t|x|--in|PT5M|--zone|Europe/Berlin"), "has no effect");
+    assert_has(&node.warning("publish|t|x|--in|1h|--ttl|0"), "same as leaving --ttl out");
+    assert_has(&node.warning("topic|alter|t|--retain-age|1y"), "taken as 365d 6h");
+    assert_eq!(node.warning("publish|t|x|--in|1mo|--ttl|1y|--zone|Europe/Berlin"), "");
+    assert_has(&node.text("consumers|create|t|g|--ack-timeout|PT90S"), "1m 30s");
+    assert_has(&node.error("consumers|alter|t|g|--backoff|50d"), "49 days at most");
+    assert_has(&node.text("effect|work|q|--exec|true|--count|0|--lease|30s|--timeout|10"), "0 done");
+}
+
+#[test]
+fn users_text_neither_controls_the_terminal_nor_forges_a_row() {
+    const TEXT: &str = "a\x1b[2J\u{9b}\x7f\u{202e}\r\nforged";
+    const SHOWN: &str = r"a\u001b[2J\u009b\u007f\u202e\r";
+    let node = Node::start("typed-text");
+    let check = |words: &str, shown: String| {
+        assert_has(&shown, SHOWN);
+        assert!(
+            !shown.contains(|c: char| c.is_control() && c != '\n' || c == '\u{202e}'),
+            "{words}: {shown:?}"
+        );
+        assert!(!shown.contains("\nforged"), "{words}: {shown:?}");
+    };
+    let run = |words: &str| check(words, node.text(&words.replace('$', TEXT)));
+    run("topic|create|$|--partitions|1");
+    run("publish|$|x|--id|$|--in|1h|--meta|$=$");
+    ["topic|list", "schedule|list|$", "schedule|show|$|$", "event|list|$|--state|scheduled"]
+        .into_iter()
+        .for_each(run);
+    ["schedule|run-now|$|$", "consumers|create|$|$", "subscribe|$|--group|s|--count|1"]
+        .into_iter()
+        .for_each(run);
+    let claimed = node.json(&"effect|claim|$|$|--within|50s".replace('$', TEXT));
+    assert_eq!((&claimed[0]["id"], &claimed[0]["meta"][TEXT]), (&TEXT.into(), &TEXT.into()));
+    node.text(&format!("effect|fail|{}|{TEXT}|--give-up", claimed[0]["delivery"].as_str().unwrap()));
+    ["dlq|list|$|$", "effect|list|$|$", "event|show|$|$", "-o|json|dlq|list|$|$", "replay|$"]
+        .into_iter()
+        .for_each(run);
+    ["consumers|list", "consumers|describe|$|$", "topic|describe|$", "consumers|seek|$|$|--to|end"]
+        .into_iter()
+        .for_each(run);
+    ["endpoint|set|$|e|topic:t", "endpoint|list"].into_iter().for_each(run);
+    for words in ["event|show|t|$", "topic|describe|$?", "dlq|list|t|$", "publish|t|x|--in|$"] {
+        check(words, node.error(&words.replace('$', TEXT)));
+    }
+
+    node.text(&format!("publish|t|{TEXT}"));
+    ["effect|claim|t|g|--within|50s", "replay|t", "subscribe|t|--group|s|--count|1"]
+        .into_iter()
+        .for_each(run);
+}
+
+#[test]
+fn a_value_keeps_its_newlines_and_tabs() {
+    let folder = Folder::new("typed-kv");
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 1).unwrap();
+    cluster.start_all().unwrap();
+    let node = Node { cluster, _folder: folder };
+    assert_eq!(node.text("kv|get|a\nb"), "a\\nb is not set\n");
+    node.text("kv|set|k|one\n\ttwo\x1b");
+    assert_eq!(node.json("kv|get|k")["value"], "one\n\ttwo\x1b");
+    assert_eq!(node.text("kv|get|k"), "one\n\ttwo\\u001b\n");
+}
+
+#[test]
+fn an_endpoints_bare_name_and_a_bad_secret_get_a_hint() {
+    let node = Node::start("typed-hints");
+    node.text("topic|create|copies");
+    let set = "endpoint|set|t|billing|topic:copies|--secret";
+    assert_has(&node.error(&format!("{set}|hunter2")), "`chronon endpoint secret`");
+    let secret = node.text("endpoint|secret");
+    assert_ne!(secret, node.text("endpoint|secret"));
+    node.text(&format!("{set}|{}", secret.trim()));
+    for words in [
+        "dlq|list|t|$",
+        "dlq|redrive|t|$",
+        "dlq|show|t|$|1000:0",
+        "dlq|discard|t|$|1000:0",
+        "effect|list|t|$",
+        "effect|retry|t|$",
+        "effect|abandon|t|$|1000:0",
+        "consumers|describe|t|$",
+        "consumers|pause|t|$",
+        "consumers|seek|t|$|--to|end",
+        "consumers|alter|t|$|--max-deliver|1",
+        "consumers|delete|t|$",
+        "topic|lag|t|$",
+        "event|list|t|--state|dead|--group|$",
+    ] {
+        assert_has(&node.error(&words.replace('$', "billing")), "did you mean endpoint:billing?");
+        assert!(!node.error(&words.replace('$', "other")).contains("did you mean"), "{words}");
+    }
+}
+
+#[test]
+fn a_command_waits_for_a_node_that_does_not_listen_yet() {
+    let mut node = Node::formatted("typed-wait");
+    let mut early = node.command("topic|create|t").stdout(Stdio::null()).spawn().unwrap();
+    let error = node.error("topic|list|--wait|500ms");
+    assert_has(&error, "gave up after 500ms");
+    assert_eq!(error.matches("tcp connect error").count(), 1, "{error}");
+    node.cluster.start_all().unwrap();
+    assert!(early.wait().unwrap().success());
+}
+
+#[test]
+fn publish_stops_reading_a_payload_at_its_limit() {
+    let node = Node::formatted("typed-stdin");
+    let mut publish =
+        node.command("publish|t|-").stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let written = publish.stdin.take().unwrap().write_all(&vec![0; 8 << 20]);
+    assert_eq!(written.unwrap_err().kind(), std::io::ErrorKind::BrokenPipe);
+    let error = String::from_utf8(publish.wait_with_output().unwrap().stderr).unwrap();
+    assert_has(&error, "more than 4194304 bytes");
+}
