@@ -218,7 +218,8 @@ impl Consuming {
             }
             let (topic, group, member) = (partition.topic.name.clone(), wanted.group.clone(), wanted.member);
             let question = EventsQuery::Deliveries { topic, group, member, after };
-            open = match self.topics.news(partition, question).await {
+            let news = self.topics.news(partition, question);
+            open = match self.following_credits(partition, &mut wanted, gate, news).await? {
                 Ok((_, EventsView::Deliveries(open))) => open.deliveries,
                 Ok((op, _)) if op < attached => {
                     // The own replica has not heard yet that it is a member.
@@ -242,6 +243,26 @@ impl Consuming {
                     Vec::new()
                 }
             };
+        }
+    }
+
+    /// Awaits `work`, and meanwhile passes changes of the stream's credits on to the partition.
+    async fn following_credits<T>(
+        &self,
+        partition: &Partition,
+        wanted: &mut Subscription,
+        gate: &Gate,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Refused> {
+        tokio::pin!(work);
+        loop {
+            wanted.credits = tokio::select! {
+                // A stream that has had all its events keeps its credits of zero.
+                share = gate.share_other_than(wanted.credits), if wanted.credits > 0 => share,
+                done = &mut work => return Ok(done),
+            };
+            // The group's options may have been altered since the member joined.
+            self.set_credits(partition, &Subscription { insists: false, ..wanted.clone() }).await?;
         }
     }
 

@@ -29,7 +29,8 @@ pub(super) struct Membership {
 /// The gate of a stream.
 #[derive(Debug)]
 pub(super) struct Gate {
-    credits: usize,
+    /// Each partition's share of the credits, once the subscriber has changed them.
+    share: watch::Sender<Option<u32>>,
     open: Mutex<Open>,
     changed: Notify,
     /// How many wait for room.
@@ -54,6 +55,7 @@ pub(super) enum Entry {
 
 #[derive(Debug)]
 struct Open {
+    credits: usize,
     /// Until when each has its room, and how long that is after its consumer's last word.
     leases: BTreeMap<Place, (Instant, Duration)>,
     /// None of them ends earlier. Nearly all are settled long before, so they are not kept in the order of their ends.
@@ -75,7 +77,7 @@ impl Gate {
         loop {
             let changed = self.changed.notified();
             let now = Instant::now();
-            let end = match lock(&self.open).admit(place, (granted + lease, lease), self.credits, now) {
+            let end = match lock(&self.open).admit(place, (granted + lease, lease), now) {
                 Ok(entry) => return entry,
                 Err(_) if now >= patience => return Entry::Late,
                 Err(end) => end,
@@ -84,6 +86,21 @@ impl Gate {
             // Woken or not, it is looked at again.
             let _is_late = timeout_at(end.min(patience).into(), changed).await;
         }
+    }
+
+    /// Changes the credits of the stream, of which each partition is to have `share`. Open deliveries stay.
+    pub(super) fn set_credits(&self, credits: u32, share: u32) {
+        lock(&self.open).credits = usize::try_from(credits.max(1)).unwrap_or(usize::MAX);
+        self.changed.notify_waiters();
+        self.share.send_replace(Some(share));
+    }
+
+    /// Waits until a partition's share of the credits differs from `current`, and returns it.
+    pub(super) async fn share_other_than(&self, current: u32) -> u32 {
+        let mut share = self.share.subscribe();
+        // The sender is the gate's.
+        let other = share.wait_for(|share| share.is_some_and(|share| share != current)).await;
+        other.ok().and_then(|share| *share).unwrap_or(current)
     }
 
     /// Once another stream goes on as this one's member.
@@ -145,18 +162,12 @@ impl Open {
     ///
     /// # Errors
     /// When the first of those that are here may have to go.
-    fn admit(
-        &mut self,
-        place: Place,
-        lease: (Instant, Duration),
-        credits: usize,
-        now: Instant,
-    ) -> Result<Entry, Instant> {
+    fn admit(&mut self, place: Place, lease: (Instant, Duration), now: Instant) -> Result<Entry, Instant> {
         if self.soonest.is_some_and(|end| end <= now) {
             self.leases.retain(|_, (end, _)| *end > now);
             self.soonest = self.leases.values().map(|(end, _)| *end).min();
         }
-        let is_full = self.leases.len() >= credits;
+        let is_full = self.leases.len() >= self.credits;
         if (is_full || self.left == 0) && !self.leases.contains_key(&place) {
             return self.soonest.filter(|_| self.left > 0).map_or(Ok(Entry::Over), Err);
         }
@@ -176,10 +187,10 @@ impl Gates {
         most: u64,
     ) -> Arc<Gate> {
         let credits = usize::try_from(credits.max(1)).unwrap_or(usize::MAX);
-        let open = Open { leases: BTreeMap::new(), soonest: None, left: most };
+        let open = Open { credits, leases: BTreeMap::new(), soonest: None, left: most };
         let (open, changed) = (Mutex::new(open), Notify::new());
         let (waiting, is_replaced) = (watch::Sender::new(0), watch::Sender::new(false));
-        let gate = Arc::new(Gate { credits, open, changed, waiting, is_replaced });
+        let gate = Arc::new(Gate { share: watch::Sender::new(None), open, changed, waiting, is_replaced });
         let mut gates = lock(&self.0);
         gates.retain(|_, gate| gate.strong_count() > 0);
         for member in members {

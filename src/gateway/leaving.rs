@@ -71,6 +71,11 @@ impl Leaving {
         Guest { _permit: Arc::clone(&self.guests).try_acquire_owned().ok() }
     }
 
+    /// Whether the gateway accepts all calls.
+    pub(super) fn is_open(&self) -> bool {
+        *self.door.borrow() == Door::Open
+    }
+
     /// Once clients are to go elsewhere; why.
     pub(super) async fn begins(&self) -> String {
         self.until(|door| *door != Door::Open).await;

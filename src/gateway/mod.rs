@@ -15,8 +15,10 @@ mod consuming;
 mod farewell;
 mod forwarding;
 mod gate;
+mod health;
 mod heralds;
 mod leaving;
+pub(crate) mod limits;
 mod link;
 mod operating;
 mod payloads;
@@ -31,9 +33,11 @@ mod settling;
 mod signature;
 mod slots;
 mod taps;
+mod timestamps;
 pub mod tls;
 mod topics;
 mod trace_context;
+mod transport;
 mod valve;
 
 use std::convert::Infallible;
@@ -44,13 +48,12 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use axum::middleware::from_fn_with_state;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tonic::service::Routes;
-use tonic::transport::Server;
 
 use crate::server::disk_usage::DiskUsage;
-use crate::server::listening::Listening;
+use crate::server::listening::{Accepted, Listening};
 use crate::server::metrics::GatewayMetrics;
 use crate::server::open_files::Room;
 use crate::server::poster::Poster;
@@ -59,6 +62,7 @@ use carrying::Carrying;
 use cluster::Cluster;
 pub use cluster::ClusterMap;
 use consuming::Consuming;
+use health::Health;
 use leaving::{Door, Keeper, Leaving};
 use payloads::Payloads;
 use planning::Planning;
@@ -69,6 +73,7 @@ use settling::Settling;
 use slots::Slots;
 use tls::Shown;
 use topics::Topics;
+use transport::{Schema, Transport};
 
 /// What clients and services say to each other, made from `proto/`.
 pub mod proto {
@@ -114,7 +119,7 @@ pub(crate) struct Gateway {
     payloads: Arc<Payloads>,
     settling: Arc<Settling>,
     consuming: Arc<Consuming>,
-    pulling: Pulling,
+    pulling: Arc<Pulling>,
     poster: Arc<Poster>,
     /// Members of consumer groups, one a partition.
     members: Slots,
@@ -175,6 +180,9 @@ pub fn start(
     let reflection = described().build_v1().map_err(io::Error::other)?;
     // What earlier tools ask for.
     let reflection_before = described().build_v1alpha().map_err(io::Error::other)?;
+    let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);
+    let schema = schema.map_err(io::Error::other)?;
+    let (close, closing) = watch::channel(false);
     let serve = async move {
         let listening = Listening::new(listener, "gRPC", room.grpc)?;
         tokio::spawn(Arc::new(posting).run());
@@ -185,26 +193,20 @@ pub fn start(
         tokio::spawn(balancing::run(Arc::clone(&gateway.topics), gateway.status.clone()));
         tokio::spawn(farewell::run(Arc::clone(&gateway.topics), gateway.status.clone()));
         tokio::spawn(sampling::run(Arc::clone(&gateway.topics), gateway.metrics.clone()));
-        let (_reporter, health) = tonic_health::server::health_reporter();
+        let health = Health::server(schema.services(), gateway.status.clone(), leaving.clone());
         let let_in = from_fn_with_state(leaving.clone(), leaving::let_in);
         let routes = Routes::from(service::routes(&gateway).into_axum_router().layer(let_in))
             .add_service(reflection)
             .add_service(reflection_before)
             .add_service(health);
-        let server = Server::builder()
-            .max_concurrent_streams(CALLS_MAX)
-            .max_frame_size(FRAME_BYTES_MAX)
-            .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
-            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .add_routes(routes);
-        let served = match tls {
+        let transport = Transport::new(routes, schema, closing);
+        match tls {
             Some(shown) => {
                 let incoming = tls::incoming(listening, shown, gateway.metrics.clone());
-                server.serve_with_incoming_shutdown(incoming, leaving.ends()).await
+                transport.serve(incoming, |stream| stream.get_ref().0.activity()).await
             }
-            None => server.serve_with_incoming_shutdown(listening.incoming(), leaving.ends()).await,
-        };
-        served.map_err(io::Error::other)
+            None => transport.serve(listening.incoming(), Accepted::activity).await,
+        }
     };
     let (end, ended) = oneshot::channel::<Infallible>();
     let thread = thread::Builder::new().name("grpc".to_owned()).spawn(move || {
@@ -216,8 +218,13 @@ pub fn start(
                 _ = ended => {}
             }
             keeper.set(Door::Ending);
-            // A goodbye is a command, which a busy disk may keep waiting.
-            let _ = timeout(GUESTS_LEAVE_WITHIN, keeper.guests_are_gone()).await;
+            tokio::select! {
+                // Health checks are answered meanwhile.
+                served = &mut serve => return served,
+                // A goodbye is a command, which a busy disk may keep waiting.
+                _ = timeout(GUESTS_LEAVE_WITHIN, keeper.guests_are_gone()) => {}
+            }
+            close.send_replace(true);
             // What is still open then ends with the runtime.
             timeout(CALLS_END_WITHIN, serve).await.unwrap_or(Ok(()))
         };
@@ -283,7 +290,7 @@ impl Gateway {
         Self {
             metrics,
             leaving,
-            pulling,
+            pulling: Arc::new(pulling),
             poster: Arc::new(poster),
             status,
             disk,
@@ -298,14 +305,6 @@ impl Gateway {
     }
 }
 
-/// Calls of one connection at once, streams among them: who makes more waits.
-const CALLS_MAX: u32 = 4096;
-/// Of HTTP/2, where 16 KiB is usual: each frame is a system call of the client, and a batch is to be one.
-const FRAME_BYTES_MAX: u32 = 256 << 10;
-/// Whoever is behind a connection that says nothing is asked whether it is there,
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(20);
-/// and taken to be gone without an answer.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How soon it is seen that the node has come or gone.
 const LOOK_EACH: Duration = Duration::from_millis(250);
 /// Longer than another node takes to lead in the place of one that is gone.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use chronon_core::events::{EventsAnswer, EventsCommand, NewEvent, Published};
+use chronon_core::events::{BATCH_MAX, EventsAnswer, EventsCommand, NAME_BYTES_MAX, NewEvent, Published};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 
 use super::batches::Batches;
@@ -53,14 +53,27 @@ impl Publishing {
         answer.await.map_err(|_| gone(()))?
     }
 
-    /// Publishes events by one entry of the partition's log: all of them, or none that is not refused by itself.
+    /// Publishes events in their order, in as few commands as hold them. Each command is atomic.
     pub(super) async fn publish_all(
         &self,
         partition: &Partition,
         events: Vec<NewEvent>,
     ) -> Result<Vec<Published>, Refused> {
         let _room = self.room_for(events.iter().map(size).sum(), WhenFull::Refuse).await?;
-        publish(&self.topics, partition, events).await
+        let mut results = Vec::with_capacity(events.len());
+        for events in commands(events) {
+            match publish(&self.topics, partition, events).await {
+                Ok(published) => results.extend(published),
+                Err(error) if results.is_empty() => return Err(error),
+                // Any other error would tell the client that nothing was stored.
+                Err(error) => {
+                    return Err(Refused::Unavailable(format!(
+                        "only a part of the batch was stored: {error}"
+                    )));
+                }
+            }
+        }
+        Ok(results)
     }
 
     /// Waits for room for events of so many bytes, until they have their answers.
@@ -131,17 +144,78 @@ async fn publish(
     }
 }
 
+/// Splits events into runs that one command holds each.
+fn commands(events: Vec<NewEvent>) -> Vec<Vec<NewEvent>> {
+    let (mut commands, mut bytes) = (Vec::<Vec<NewEvent>>::new(), 0);
+    for event in events {
+        let size = size(&event);
+        match commands.last_mut() {
+            Some(last) if (last.len() as u64) < BATCH_MAX && bytes + size <= COMMAND_EVENTS_BYTES_MAX => {
+                bytes += size;
+                last.push(event);
+            }
+            _ => {
+                bytes = size;
+                commands.push(vec![event]);
+            }
+        }
+    }
+    commands
+}
+
 /// What decides to which partition an event goes.
 pub(super) fn routing_key(event: &NewEvent) -> &str {
     let NewEvent { ordering_key, name, .. } = event;
     [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()).unwrap_or(&name.message_id)
 }
 
-/// Of an event: about as many bytes as it takes in a command.
+/// The bytes that an event takes in a command.
 pub(super) fn size(event: &NewEvent) -> usize {
     let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len() + 16).sum();
-    event.payload.as_slice().len() + event.name.message_id.len() + event.name.partition_key.len() + meta + 64
+    let names = event.name.message_id.len() + event.name.partition_key.len() + event.ordering_key.len();
+    let fixed = if event.expires.is_some() { 66 } else { 54 };
+    event.payload.as_slice().len() + names + meta + fixed
 }
 
 /// For all events that have no answer yet.
 const ROOM_KIB: usize = 128 << 10;
+/// The bytes that a node accepts in a command, less its kind, its topic and the count of its events.
+const COMMAND_EVENTS_BYTES_MAX: usize = (5 << 20) - (4 + 8 + NAME_BYTES_MAX as usize + 8);
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::codec;
+    use chronon_core::consensus::Limits;
+    use chronon_core::events::{Due, EventName, Expires};
+
+    use super::{COMMAND_EVENTS_BYTES_MAX, EventsCommand, NAME_BYTES_MAX, NewEvent, commands, size};
+
+    fn event(payload: usize) -> NewEvent {
+        NewEvent {
+            name: EventName { partition_key: "key".to_owned(), message_id: "id".to_owned() },
+            ordering_key: "ordering".to_owned(),
+            due: Due::In(0),
+            expires: None,
+            payload: vec![0; payload].into(),
+            meta: vec![("a".to_owned(), "bc".to_owned())],
+            allow_duplicate: false,
+        }
+    }
+
+    #[test]
+    fn the_fullest_command_is_as_long_as_a_node_allows() {
+        let expiring = NewEvent { expires: Some(Expires::After(1)), ..event(1) };
+        let rest = COMMAND_EVENTS_BYTES_MAX - size(&expiring) - size(&event(0));
+        assert_eq!(commands(vec![expiring.clone(), event(rest + 1)]).len(), 2);
+        let [events] = commands(vec![expiring, event(rest)]).try_into().unwrap();
+        let command = EventsCommand::Publish { topic: "t".repeat(NAME_BYTES_MAX as usize), events };
+        assert_eq!(codec::encode(&command).len(), Limits::default().command_bytes_max as usize);
+    }
+
+    #[test]
+    fn a_batch_is_split_by_bytes_and_by_count() {
+        let lengths = |events| commands(events).iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(lengths(vec![event(1 << 20); 9]), [4, 4, 1]);
+        assert_eq!(lengths(vec![event(1); 5000]), [4096, 904]);
+    }
+}

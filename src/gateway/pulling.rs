@@ -6,15 +6,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronon_core::events::{
-    Deliveries, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions, MemberId,
+    Deliveries, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions,
+    MemberId, Settlement,
 };
 use chronon_core::types::Nanos;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::consuming::{Delivered, late};
 use super::gate::Membership;
 use super::heralds::Heralds;
+use super::limits::{ANSWER_BYTES_MAX, delivery_bytes};
 use super::payloads::Payloads;
 use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
@@ -31,6 +34,15 @@ pub(super) struct Pull {
     pub member: MemberId,
     pub count: u32,
     pub wait: Duration,
+}
+
+/// The answer to a claim. It fits a default gRPC client, unless its only delivery is too long for that.
+#[derive(Debug, Default)]
+struct Claimed {
+    deliveries: Vec<Delivered>,
+    bytes: usize,
+    /// True once a delivery did not fit.
+    is_full: bool,
 }
 
 /// What all workers share.
@@ -60,7 +72,7 @@ impl Pulling {
 
     /// Claims deliveries of these partitions, or waits until there is one, or none for as long as it may.
     pub(super) async fn claim(
-        &self,
+        self: &Arc<Self>,
         mut partitions: Vec<Partition>,
         wanted: &Pull,
     ) -> Result<Vec<Delivered>, Refused> {
@@ -69,7 +81,7 @@ impl Pulling {
         let count = partitions.len().max(1);
         partitions.rotate_left(turn % count);
         loop {
-            let claimed = self.claim_now(&partitions, wanted).await?;
+            let claimed = self.claim_or_release(partitions.clone(), wanted.clone()).await?;
             if !claimed.is_empty() || Instant::now() >= deadline {
                 return Ok(claimed);
             }
@@ -77,17 +89,36 @@ impl Pulling {
         }
     }
 
+    /// Claims in a task of its own, which releases the deliveries if the call is cancelled meanwhile.
+    async fn claim_or_release(
+        self: &Arc<Self>,
+        partitions: Vec<Partition>,
+        wanted: Pull,
+    ) -> Result<Vec<Delivered>, Refused> {
+        let (pulling, (answer, answered)) = (Arc::clone(self), oneshot::channel());
+        tokio::spawn(async move {
+            if let Err(Ok(unseen)) = answer.send(pulling.claim_now(&partitions, &wanted).await) {
+                for of_one in unseen.chunk_by(|one, next| one.membership == next.membership) {
+                    let settlements = of_one.iter().map(|unseen| release(&unseen.delivery)).collect();
+                    pulling.give_back(&of_one[0].membership, settlements).await;
+                }
+            }
+        });
+        answered.await.map_err(|_| Refused::Unavailable("the gateway stops".to_owned()))?
+    }
+
     /// What there is now. Of partitions that have nothing, no entry is made.
     async fn claim_now(&self, partitions: &[Partition], wanted: &Pull) -> Result<Vec<Delivered>, Refused> {
-        let mut claimed = Vec::new();
+        let mut claimed = Claimed::default();
         for partition in partitions {
-            let count = wanted.count.saturating_sub(u32::try_from(claimed.len()).unwrap_or(u32::MAX));
-            if count == 0 {
+            let count =
+                wanted.count.saturating_sub(u32::try_from(claimed.deliveries.len()).unwrap_or(u32::MAX));
+            if count == 0 || claimed.is_full {
                 break;
             }
             match self.claim_of(partition, wanted, count, &mut claimed).await {
                 Ok(()) => {}
-                Err(error) if claimed.is_empty() => return Err(error),
+                Err(error) if claimed.deliveries.is_empty() => return Err(error),
                 // What was claimed already is told.
                 Err(error) => {
                     tracing::debug!(%error, partition = partition.id, "nothing is claimed");
@@ -95,7 +126,7 @@ impl Pulling {
                 }
             }
         }
-        Ok(claimed)
+        Ok(claimed.deliveries)
     }
 
     async fn claim_of(
@@ -103,7 +134,7 @@ impl Pulling {
         partition: &Partition,
         wanted: &Pull,
         count: u32,
-        claimed: &mut Vec<Delivered>,
+        claimed: &mut Claimed,
     ) -> Result<(), Refused> {
         let (topic, group) = (partition.topic.name.clone(), wanted.group.clone());
         let question = EventsQuery::Buffered { topic: topic.clone(), group: group.clone() };
@@ -157,21 +188,28 @@ impl Pulling {
         wanted: &Pull,
         options: &GroupOptions,
         granted: Deliveries,
-        claimed: &mut Vec<Delivered>,
+        claimed: &mut Claimed,
     ) {
         let (group, member) = (wanted.group.clone(), wanted.member);
         let membership = Arc::new(Membership { partition: partition.id, group, member });
         let heard = Instant::now();
-        for delivery in granted.deliveries {
+        let mut granted = granted.deliveries.into_iter();
+        while let Some(delivery) = granted.next() {
             match self.payloads.next(partition.group, delivery.stored).await {
                 Ok((_, event)) if !options.want(&event) => {
                     self.settling.leave_out(&membership, &delivery).await;
                 }
                 Ok((accepted, event)) => {
+                    claimed.bytes += delivery_bytes(&event, &partition.topic.name, &wanted.group);
+                    if claimed.bytes > ANSWER_BYTES_MAX && !claimed.deliveries.is_empty() {
+                        claimed.is_full = true;
+                        let rest = [&delivery].into_iter().chain(granted.as_slice()).map(release).collect();
+                        return self.give_back(&membership, rest).await;
+                    }
                     self.metrics.delivered(delivery.attempt, late(accepted, delivery.due_ms));
                     let (partition, membership) = (partition.clone(), Arc::clone(&membership));
                     let ack_timeout = options.ack_timeout;
-                    claimed.push(Delivered {
+                    claimed.deliveries.push(Delivered {
                         partition,
                         membership,
                         delivery,
@@ -186,6 +224,15 @@ impl Pulling {
                     tracing::warn!(%error, partition = partition.id, offset, "what was claimed cannot be read, and is delivered again once its lease is over");
                 }
             }
+        }
+    }
+
+    /// Returns deliveries that the worker will not see. The replicated state does not know how long a
+    /// delivery is, so a claim is granted by count and trimmed afterwards.
+    async fn give_back(&self, of: &Membership, releases: Vec<Settlement>) {
+        // The worker's next claim is to find them, so this waits for the commit.
+        if let Err(error) = self.settling.settle(of, releases).await {
+            tracing::warn!(%error, partition = of.partition, "deliveries that a claim did not return stay open until their leases end");
         }
     }
 
@@ -220,6 +267,11 @@ impl Pulling {
         drop(timeout(left, waiting.join_next()).await);
         Ok(())
     }
+}
+
+/// The settlement that ends a delivery without spending its attempt.
+fn release(Delivery { grant, attempt, .. }: &Delivery) -> Settlement {
+    Settlement { seq: grant.seq, attempt: *attempt, granted: grant.op, disposition: Disposition::Release }
 }
 
 /// A worker is a member for as long as a delivery may be open with it, and somewhat longer; an hour at most.

@@ -126,6 +126,11 @@ impl Connection {
         Ok(read_timeless_frame(&mut self.incoming)?)
     }
 
+    /// Whether bytes were received that no frame has been cut from.
+    pub(super) fn has_input(&self) -> bool {
+        !self.incoming.is_empty()
+    }
+
     /// Bytes not yet taken by the socket.
     pub(super) fn backlog(&self) -> usize {
         self.outgoing.len() - self.written

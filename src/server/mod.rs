@@ -13,6 +13,7 @@ mod durability_worker;
 pub mod founding;
 mod guard;
 pub mod http;
+pub(crate) mod idle;
 pub mod io_uring_disk;
 pub(crate) mod listening;
 pub mod lone_engine;

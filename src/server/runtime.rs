@@ -308,7 +308,8 @@ impl<A: ChrApplication> Runtime<A> {
         let peers = self.peers.deadline().map(|due| due.saturating_duration_since(now));
         let status = self.status_due.map(|due| due.saturating_duration_since(now));
         let leaves = self.leaves_next.map(|next| next.saturating_duration_since(now));
-        [node, peers, status, leaves].into_iter().flatten().min()
+        let clients = self.clients.deadline().map(|due| due.saturating_duration_since(now));
+        [node, peers, status, leaves, clients].into_iter().flatten().min()
     }
 
     fn accept(&mut self, listener: Token) {

@@ -123,6 +123,9 @@ fn more_connections_than_files_may_be_open_end_no_node() {
     assert_runs(&mut cluster, 0);
     let log = log_of(&cluster, 0);
     for over in ["gRPC", "HTTP"] {
-        assert!(log.contains(&format!("a connection is refused over=\"{over}\"")), "{log}");
+        assert!(
+            log.contains(&format!("the port is full: idle connections are closed over=\"{over}\"")),
+            "{log}"
+        );
     }
 }

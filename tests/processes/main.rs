@@ -12,6 +12,7 @@ mod garbage;
 mod history;
 mod kill;
 mod leaving;
+mod limits;
 mod load;
 mod lost_disk;
 mod membership;

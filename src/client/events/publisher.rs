@@ -1,5 +1,6 @@
 //! Many events in flight on one stream.
 
+use prost::Message as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
@@ -8,6 +9,7 @@ use super::connection::Gateways;
 use super::error::EventsError;
 use super::event::{NewEvent, Published};
 use super::exchange::{Asking, Coming, Exchange};
+use crate::gateway::limits::{MAP_ENTRIES_MAX, REQUEST_BYTES_MAX};
 use crate::gateway::proto::ext;
 use crate::gateway::proto::ext::event_stream_client::EventStreamClient;
 
@@ -27,10 +29,21 @@ impl Publisher {
     /// Sends an event, once there is room for it; what becomes of it is told later.
     ///
     /// # Errors
-    /// [`EventsError::Entropy`] when there is no randomness for its name.
+    /// [`EventsError::Entropy`] when there is no randomness for its name, and [`EventsError::Refused`] when no
+    /// request can hold it.
     pub async fn publish(&self, event: NewEvent) -> Result<Pending, EventsError> {
-        let event = Some(event.into_message()?);
-        let question = ext::StreamedEvent { id: 0, event, allow_duplicate: false };
+        let event = event.into_message()?;
+        let entries = event.meta.len();
+        let question = ext::StreamedEvent { id: u64::MAX, event: Some(event), allow_duplicate: false };
+        let bytes = question.encoded_len();
+        // The gateway would end the stream, which fails the other events on it as well.
+        if bytes > REQUEST_BYTES_MAX || entries > MAP_ENTRIES_MAX {
+            let why = format!(
+                "the event has {bytes} bytes and {entries} meta entries; a request holds at most \
+                 {REQUEST_BYTES_MAX} bytes and {MAP_ENTRIES_MAX} entries"
+            );
+            return Err(EventsError::Refused { why });
+        }
         Ok(Pending(self.0.ask(question).await))
     }
 }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use chronon_core::events::WHY_BYTES_MAX;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::Stream;
@@ -199,7 +200,8 @@ impl Delivered {
         let ack = pb::AckRequest {
             delivery_id: self.delivery.delivery_id.clone(),
             success: how == pb::Disposition::Ack,
-            error: why.to_owned(),
+            // No more is kept, and a request that is too long would end the stream of all acks.
+            error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
             disposition: how.into(),
             retry_delay_ms: after.map(millis).unwrap_or_default(),
             ..pb::AckRequest::default()

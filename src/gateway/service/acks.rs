@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
-use chronon_core::types::Nanos;
+use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -11,6 +11,7 @@ use tonic::{Status, Streaming};
 
 use super::{Api, convert};
 use crate::gateway::gate::Membership;
+use crate::gateway::limits::shorten;
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::settling::{Begun, Ends};
 
@@ -36,15 +37,24 @@ impl Api {
         acks: Streaming<pb::AckRequest>,
     ) -> impl Stream<Item = Result<pb::AckResponse, Status>> + use<> {
         let (sender, receiver) = mpsc::channel(BURSTS_MAX);
-        let acks = tokio_stream::StreamExt::map_while(acks, |ack| {
-            ack.inspect_err(|error| tracing::debug!(%error, "a stream of acknowledgements has ended")).ok()
-        });
-        let (api, mut bursts) = (self.clone(), acks.ready_chunks(BURST_ACKS_MAX));
+        let (api, mut bursts) = (self.clone(), acks.map_ok(shortened).try_ready_chunks(BURST_ACKS_MAX));
         tokio::spawn(async move {
-            while let Some(acks) = bursts.next().await {
+            loop {
+                let (acks, error) = tokio::select! {
+                    burst = bursts.next() => match burst {
+                        Some(Ok(acks)) => (acks, None),
+                        Some(Err(TryReadyChunksError(acks, error))) => (acks, Some(error)),
+                        None => return,
+                    },
+                    why = api.0.leaving.begins() => (Vec::new(), Some(Status::unavailable(why))),
+                };
                 // What a node began while it is cut off might be done, and nobody told.
                 let burst = api.unless_cut_off(api.begin_to_settle(acks)).await;
                 if sender.send(burst).await.is_err() {
+                    return;
+                }
+                if let Some(error) = error {
+                    let _nobody_listens = sender.send(Err(error)).await;
                     return;
                 }
             }
@@ -58,7 +68,7 @@ impl Api {
     }
 
     pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> pb::AckResponse {
-        let burst = self.begin_to_settle(vec![ack]).await;
+        let burst = self.begin_to_settle(vec![shortened(ack)]).await;
         self.settled(burst).await.remove(0)
     }
 
@@ -121,10 +131,17 @@ impl Api {
     }
 }
 
+/// Cuts the texts of an acknowledgement. No more of a reason is kept, and one that no command holds
+/// would fail all that came with it. The answer quotes the id, and no valid id is nearly so long.
+fn shortened(mut ack: pb::AckRequest) -> pb::AckRequest {
+    shorten(&mut ack.error, WHY_BYTES_MAX);
+    shorten(&mut ack.delivery_id, DELIVERY_ID_BYTES_MAX);
+    ack
+}
+
 fn disposition(ack: &pb::AckRequest) -> Disposition {
-    let rest = u64::try_from(ack.retry_delay_ms).ok().filter(|ms| *ms > 0).map(Nanos::from_millis);
-    // No more is kept, and words that no command holds would fail all that came with them.
-    let why = ack.error[..ack.error.floor_char_boundary(WHY_BYTES_MAX)].to_owned();
+    let rest = u64::try_from(ack.retry_delay_ms).ok().filter(|ms| *ms > 0).map(convert::span);
+    let why = ack.error.clone();
     match ack.disposition() {
         pb::Disposition::Ack => Disposition::Ack,
         pb::Disposition::Unspecified if ack.success => Disposition::Ack,
@@ -147,6 +164,7 @@ fn word(disposition: &Disposition) -> &'static str {
     }
 }
 
+const DELIVERY_ID_BYTES_MAX: usize = 1024;
 /// Acknowledgements that are taken from a stream at once.
 const BURST_ACKS_MAX: usize = 256;
 /// Bursts of a stream that have no answers yet: who sends more waits.

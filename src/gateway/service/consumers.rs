@@ -20,6 +20,7 @@ use crate::gateway::proto::ext::{
     GroupPartition, GroupRequest, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest, SeekGroupResponse,
     SoughtPartition,
 };
+use crate::gateway::timestamps::{check_millis, now_ms};
 use crate::gateway::topics::{KnownTopic, Partition, Refused};
 
 #[tonic::async_trait]
@@ -264,7 +265,10 @@ fn place(to: Option<To>) -> Result<Start, Refused> {
     match to {
         Some(To::Beginning(true)) => Ok(Start::Earliest),
         Some(To::End(true)) => Ok(Start::Latest),
-        Some(To::ReadyTs(ms)) if ms >= 0 => Ok(Start::Since(at_ms(ms))),
+        Some(To::ReadyTs(ms)) if ms >= 0 => {
+            check_millis("ready_ts", ms, now_ms()).map_err(Refused::Invalid)?;
+            Ok(Start::Since(at_ms(ms)))
+        }
         Some(To::ReadySeq(seq)) if seq >= 0 => Ok(Start::At(u64::try_from(seq).unwrap_or_default())),
         _ => Err(Refused::Invalid(
             "a seek is to the beginning, to the end, or to a ready_ts or ready_seq that is not negative"

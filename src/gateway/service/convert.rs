@@ -12,12 +12,26 @@ use chronon_core::types::{Blob, Hash, Nanos, Op, Timestamp};
 
 use crate::gateway::consuming::Delivered;
 use crate::gateway::gate::Membership;
+use crate::gateway::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
 use crate::gateway::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use crate::gateway::proto::ext::{BackedUpEnd, BackedUpName};
 use crate::gateway::topics::{Partition, Refused};
 
-/// An event as it is to be published; in the words that earlier clients know when it cannot be.
+/// Converts an event that a client publishes. Refuses one that a default gRPC client could not receive.
 pub(super) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
+    let event = stored_event(event, allow_duplicate)?;
+    let bytes = content_bytes(&event);
+    if bytes > CONTENT_BYTES_MAX {
+        return Err(Refused::Invalid(format!(
+            "payload and meta have {bytes} bytes; the limit is {CONTENT_BYTES_MAX}, so that a delivery fits a \
+             gRPC message of 4 MiB: store the data elsewhere and publish a reference"
+        )));
+    }
+    Ok(event)
+}
+
+/// Converts any event that the log can hold, such as one of a backup. The errors are ChronosDB's.
+pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
     let invalid = |why: &str| Err(Refused::Invalid(why.to_owned()));
     if event.message_id.is_empty() {
         return invalid("message_id is required");
@@ -234,6 +248,11 @@ pub(super) fn at_ms(ms: i64) -> Timestamp {
     Timestamp::from_nanos(u64::try_from(ms).unwrap_or_default().saturating_mul(NANOS_PER_MS))
 }
 
+/// A span that a client sent. One beyond the 584 years that [`Nanos`] holds is as good as for ever.
+pub(super) fn span(ms: u64) -> Nanos {
+    Nanos::from_nanos(ms.saturating_mul(NANOS_PER_MS))
+}
+
 /// A name of a backup.
 pub(super) fn past_name(past: &PastName) -> BackedUpName {
     let end = match past.end {
@@ -265,18 +284,79 @@ pub(super) fn signed(number: u64) -> i64 {
 /// Of most, without the name of the group.
 const DELIVERY_ID_BYTES: usize = 64;
 const NANOS_PER_MS: u64 = 1_000_000;
-const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 const ACK_TIMEOUT_MS: u64 = 30_000;
 const REST_MS: u64 = 1000;
 const REST_MS_MAX: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::events::{Due, GrantPlace, MemberId};
+    use chronon_core::events::{Due, GrantPlace, MemberId, WHY_BYTES_MAX};
     use chronon_core::types::Op;
+    use prost::Message as _;
 
-    use super::{Membership, delivery_id, new_event, read_delivery_id};
-    use crate::gateway::proto::cronos_db::Event;
+    use super::{CONTENT_BYTES_MAX, Membership, delivery_id, new_event, read_delivery_id, stored_event};
+    use crate::gateway::limits::{ANSWER_BYTES_MAX, delivery_bytes};
+    use crate::gateway::proto::cronos_db::{Delivery, Event};
+    use crate::gateway::proto::ext;
+
+    /// An event with the longest names and numbers.
+    fn event_of(payload: usize) -> Event {
+        Event {
+            message_id: "i".repeat(128),
+            topic: "t".repeat(255),
+            ordering_key: "k".repeat(255),
+            payload: vec![0; payload].into(),
+            schedule_ts: -1,
+            expires_ts: -1,
+            offset: i64::MAX,
+            partition_id: i32::MAX,
+            ..Event::default()
+        }
+    }
+
+    #[test]
+    fn meta_counts_towards_the_limit_of_a_new_event_and_a_backup_is_exempt() {
+        assert!(new_event(event_of(CONTENT_BYTES_MAX), false).is_ok());
+        let with_meta =
+            Event { meta: [("a".to_owned(), "b".to_owned())].into(), ..event_of(CONTENT_BYTES_MAX - 7) };
+        for event in [with_meta, event_of(CONTENT_BYTES_MAX + 1), event_of(4 << 20)] {
+            let error = new_event(event.clone(), false).unwrap_err().to_string();
+            assert!(error.contains("the limit is 4192256"), "{error}");
+            assert!(stored_event(event, false).is_ok());
+        }
+    }
+
+    #[test]
+    fn the_longest_new_event_fits_every_answer_also_after_forwarding() {
+        let meta = [("chronon-hops".to_owned(), "16".to_owned())].into();
+        let event = Event { meta, ..event_of(CONTENT_BYTES_MAX) };
+        let (group, why, next_page) = ("g".repeat(255), "w".repeat(WHY_BYTES_MAX), "p".repeat(100));
+        let of = Membership { partition: i32::MAX, group: group.clone(), member: MemberId(u128::MAX) };
+        let delivery = Delivery {
+            event: Some(event.clone()),
+            delivery_id: delivery_id(&of, GrantPlace { op: Op::new(1 << 62), seq: u64::MAX }, u32::MAX),
+            attempt: i32::MAX,
+            ack_timeout_ms: i32::MAX,
+            batch: Vec::new(),
+            fencing_token: u64::MAX,
+            lease_expires_ts: i64::MAX,
+            ready_seq: i64::MAX,
+        };
+        let claim = ext::ClaimResponse { deliveries: vec![delivery] }.encoded_len();
+        let bound = delivery_bytes(&stored_event(event.clone(), false).unwrap(), &event.topic, &group);
+        assert!(claim <= bound && bound <= ANSWER_BYTES_MAX, "{claim} bytes, estimated as {bound}");
+        let (event, ready_seq, attempts) = (Some(event), i64::MAX, u32::MAX);
+        let letter =
+            ext::DeadLetter { event: event.clone(), ready_seq, attempts, died_ts: -1, why: why.clone() };
+        let dead = ext::ListDeadResponse { letters: vec![letter], next_page: next_page.clone() };
+        let state = "FAILED_RETRYABLE".to_owned();
+        let delivery = Some(ext::DeliveryFate { consumer_group: group, state, attempts, until_ts: -1, why });
+        let listed = ext::ListByStateResponse {
+            events: vec![ext::ListedEvent { event, ready_seq, delivery }],
+            next_page,
+        };
+        assert!(dead.encoded_len().max(listed.encoded_len()) <= ANSWER_BYTES_MAX);
+    }
 
     #[test]
     fn an_event_is_due_by_its_delay_also_when_that_is_none_at_all() {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use chronon_core::events::{CREDITS_MAX, NewEvent};
+use prost::Message as _;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
@@ -15,11 +17,14 @@ use super::convert::{self, Wanted};
 use super::{Api, status};
 use crate::gateway::consuming::Subscription;
 use crate::gateway::gate::Membership;
+use crate::gateway::limits::{ANSWER_BYTES_MAX, shorten};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::event_service_server::EventService;
 use crate::gateway::publishing::{WhenFull, routing_key};
+use crate::gateway::timestamps::{check_event, now_ms};
 use crate::gateway::topics::{Partition, Refused};
 use crate::gateway::trace_context::Traced;
+use crate::server::idle::IDLE_TIMEOUT;
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -57,7 +62,7 @@ impl Api {
         Ok(convert::response(&partition, &published))
     }
 
-    /// Publishes each event that is valid; those of one partition by one entry.
+    /// Publishes each event that is valid; those of one partition by one entry, if one holds them.
     async fn publish_batch_of(
         &self,
         events: Vec<pb::Event>,
@@ -115,6 +120,7 @@ impl Api {
         allow_duplicate: bool,
     ) -> Result<(Partition, NewEvent), Refused> {
         let topic = std::mem::take(&mut event.topic);
+        check_event(&event, now_ms()).map_err(Refused::Invalid)?;
         let event = convert::new_event(event, allow_duplicate)?;
         let topic = self.0.topics.get(&topic).await?;
         Ok((self.0.topics.partition_of(&topic, routing_key(&event)), event))
@@ -155,7 +161,7 @@ impl EventService for Api {
         let offsets = results.iter().filter(|result| result.success).map(|result| result.offset);
         let (first_offset, last_offset) = (offsets.clone().min(), offsets.max());
         let error = results.iter().find(|result| result.status() == pb::PublishStatus::Refused);
-        Ok(Response::new(pb::PublishBatchResponse {
+        Ok(Response::new(fitted(pb::PublishBatchResponse {
             success: error.is_none(),
             error: error.map(|result| result.error.clone()).unwrap_or_default(),
             published_count: count(pb::PublishStatus::Accepted),
@@ -164,7 +170,7 @@ impl EventService for Api {
             first_offset: first_offset.unwrap_or(-1),
             last_offset: last_offset.unwrap_or(-1),
             results,
-        }))
+        })))
     }
 
     async fn subscribe(
@@ -172,7 +178,9 @@ impl EventService for Api {
         request: Request<Streaming<pb::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         let mut requests = request.into_inner();
-        let wanted = requests.message().await?;
+        let late =
+            |_| Status::deadline_exceeded(format!("no subscribe request came within {IDLE_TIMEOUT:?}"));
+        let wanted = timeout(IDLE_TIMEOUT, requests.message()).await.map_err(late)??;
         let wanted =
             wanted.ok_or_else(|| Status::invalid_argument("a subscribe request is to come first"))?;
         if wanted.consumer_group.is_empty() {
@@ -192,17 +200,9 @@ impl EventService for Api {
         };
         let insists = options.insists();
         let options = self.options(&topic, &wanted.consumer_group, options).await.map_err(refused)?;
-        let credits = match u32::try_from(wanted.max_buffer_size) {
-            Ok(0) => CREDITS,
-            Ok(credits) if credits <= CREDITS_MAX => credits,
-            _ => {
-                return Err(Status::invalid_argument(format!(
-                    "max_buffer_size is {}: it is 1 to {CREDITS_MAX}, or 0 for {CREDITS}",
-                    wanted.max_buffer_size
-                )));
-            }
-        };
-        let share = credits.div_ceil(u32::try_from(partitions.len()).unwrap_or(1)).max(1);
+        let credits = credits(wanted.max_buffer_size)?.unwrap_or(CREDITS);
+        let shares = u32::try_from(partitions.len()).unwrap_or(1).max(1);
+        let share = credits.div_ceil(shares);
         let slot = Arc::new(self.0.members.slots(partitions.len()).map_err(refused)?);
         let group = wanted.consumer_group;
         let member = convert::member(&wanted.subscription_id).map_err(refused)?;
@@ -225,7 +225,15 @@ impl EventService for Api {
             Ok(delivered) => Ok(convert::delivery(delivered)),
             Err(error) => Err(status(&error)),
         });
-        Ok(Response::new(Box::pin(deliveries)))
+        let follow = move |request: Result<pb::SubscribeRequest, Status>| {
+            if let Some(credits) = changed_credits(&request?, &topic.name, &group)? {
+                gate.set_credits(credits, credits.div_ceil(shares));
+            }
+            Ok(())
+        };
+        // Later requests add nothing to the stream but an error, which ends it.
+        let errors = requests.map(follow).filter_map(|followed: Result<(), Status>| followed.err().map(Err));
+        Ok(Response::new(Box::pin(deliveries.merge(errors))))
     }
 
     async fn ack(
@@ -246,6 +254,43 @@ impl EventService for Api {
     }
 }
 
+/// Reads `max_buffer_size`; `None` if it is not set.
+fn credits(max_buffer_size: i32) -> Result<Option<u32>, Status> {
+    match u32::try_from(max_buffer_size) {
+        Ok(0) => Ok(None),
+        Ok(credits) if credits <= CREDITS_MAX => Ok(Some(credits)),
+        _ => Err(Status::invalid_argument(format!(
+            "max_buffer_size is {max_buffer_size}: it is 1 to {CREDITS_MAX}, or 0 for {CREDITS}"
+        ))),
+    }
+}
+
+/// The credits that a later request on a subscription's stream asks for, if any.
+fn changed_credits(request: &pb::SubscribeRequest, topic: &str, group: &str) -> Result<Option<u32>, Status> {
+    let differs = |asked: &str, current: &str| !asked.is_empty() && asked != current;
+    if differs(&request.topic, topic) || differs(&request.consumer_group, group) {
+        return Err(Status::invalid_argument(
+            "a later request on a subscription changes only max_buffer_size; open another stream for \
+             another topic or consumer group",
+        ));
+    }
+    credits(request.max_buffer_size)
+}
+
+/// Shortens the error texts of the last results until the answer fits a default gRPC client.
+fn fitted(mut answer: pb::PublishBatchResponse) -> pb::PublishBatchResponse {
+    let mut excess = answer.encoded_len().saturating_sub(ANSWER_BYTES_MAX);
+    for result in answer.results.iter_mut().rev() {
+        if excess == 0 {
+            break;
+        }
+        let before = result.error.len();
+        shorten(&mut result.error, SHORT_ERROR_BYTES);
+        excess = excess.saturating_sub(before - result.error.len());
+    }
+    answer
+}
+
 fn status_word(status: pb::PublishStatus) -> &'static str {
     match status {
         pb::PublishStatus::Accepted => "accepted",
@@ -260,3 +305,27 @@ const CREDITS: u32 = 100;
 const REPLAY_QUEUE: usize = 16;
 /// Deliveries that wait to be sent on a stream: few enough to be in the processor's caches still when they are.
 const STREAM_QUEUE: usize = 256;
+/// The longest batch has room for this much text in every result.
+const SHORT_ERROR_BYTES: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::{ANSWER_BYTES_MAX, SHORT_ERROR_BYTES, convert, fitted, pb};
+    use crate::gateway::limits::LIST_ELEMENTS_MAX;
+
+    #[test]
+    fn the_results_of_the_longest_batch_fit_an_answer() {
+        let refused = pb::PublishResponse {
+            partition_id: i32::MAX,
+            offset: i64::MAX,
+            ..convert::invalid("e".repeat(300))
+        };
+        let results = vec![refused.clone(); LIST_ELEMENTS_MAX];
+        let answer = fitted(pb::PublishBatchResponse { results, ..Default::default() });
+        assert!(answer.encoded_len() <= ANSWER_BYTES_MAX);
+        assert_eq!((answer.results.len(), &answer.results[0]), (LIST_ELEMENTS_MAX, &refused));
+        assert_eq!(answer.results[LIST_ELEMENTS_MAX - 1].error.len(), SHORT_ERROR_BYTES);
+    }
+}

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions, GroupView, Mode,
 };
+use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, Wanted, signed};
 use super::{Api, status};
+use crate::gateway::limits::ANSWER_BYTES_MAX;
 use crate::gateway::proto::cronos_db::consumer_group_service_server::ConsumerGroupService;
 use crate::gateway::proto::cronos_db::{
     ConsumerGroupMetadata, CreateConsumerGroupRequest, CreateConsumerGroupResponse, GetConsumerGroupRequest,
@@ -70,6 +72,10 @@ impl ConsumerGroupService for Api {
             }
             Err(other) => return Err(status(&other)),
         };
+        if answer.encoded_len() > ANSWER_BYTES_MAX {
+            let why = format!("the answer would exceed {ANSWER_BYTES_MAX} bytes; send fewer or shorter ids");
+            return Err(Status::invalid_argument(why));
+        }
         Ok(Response::new(answer))
     }
 }

@@ -30,6 +30,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use super::Gateway;
+use super::limits::{REQUEST_BYTES_MAX, shorten};
 use super::proto::cronos_db::consumer_group_service_server::ConsumerGroupServiceServer;
 use super::proto::cronos_db::event_service_server::EventServiceServer;
 use super::proto::cronos_db::partition_service_server::PartitionServiceServer;
@@ -52,25 +53,27 @@ struct Api(Arc<Gateway>);
 
 pub(super) fn routes(gateway: &Arc<Gateway>) -> Routes {
     let api = || Api(Arc::clone(gateway));
-    Routes::new(EventServiceServer::new(api()).max_decoding_message_size(MESSAGE_BYTES_MAX))
-        .add_service(EventStreamServer::new(api()).max_decoding_message_size(MESSAGE_BYTES_MAX))
-        .add_service(ConsumerGroupServiceServer::new(api()))
-        .add_service(PartitionServiceServer::new(api()))
-        .add_service(ReplicationServiceServer::new(api()))
-        .add_service(RaftServiceServer::new(api()))
-        .add_service(TransactionServiceServer::new(api()))
-        .add_service(TopicServiceServer::new(api()))
-        .add_service(EffectServiceServer::new(api()))
-        .add_service(GroupServiceServer::new(api()))
-        .add_service(LifecycleServiceServer::new(api()))
-        .add_service(ScheduleServiceServer::new(api()))
-        .add_service(DeadLetterServiceServer::new(api()))
-        .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    Routes::default()
+        .add_service(EventServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(EventStreamServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(ConsumerGroupServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(PartitionServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(ReplicationServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(RaftServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(TransactionServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(TopicServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(EffectServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(GroupServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(LifecycleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(ScheduleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(DeadLetterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
 }
 
 /// What a client is told that cannot be told in the answer itself.
 fn status(refused: &Refused) -> Status {
-    let why = refused.to_string();
+    let mut why = refused.to_string();
+    shorten(&mut why, STATUS_BYTES_MAX);
     match refused {
         Refused::Unavailable(_) => Status::unavailable(why),
         Refused::Overloaded(_) => Status::resource_exhausted(why),
@@ -81,5 +84,6 @@ fn status(refused: &Refused) -> Status {
     }
 }
 
-/// A batch of events, with room for its overhead.
-const MESSAGE_BYTES_MAX: usize = 12 << 20;
+/// An error may quote a request, and travels in a header. Clients accept 8 KiB of headers by default,
+/// and percent-encoding can triple the text.
+const STATUS_BYTES_MAX: usize = 2 << 10;

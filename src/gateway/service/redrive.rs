@@ -15,6 +15,7 @@ use super::convert::{millis, signed};
 use super::dead_letters::unknown;
 use super::{Api, status};
 use crate::gateway::proto::ext::{LetterName, RedriveProgress, RedriveRequest};
+use crate::gateway::timestamps::{check_millis, now_ms};
 use crate::gateway::topics::{Partition, Refused};
 
 type Reports = mpsc::Sender<Result<RedriveProgress, Status>>;
@@ -42,6 +43,10 @@ impl Api {
 
     /// Those that are wanted, as far as the state can tell.
     async fn choose(&self, wanted: &RedriveRequest) -> Result<Vec<Chosen>, Refused> {
+        for (field, at) in [("died_from_ts", wanted.died_from_ts), ("died_before_ts", wanted.died_before_ts)]
+        {
+            check_millis(field, at.unwrap_or_default(), now_ms()).map_err(Refused::Invalid)?;
+        }
         if let (Some(from), Some(before)) = (wanted.died_from_ts, wanted.died_before_ts)
             && from >= before
         {

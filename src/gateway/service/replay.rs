@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::Api;
 use super::convert::{self, at_ms, signed};
 use crate::gateway::proto::cronos_db::{ReplayEvent, ReplayRequest};
+use crate::gateway::timestamps::{check_millis, now_ms};
 use crate::gateway::topics::{Partition, Refused};
 
 /// Which events, and how fast.
@@ -39,7 +40,7 @@ impl Api {
         wanted: ReplayRequest,
         out: mpsc::Sender<Result<ReplayEvent, Refused>>,
     ) -> Result<(), Refused> {
-        let range = range(&wanted)?;
+        let range = range(&wanted, now_ms())?;
         let unknown = || Refused::NotFound(format!("no such topic: {}", wanted.topic));
         let topic = self.0.topics.find(&wanted.topic).await?.ok_or_else(unknown)?;
         let partitions = self.0.topics.some_partitions(&topic, wanted.partition_id)?;
@@ -116,7 +117,7 @@ impl Api {
     }
 }
 
-fn range(wanted: &ReplayRequest) -> Result<Range, Refused> {
+fn range(wanted: &ReplayRequest, now_ms: i64) -> Result<Range, Refused> {
     let invalid = |why: String| Err(Refused::Invalid(why));
     let ReplayRequest { start_ts, end_ts, start_offset, count, speed, .. } = *wanted;
     for (what, value) in
@@ -126,6 +127,8 @@ fn range(wanted: &ReplayRequest) -> Result<Range, Refused> {
             return invalid(format!("{what} is {value}: it must not be negative"));
         }
     }
+    check_millis("start_ts", start_ts, now_ms).map_err(Refused::Invalid)?;
+    check_millis("end_ts", end_ts, now_ms).map_err(Refused::Invalid)?;
     if start_ts > 0 && start_offset > 0 {
         return invalid("a replay begins at start_ts or at start_offset, and not at both".to_owned());
     }
@@ -155,9 +158,13 @@ const SPEED_MAX: f64 = 1e9;
 mod tests {
     use super::*;
 
+    const NOW_MS: i64 = 1_800_000_000_000;
+
     #[test]
     fn what_a_replay_cannot_be_is_refused_by_name() {
         let refused = [
+            (ReplayRequest { start_ts: NOW_MS / 1000, ..ReplayRequest::default() }, "like seconds"),
+            (ReplayRequest { end_ts: NOW_MS * 1000, ..ReplayRequest::default() }, "like microseconds"),
             (ReplayRequest { start_ts: -1, ..ReplayRequest::default() }, "start_ts"),
             (ReplayRequest { count: -5, ..ReplayRequest::default() }, "count"),
             (ReplayRequest { start_ts: 9, end_ts: 8, ..ReplayRequest::default() }, "end_ts"),
@@ -166,10 +173,10 @@ mod tests {
             (ReplayRequest { speed: f64::NAN, ..ReplayRequest::default() }, "speed"),
         ];
         for (wanted, names) in refused {
-            let why = range(&wanted).expect_err("it makes no sense").to_string();
+            let why = range(&wanted, NOW_MS).expect_err("it makes no sense").to_string();
             assert!(why.contains(names), "{why}");
         }
-        let all = range(&ReplayRequest::default()).expect("everything");
+        let all = range(&ReplayRequest::default(), NOW_MS).expect("everything");
         assert_eq!((all.from, all.until, all.count), (KeptFrom::Seq(0), None, u64::MAX));
     }
 }

@@ -114,7 +114,7 @@ impl Restoration {
             return Ok(());
         }
         let (topic, id) = (event.topic.clone(), event.partition_id);
-        let event = convert::new_event(event, allow_duplicate).map_err(|error| status(&error))?;
+        let event = convert::stored_event(event, allow_duplicate).map_err(|error| status(&error))?;
         let key = if planned_by.is_empty() { routing_key(&event) } else { &planned_by };
         let partition = self.partition_of(&topic, id, key).await.map_err(|error| status(&error))?;
         let bytes = event.payload.as_slice().len() + EVENT_BYTES;

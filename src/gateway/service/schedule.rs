@@ -16,6 +16,7 @@ use crate::gateway::proto::ext::{
     GetEventRequest, ListRecurringRequest, ListRecurringResponse, ListScheduledRequest,
     ListScheduledResponse, Recurring, RecurringRequest, RescheduleRequest, SetRecurringRequest,
 };
+use crate::gateway::timestamps::{check_event, check_millis, now_ms};
 use crate::gateway::topics::Refused;
 
 #[tonic::async_trait]
@@ -74,6 +75,8 @@ impl ScheduleService for Api {
         &self,
         request: Request<SetRecurringRequest>,
     ) -> Result<Response<Recurring>, Status> {
+        let check = |event| check_event(event, now_ms()).map_err(Status::invalid_argument);
+        request.get_ref().event.as_ref().map_or(Ok(()), check)?;
         let set = self.set_schedule(request.into_inner()).await;
         set.map(Response::new).map_err(|error| status(&error))
     }
@@ -118,6 +121,8 @@ impl ScheduleService for Api {
         &self,
         request: Request<BackfillRequest>,
     ) -> Result<Response<BackfillResponse>, Status> {
+        check_millis("from_ts", request.get_ref().from_ts, now_ms()).map_err(Status::invalid_argument)?;
+        check_millis("to_ts", request.get_ref().to_ts, now_ms()).map_err(Status::invalid_argument)?;
         self.backfill(request.into_inner()).await.map(Response::new).map_err(|error| status(&error))
     }
 
@@ -147,6 +152,9 @@ impl ScheduleService for Api {
             Ok(delay) if delay > 0 => Due::In(delay),
             _ => Due::At(wanted.schedule_ts),
         };
+        if let Due::At(at) = due {
+            check_millis("schedule_ts", at, now_ms()).map_err(Status::invalid_argument)?;
+        }
         let event = EventName { partition_key: wanted.partition_key, message_id: wanted.message_id };
         let of_event = event.clone();
         let reschedule = |topic: String| EventsCommand::Reschedule { topic, event: of_event, due };

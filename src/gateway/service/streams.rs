@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,18 +23,24 @@ impl EventStream for Api {
         request: Request<Streaming<StreamedEvent>>,
     ) -> Result<Response<Self::PublishStreamStream>, Status> {
         let mut requests = request.into_inner();
-        let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX);
+        let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX as usize);
         let api = self.clone();
-        let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
         tokio::spawn(async move {
-            loop {
+            let error = loop {
                 let request = tokio::select! {
                     request = requests.message() => request,
-                    // What was sent already is answered.
-                    _ = api.0.leaving.begins() => return,
+                    why = api.0.leaving.begins() => Err(Status::unavailable(why)),
                 };
-                let Ok(Some(StreamedEvent { id, event, allow_duplicate })) = request else { return };
-                let Ok(permit) = Arc::clone(&room).acquire_owned().await else { return };
+                let request = match request {
+                    Ok(Some(request)) => request,
+                    Ok(None) => return,
+                    Err(error) => break error,
+                };
+                let places = u32::try_from(request.encoded_len() / PLACE_BYTES + 1).unwrap_or(u32::MAX);
+                let StreamedEvent { id, event, allow_duplicate } = request;
+                let permit = Arc::clone(&room).acquire_many_owned(places.min(IN_FLIGHT_MAX)).await;
+                let Ok(permit) = permit else { return };
                 let (api, sender) = (api.clone(), sender.clone());
                 tokio::spawn(async move {
                     let published = api.publish_one(event, allow_duplicate, WhenFull::Wait).await;
@@ -48,11 +55,16 @@ impl EventStream for Api {
                     let _nobody_listens = sender.send(answer).await;
                     drop(permit);
                 });
-            }
+            };
+            // The error ends the stream, so the events before it are answered first.
+            let _all_answered = room.acquire_many(IN_FLIGHT_MAX).await;
+            let _nobody_listens = sender.send(Err(error)).await;
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
 
 /// Events of one stream that have no answer yet: who sends more waits.
-const IN_FLIGHT_MAX: usize = 4096;
+const IN_FLIGHT_MAX: u32 = 4096;
+/// A long event counts once for every so many bytes, so that a stream holds 64 MiB at most.
+const PLACE_BYTES: usize = 16 << 10;

@@ -4,7 +4,7 @@ use chronon_core::events::{EventsQuery, EventsView, TopicConfig};
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
-use super::convert::signed;
+use super::convert::{signed, span};
 use super::{Api, status};
 use crate::gateway::proto::ext::topic_service_server::TopicService;
 use crate::gateway::proto::ext::{
@@ -22,13 +22,16 @@ impl TopicService for Api {
         let wanted = request.into_inner();
         let usual = TopicConfig::default();
         let or = |value: u64, usual: u64| if value == 0 { usual } else { value };
-        let window = u64::try_from(wanted.dedup_window_ms).unwrap_or_default();
+        let window = u64::try_from(wanted.dedup_window_ms).map_err(|_| {
+            let window = wanted.dedup_window_ms;
+            Status::invalid_argument(format!("dedup_window_ms is {window}: it must not be negative"))
+        })?;
         let config = TopicConfig {
             payload_bytes_max: match wanted.payload_bytes_max {
                 0 => usual.payload_bytes_max,
                 max => max.min(usual.payload_bytes_max),
             },
-            dedup_window: if window == 0 { usual.dedup_window } else { Nanos::from_millis(window) },
+            dedup_window: if window == 0 { usual.dedup_window } else { span(window) },
             dedup_ids_max: or(wanted.dedup_ids_max, usual.dedup_ids_max),
             pending_max: or(wanted.pending_max, usual.pending_max),
             strict: wanted.strict,
@@ -175,7 +178,7 @@ pub(super) fn limits(name: &str, config: &TopicConfig) -> AlterTopicRequest {
 fn retain_age(ms: i64) -> Result<Option<Nanos>, Refused> {
     match u64::try_from(ms) {
         Ok(0) => Ok(None),
-        Ok(ms) => Ok(Some(Nanos::from_millis(ms))),
+        Ok(ms) => Ok(Some(span(ms))),
         Err(_) => Err(Refused::Invalid(format!("retain_age_ms is {ms}: it must not be negative"))),
     }
 }
@@ -200,5 +203,5 @@ fn info(KnownTopic { name, topic }: &KnownTopic, partitions: Vec<PartitionState>
     }
 }
 
-/// A hundred years.
-const DEDUP_WINDOW_MS_MAX: u64 = 100 * 365 * 24 * 3_600_000;
+/// The longest span, 584 years. A topic can be created with it, so a restore must be able to set it.
+const DEDUP_WINDOW_MS_MAX: u64 = u64::MAX / 1_000_000;
