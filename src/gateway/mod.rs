@@ -190,6 +190,7 @@ pub fn start(
             tokio::spawn(Arc::clone(&planning).run(group));
             tokio::spawn(Arc::clone(&carrying).run(group));
         }
+        tokio::spawn(planning::log_zone_table());
         tokio::spawn(balancing::run(Arc::clone(&gateway.topics), gateway.status.clone()));
         tokio::spawn(farewell::run(Arc::clone(&gateway.topics), gateway.status.clone()));
         tokio::spawn(sampling::run(Arc::clone(&gateway.topics), gateway.metrics.clone()));

@@ -16,7 +16,7 @@ pub use escape::{escape_block, escape_line};
 pub use jiff::tz::TimeZone;
 pub use span::{Span, format_span, format_span_ms, parse_seconds, parse_span, parse_span_or_number};
 pub use time::{Time, format_time_ms, format_time_seconds};
-pub use zone::zone;
+pub use zone::{ZoneTable, zone};
 
 /// A refused time, span or zone. The message gives the value, the cause and the remedy.
 #[derive(Clone, Debug, Eq, PartialEq)]

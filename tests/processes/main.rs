@@ -6,6 +6,7 @@ mod carrying;
 mod client_events;
 mod command_line;
 mod crash_test;
+mod cron;
 mod events;
 mod folder;
 mod garbage;

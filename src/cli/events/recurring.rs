@@ -84,6 +84,7 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             let published = events.call(request(topic, name), trigger).await?;
             anyhow::ensure!(published.success, "{}", published.error);
             let (partition, offset) = (published.partition_id, published.offset);
+            let name = chronon_text::escape_line(name);
             let text = format!("an occurrence of {name} is accepted: partition {partition}, offset {offset}");
             Ok(Answer { text, json: json!({ "partition": partition, "offset": offset }) })
         }
@@ -104,7 +105,8 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
                 ScheduleServiceClient::new(channel).delete_recurring(request).await
             };
             events.call(request(topic, name), delete).await?;
-            Ok(Answer { text: format!("{name} is deleted"), json: json!({ "topic": topic, "name": name }) })
+            let text = format!("{} is deleted", chronon_text::escape_line(name));
+            Ok(Answer { text, json: json!({ "topic": topic, "name": name }) })
         }
     }
 }
@@ -115,12 +117,17 @@ fn answer(schedule: &ext::Recurring) -> Answer {
 
 fn line(schedule: &ext::Recurring) -> String {
     let ext::Recurring { name, cron, zone, every_ms, paused, next_ts, .. } = schedule;
-    let rule = if cron.is_empty() { format!("every {every_ms} ms") } else { format!("{cron} {zone}") };
-    match next_ts.first() {
-        Some(next) => format!("{name}: {rule}, next at {}", time(*next)),
-        None if *paused => format!("{name}: {rule}, paused"),
-        None => format!("{name}: {rule}, never again"),
-    }
+    let rule = if cron.is_empty() {
+        format!("every {}", chronon_text::format_span_ms(*every_ms))
+    } else {
+        format!("{} {zone}", cron.split_whitespace().collect::<Vec<_>>().join(" "))
+    };
+    let state = match next_ts.as_slice() {
+        [] if *paused => "paused".to_owned(),
+        [] => "never again".to_owned(),
+        next => format!("next at {}", next.iter().map(|at| time(*at)).collect::<Vec<_>>().join(", ")),
+    };
+    chronon_text::escape_line(&format!("{name}: {rule}, {state}")).into_owned()
 }
 
 fn row(schedule: &ext::Recurring) -> Value {

@@ -1,5 +1,8 @@
 //! Recurring schedules.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use chronon_core::events::{
     Due, EventsCommand, EventsQuery, EventsView, NewEvent, Published, RecurringView, Rule,
 };
@@ -11,54 +14,54 @@ use crate::gateway::proto::cronos_db::{Event, PublishResponse};
 use crate::gateway::proto::ext::{BackfillRequest, BackfillResponse, Recurring, SetRecurringRequest};
 use crate::gateway::publishing::WhenFull;
 use crate::gateway::recurrence;
-use crate::gateway::topics::{Partition, Refused};
+use crate::gateway::topics::{Partition, Refused, Topics};
 
 impl Api {
+    /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.
     pub(super) async fn set_schedule(&self, wanted: SetRecurringRequest) -> Result<Recurring, Refused> {
-        let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
-        let event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
-        if name.is_empty() {
-            return Err(Refused::Invalid("name is required".to_owned()));
-        }
-        let rule = match (cron.is_empty(), every_ms) {
-            (true, 1..) => Rule::Every { ms: every_ms },
-            (false, 0) => {
-                let zone = if zone.is_empty() { "UTC".to_owned() } else { zone };
-                Rule::Cron { expression: cron, zone }
+        let (name, rule, event) = declaration(wanted)?;
+        if let Err(why) = recurrence::check(&rule, now_ms()) {
+            // A program may go on declaring a rule that an earlier release accepted, or that has ended.
+            match self.schedule(&event.topic, &name).await {
+                Ok((_, known)) if recurrence::is_same(&known.rule, &rule) => {
+                    tracing::warn!(schedule = ?name, "a stored rule is kept, but a new one would be refused: {why}");
+                }
+                Ok(_) | Err(Refused::NotFound(_)) => return Err(Refused::Invalid(why)),
+                Err(error) => return Err(error),
             }
-            _ => return Err(Refused::Invalid("either cron or every_ms is required".to_owned())),
-        };
-        recurrence::check(&rule).map_err(Refused::Invalid)?;
+        }
+        self.declare(name, rule, event).await
+    }
+
+    /// Creates a schedule from a backup, whose rule may be one that is refused for new schedules.
+    pub(super) async fn restore_schedule(&self, wanted: SetRecurringRequest) -> Result<Recurring, Refused> {
+        let (name, rule, event) = declaration(wanted)?;
+        recurrence::instants(&rule, now_ms(), 1).map_err(Refused::Invalid)?;
+        self.declare(name, rule, event).await
+    }
+
+    async fn declare(&self, name: String, rule: Rule, event: Event) -> Result<Recurring, Refused> {
         let topic = self.0.topics.get(&event.topic).await?;
         // Each occurrence has a name and a time of its own.
         let event = Event { message_id: name.clone(), schedule_ts: 1, delay_ms: None, ..event };
         let event = convert::new_event(event, false)?;
         let partition = self.0.topics.partition_of(&topic, &name);
-        if let Some(known) = self.same_schedule(&partition, &name, &rule, &event).await? {
-            return Ok(told(&known));
+        let known = self.find_schedule(&partition, &name).await?;
+        if let Some(known) = &known
+            && recurrence::is_same(&known.rule, &rule)
+            && self.0.payloads.get(partition.group, known.made).await? == event
+        {
+            return Ok(told(known));
         }
         let recur = EventsCommand::Recur { topic: topic.name.clone(), schedule: name.clone(), rule, event };
-        self.0.topics.command(&partition, &recur).await?;
+        if known.is_some_and(|known| known.is_paused) {
+            // A task of its own goes on when the client hangs up between the two commands.
+            let change = change_paused(Arc::clone(&self.0.topics), partition, name.clone(), recur);
+            tokio::spawn(change).await.map_err(|error| Refused::Unavailable(error.to_string()))??;
+        } else {
+            self.0.topics.command(&partition, &recur).await?;
+        }
         self.schedule(&topic.name, &name).await.map(|(_, view)| told(&view))
-    }
-
-    /// The schedule as it is, if that is how it is to be: who says so once more takes nothing back that was cancelled or put off.
-    async fn same_schedule(
-        &self,
-        partition: &Partition,
-        name: &str,
-        rule: &Rule,
-        event: &NewEvent,
-    ) -> Result<Option<RecurringView>, Refused> {
-        let question = EventsQuery::Recurring { topic: partition.topic.name.clone() };
-        let EventsView::Recurring(rows) = self.0.topics.view(partition, question).await? else {
-            return Ok(None);
-        };
-        let known =
-            rows.into_iter().find(|known| known.name == name && known.rule == *rule && !known.is_paused);
-        let Some(known) = known else { return Ok(None) };
-        let made = self.0.payloads.get(partition.group, known.made).await?;
-        Ok((made == *event).then_some(known))
     }
 
     pub(super) async fn list_schedules(&self, topic: &str) -> Result<Vec<Recurring>, Refused> {
@@ -144,14 +147,63 @@ impl Api {
     async fn schedule(&self, topic: &str, name: &str) -> Result<(Partition, RecurringView), Refused> {
         let known = self.0.topics.existing(topic).await?;
         let partition = self.0.topics.partition_of(&known, name);
-        let question = EventsQuery::Recurring { topic: topic.to_owned() };
-        if let EventsView::Recurring(rows) = self.0.topics.view(&partition, question).await?
-            && let Some(row) = rows.into_iter().find(|row| row.name == name)
-        {
-            return Ok((partition, row));
+        match self.find_schedule(&partition, name).await? {
+            Some(schedule) => Ok((partition, schedule)),
+            None => Err(Refused::NotFound(format!("topic {topic} has no schedule {name}"))),
         }
-        Err(Refused::NotFound(format!("topic {topic} has no schedule {name}")))
     }
+
+    async fn find_schedule(
+        &self,
+        partition: &Partition,
+        name: &str,
+    ) -> Result<Option<RecurringView>, Refused> {
+        let question = EventsQuery::Recurring { topic: partition.topic.name.clone() };
+        match self.0.topics.view(partition, question).await? {
+            EventsView::Recurring(rows) => Ok(rows.into_iter().find(|row| row.name == name)),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Splits a request into the schedule's name, rule and event.
+fn declaration(wanted: SetRecurringRequest) -> Result<(String, Rule, Event), Refused> {
+    let SetRecurringRequest { event, name, cron, zone, every_ms } = wanted;
+    let event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
+    if name.is_empty() {
+        return Err(Refused::Invalid("name is required".to_owned()));
+    }
+    Ok((name, recurrence::rule(&cron, &zone, every_ms).map_err(Refused::Invalid)?, event))
+}
+
+/// Changes a paused schedule. `Recur` ends a pause, so `Pause` follows it, even if the outcome of
+/// `Recur` is unknown.
+async fn change_paused(
+    topics: Arc<Topics>,
+    partition: Partition,
+    name: String,
+    recur: EventsCommand,
+) -> Result<(), Refused> {
+    let changed = topics.command(&partition, &recur).await;
+    let topic = &partition.topic.name;
+    let pause = EventsCommand::Pause { topic: topic.clone(), schedule: name.clone(), pauses: true };
+    let mut paused = topics.command(&partition, &pause).await;
+    for _ in 1..PAUSE_ATTEMPTS {
+        if matches!(paused, Err(Refused::Unavailable(_) | Refused::Overloaded(_))) {
+            tokio::time::sleep(PAUSE_RETRY).await;
+            paused = topics.command(&partition, &pause).await;
+        }
+    }
+    if let Err(error) = &paused {
+        tracing::warn!(%error, ?topic, schedule = ?name, "a changed schedule may have lost its pause");
+    }
+    changed?;
+    // Clients retry `Unavailable` silently, and a retry would find a schedule that is not paused.
+    paused.map(|_| ()).map_err(|error| {
+        Refused::Invalid(format!(
+            "schedule {name} is changed, but may no longer be paused; pause it again: {error}"
+        ))
+    })
 }
 
 fn told(view: &RecurringView) -> Recurring {
@@ -173,3 +225,5 @@ pub(super) fn now_ms() -> i64 {
 const NEXT: usize = 3;
 const BACKFILLED_AT_ONCE: usize = 64;
 const BACKFILLED_MAX: i32 = 10_000;
+const PAUSE_ATTEMPTS: u32 = 5;
+const PAUSE_RETRY: Duration = Duration::from_secs(1);

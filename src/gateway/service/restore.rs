@@ -80,7 +80,7 @@ impl Restoration {
             What::Group(group) => api.make_group(group).await.map_err(refused)?,
             What::PausedGroup(group) => _ = api.pause_group(Request::new(group)).await?,
             What::Endpoint(endpoint) => _ = api.set_endpoint(Request::new(endpoint)).await?,
-            What::Recurring(wanted) => _ = api.set_schedule(wanted).await.map_err(refused)?,
+            What::Recurring(wanted) => _ = api.restore_schedule(wanted).await.map_err(refused)?,
             What::PausedRecurring(of) => {
                 _ = api.pause_schedule(&of.topic, &of.name, true).await.map_err(refused)?;
             }

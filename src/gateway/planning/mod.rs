@@ -2,16 +2,25 @@
 //!
 //! Which of several gateways is first does not matter: a plan that is not the next one of its schedule is refused.
 
+mod drift;
+mod review;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::events::{Due, EventName, EventsCommand, EventsQuery, EventsView, NewEvent, RecurringView};
 use chronon_core::types::GroupId;
+use chronon_text::ZoneTable;
+use futures_util::future::join;
+use jiff::Timestamp;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::payloads::Payloads;
 use super::recurrence;
-use super::topics::{Refused, Topics};
+use super::topics::{Partition, Refused, Topics};
 use crate::server::status::StatusCell;
 
 /// Plans what is to come.
@@ -25,10 +34,17 @@ pub(super) struct Planning {
 impl Planning {
     /// Sees to the schedules of one group, as long as the gateway runs.
     pub(super) async fn run(self: Arc<Self>, group: GroupId) {
+        // A review holds the turn from withdrawing a plan until it has sent the replacement.
+        let turn = Mutex::new(());
+        join(self.extend_plans(group, &turn), self.review(group, &turn)).await;
+    }
+
+    async fn extend_plans(&self, group: GroupId, turn: &Mutex<()>) {
         loop {
             match self.topics.news_of(group, EventsQuery::Unplanned).await {
                 Ok((_, EventsView::Recurring(wanting))) if !wanting.is_empty() => {
                     if self.status.leads(group) {
+                        let _turn = turn.lock().await;
                         for schedule in &wanting {
                             if let Err(error) = self.plan(group, schedule).await {
                                 tracing::debug!(%error, schedule = schedule.name, "a schedule is not planned");
@@ -52,17 +68,44 @@ impl Planning {
         let template = self.payloads.get(group, schedule.made).await?;
         let instants =
             recurrence::instants(&schedule.rule, schedule.until_ms, AT_ONCE).map_err(Refused::Invalid)?;
-        let until_ms = instants.last().copied().unwrap_or(i64::MAX);
-        let events = instants.iter().map(|at| occurrence(schedule, &template, *at)).collect();
+        let dues = instants.iter().map(|at| (*at, *at));
+        self.send_plan(&partition, schedule, &template, dues, instants.last().copied()).await
+    }
+
+    /// Sends occurrences, each as the instant that names it and its due time. The plan reaches to
+    /// `until_ms`; `None` means that the rule has ended.
+    async fn send_plan(
+        &self,
+        partition: &Partition,
+        schedule: &RecurringView,
+        template: &NewEvent,
+        dues: impl IntoIterator<Item = (i64, i64)>,
+        until_ms: Option<i64>,
+    ) -> Result<(), Refused> {
+        let event = |(at, due_ms)| NewEvent { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
+        let events = dues.into_iter().map(event).collect();
         let occur = EventsCommand::Occur {
             topic: schedule.topic.clone(),
             schedule: schedule.name.clone(),
             revision: schedule.revision,
             after_ms: schedule.until_ms,
-            until_ms,
+            until_ms: until_ms.unwrap_or(i64::MAX),
             events,
         };
-        self.topics.command(&partition, &occur).await.map(|_| ())
+        self.topics.command(partition, &occur).await.map(|_| ())
+    }
+}
+
+/// Logs the zone table in use, at the start and whenever it changes.
+pub(super) async fn log_zone_table() {
+    let mut logged = None;
+    loop {
+        let table = ZoneTable::current();
+        if logged.as_ref() != Some(&table) {
+            tracing::info!("schedules use time zone table {table}");
+            logged = Some(table);
+        }
+        sleep(ZONE_TABLE_POLL).await;
     }
 }
 
@@ -77,6 +120,17 @@ pub(super) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i
     NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template.clone() }
 }
 
+/// Returns the instant that names an occurrence.
+fn instant_of(name: &EventName) -> Option<i64> {
+    let (_, label) = name.message_id.rsplit_once('@')?;
+    label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
+}
+
+fn now_ms() -> i64 {
+    Timestamp::now().as_millisecond()
+}
+
 /// Instants of one plan.
 const AT_ONCE: usize = 16;
 const PAUSE: Duration = Duration::from_millis(200);
+const ZONE_TABLE_POLL: Duration = Duration::from_secs(30);

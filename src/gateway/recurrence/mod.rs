@@ -1,0 +1,139 @@
+//! Turns the rule of a recurring schedule into instants.
+//!
+//! ```text
+//! request --dialect--> Rule --fields--> Calendar (civil times) --timetable--> instants
+//! ```
+//!
+//! A stored rule keeps its days for good. [`check`] is stricter than [`instants`], and applies to
+//! new rules only.
+
+mod calendar;
+mod dialect;
+mod fields;
+#[cfg(test)]
+mod tests;
+mod timetable;
+
+use chronon_core::events::{NAME_BYTES_MAX, Rule};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use self::calendar::Calendar;
+pub(super) use self::timetable::Timetable;
+
+/// Builds the rule that a request asks for. An empty `cron` or `zone`, or a zero `every_ms`, counts
+/// as not given. The caller checks the fields of a cron rule with [`check`].
+///
+/// # Errors
+/// The zone is unknown or contradicts the expression, or the request has no single rule.
+pub(super) fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String> {
+    for (what, text) in [("cron expression", cron), ("time zone", zone)] {
+        if text.len() > NAME_BYTES_MAX as usize {
+            return Err(format!("the {what} has {} bytes; the limit is {NAME_BYTES_MAX}", text.len()));
+        }
+    }
+    let (prefix, expression) = dialect::split_zone(cron);
+    let zone = match (prefix, zone.trim()) {
+        (None, "") => "UTC",
+        (None, zone) | (Some(zone), "") => zone,
+        (Some(prefix), zone) if prefix.eq_ignore_ascii_case(zone) => zone,
+        (Some(prefix), zone) => {
+            return Err(format!(
+                "cron expression {cron:?} names the time zone {prefix:?}, but the request names {zone:?}; \
+                 give the zone once"
+            ));
+        }
+    };
+    find_zone(zone)?;
+    match (cron.is_empty(), every_ms) {
+        (true, 1..) => Ok(Rule::Every { ms: every_ms }),
+        (false, 0) => match dialect::interval_ms(expression).map_err(|why| unreadable(cron, &why))? {
+            Some(ms) => Ok(Rule::Every { ms }),
+            None => Ok(Rule::Cron { expression: expression.to_owned(), zone: zone.to_owned() }),
+        },
+        (true, 0) => Err("either cron or every_ms is required".to_owned()),
+        (false, 1..) => Err("either cron or every_ms is required, not both".to_owned()),
+    }
+}
+
+/// Checks a new rule: it must have one meaning only, and an instant after `now_ms`.
+///
+/// # Errors
+/// The cause and the remedy, for the user.
+pub(super) fn check(rule: &Rule, now_ms: i64) -> Result<(), String> {
+    let Rule::Cron { expression, zone } = rule else { return Ok(()) };
+    chronon_text::zone(zone).map_err(|error| error.to_string())?;
+    dialect::fields(expression).map_err(|why| unreadable(expression, &why))?;
+    if instants(rule, now_ms, 1)?.is_empty() {
+        return Err(format!(
+            "cron expression {expression:?} never fires: no future date and time matches all its fields; \
+             check the day, the month and the year"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns true if two rules differ in blanks and letter case at most.
+pub(super) fn is_same(a: &Rule, b: &Rule) -> bool {
+    let plain = |rule: &Rule| match rule {
+        Rule::Cron { expression, zone } => Rule::Cron {
+            expression: expression.split_whitespace().collect::<Vec<_>>().join(" ").to_uppercase(),
+            zone: zone.to_uppercase(),
+        },
+        Rule::Every { ms } => Rule::Every { ms: *ms },
+    };
+    plain(a) == plain(b)
+}
+
+/// Returns the next `count` instants after `after_ms`, in milliseconds since the Unix epoch, or
+/// fewer if the rule ends.
+///
+/// # Errors
+/// This node cannot read the expression or does not know the zone.
+pub(super) fn instants(rule: &Rule, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
+    match rule {
+        Rule::Every { ms } => {
+            let step = i64::try_from(*ms).unwrap_or(i64::MAX).max(1);
+            let multiples =
+                (after_ms.div_euclid(step)..i64::MAX).map_while(|nth| (nth + 1).checked_mul(step));
+            Ok(multiples.take(count).collect())
+        }
+        Rule::Cron { expression, zone } => {
+            Ok(timetable(expression, zone)?.after(after_ms).take(count).collect())
+        }
+    }
+}
+
+/// Reads a stored cron rule with the zone table in use now.
+///
+/// # Errors
+/// This node cannot read the expression or does not know the zone.
+pub(super) fn timetable(expression: &str, zone: &str) -> Result<Timetable, String> {
+    Timetable::new(expression, find_zone(zone)?)
+}
+
+/// Formats an instant as it appears in the name of an occurrence.
+pub(super) fn label(at_ms: i64) -> String {
+    Timestamp::from_millisecond(at_ms).map_or_else(|_| at_ms.to_string(), |at| at.to_string())
+}
+
+/// Reads a stored expression.
+///
+/// Earlier releases stored whatever croner accepts, so croner's own reading comes first. [`check`]
+/// refuses every expression that [`fields`] would read differently.
+fn calendar(expression: &str) -> Result<Calendar, String> {
+    let translated = || dialect::fields(expression).and_then(|fields| fields.calendar());
+    Calendar::parse(expression).or_else(|_| translated()).map_err(|why| unreadable(expression, &why))
+}
+
+fn find_zone(name: &str) -> Result<TimeZone, String> {
+    // Earlier releases stored this placeholder and treated it as UTC. `check` refuses it.
+    if name.eq_ignore_ascii_case("Etc/Unknown") {
+        return Ok(TimeZone::UTC);
+    }
+    chronon_text::zone(name).map_err(|error| error.to_string())
+}
+
+fn unreadable(expression: &str, why: &str) -> String {
+    format!("cron expression {expression:?} cannot be read: {why}")
+}
