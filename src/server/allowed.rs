@@ -1,6 +1,7 @@
 //! Where a node may post side effects: clients name targets, and operators say which are theirs to name.
 
 use axum::http::Uri;
+use percent_encoding::percent_decode;
 
 /// Which URLs may be posted to: those of a few receivers.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -73,14 +74,50 @@ impl Receiver {
 
 /// Whether a path leads where it seems to: who resolves dots or hidden slashes might come out elsewhere.
 fn is_plain(path: &str) -> bool {
-    let lower = path.to_ascii_lowercase().replace("%2e", ".");
+    let lower = path.to_ascii_lowercase();
     let is_hidden = ["%2f", "%5c", "\\"].iter().any(|hidden| lower.contains(hidden));
-    !is_hidden && !lower.split('/').any(|segment| segment == "." || segment == "..")
+    // Each proxy on the way may decode the path once more.
+    let mut decoded = path.as_bytes().to_vec();
+    for _ in 0..DECODINGS_MAX {
+        let next: Vec<u8> = percent_decode(&decoded).collect();
+        if next == decoded {
+            return !is_hidden && !decoded.split(|byte| b"/\\".contains(byte)).any(is_dot_segment);
+        }
+        decoded = next;
+    }
+    false
 }
+
+/// Returns true if some server reads the segment as `.` or `..`. Servlet containers drop path
+/// parameters (`..;x`) before they resolve dots; other servers cut or trim the segment.
+fn is_dot_segment(segment: &[u8]) -> bool {
+    let name = segment.split(|byte| b";?#\0".contains(byte)).next().unwrap_or_default();
+    matches!(name.trim_ascii(), b"." | b"..")
+}
+
+/// A path that still changes after so many rounds of percent-decoding is refused.
+const DECODINGS_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
     use super::Allowed;
+
+    #[test]
+    fn dots_behind_parameters_or_encodings_do_not_leave_the_allowed_path() {
+        let allowed = Allowed::parse("http://localhost/in/").unwrap();
+        let allows = |segment: &str| allowed.allows(&format!("http://localhost/in/{segment}/other"));
+        for dots in ["..", ".", "%2e%2E", ".%2e", "%252e%252e", "%25%32%65."] {
+            for tail in ["", ";", ";a=b", ";;", "%3b", "%3Bx", "%253b", "%00", "%20", "%09;", "%3f", "%252f"]
+            {
+                assert!(!allows(&format!("{dots}{tail}")), "{dots}{tail}");
+            }
+        }
+        assert!(!allows(&format!("%{}2e", "25".repeat(20))));
+        for harmless in ["a;v=1", "a;..", "...", "..a", "v1.2", ".well-known", "100%25", "a%252fb", "%C3%BC"]
+        {
+            assert!(allows(harmless), "{harmless}");
+        }
+    }
 
     #[test]
     fn a_url_is_allowed_by_scheme_host_port_and_the_beginning_of_its_path() {
