@@ -34,6 +34,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use super::allowed::Allowed;
+use crate::gateway::tls;
 
 /// Whom a node may post to, and whom it believes to be them.
 #[derive(Clone, Debug)]
@@ -132,7 +133,7 @@ impl Poster {
     async fn exchange(&self, post: Post<'_>) -> Result<Posted, String> {
         let wants_answer = post.wants_answer;
         let request = self.request(post).map_err(|error| error.to_string())?;
-        let response = self.client.request(request).await.map_err(|error| in_words(&error))?;
+        let response = self.client.request(request).await.map_err(|error| with_remedy(&error))?;
         let (status, rest) = (response.status(), retry_after(response.headers(), SystemTime::now()));
         let body = beginning(response.into_body());
         if status.is_success() && !wants_answer {
@@ -179,6 +180,14 @@ async fn beginning(
 pub(crate) fn in_words(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
     causes.fold(error.to_string(), |words, cause| format!("{words}: {cause}"))
+}
+
+/// Like [`in_words`], with the remedy for a TLS error among the causes.
+fn with_remedy(error: &dyn std::error::Error) -> String {
+    match std::iter::successors(Some(error), |error| error.source()).find_map(tls::remedy) {
+        Some(remedy) => format!("{remedy} ({})", in_words(error)),
+        None => in_words(error),
+    }
 }
 
 fn judge(status: StatusCode, answer: Vec<u8>, rest: Duration) -> Posted {

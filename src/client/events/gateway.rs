@@ -146,7 +146,9 @@ impl AsyncRead for Listener {
 fn lasting(error: &(dyn Error + 'static)) -> Option<String> {
     let error = tls_error(error)?;
     let meaning = match error {
-        rustls::Error::InvalidCertificate(_) => "the certificate of the server is not trusted",
+        rustls::Error::InvalidCertificate(_) => {
+            crate::gateway::tls::remedy(error).unwrap_or("the certificate of the server is not trusted")
+        }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the server may speak without TLS, and want http://"
         }

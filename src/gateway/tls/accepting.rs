@@ -86,7 +86,7 @@ impl Refusals {
         let is_news = error.kind() != ErrorKind::UnexpectedEof;
         if is_news && self.told.is_none_or(|told| told.elapsed() >= TELL_EACH) {
             self.told = Some(Instant::now());
-            tracing::warn!(%peer, why = %error, "no connection over TLS");
+            tracing::warn!(%peer, why = %error, remedy = super::remedy(error), "no connection over TLS");
         } else {
             tracing::debug!(%peer, why = %error, "no connection over TLS");
         }

@@ -110,6 +110,10 @@ impl Shown {
             what,
         })?;
         config.alpn_protocols.push(HTTP_2.into());
+        if contents.certificates.first().is_some_and(is_authority) {
+            let certificate = files.certificate.display();
+            tracing::warn!(%certificate, "Chronon's own clients will refuse this node: {NEEDS_CA_FALSE}");
+        }
         Ok(Self { files: files.clone(), contents, config: Arc::new(config) })
     }
 
@@ -188,16 +192,31 @@ fn malformed(path: &Path, wanted: &'static str, error: &dyn std::error::Error) -
 
 /// When a certificate expires. What verifies certificates tells it of one that is looked at too late, before it asks who signed it.
 fn expiry(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
-    let parsed = ParsedCertificate::try_from(certificate).ok()?;
-    let algorithms = provider().signature_verification_algorithms.all;
-    let at_the_end = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    let nobody = RootCertStore::empty();
-    match verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], at_the_end, algorithms) {
-        Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+    match first_objection(certificate, UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX)))? {
+        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
         }
         _ => None,
     }
+}
+
+/// Returns true for a currently valid certificate with `CA:TRUE`.
+fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    first_objection(certificate, UnixTime::now()).is_some_and(|error| remedy(&error).is_some())
+}
+
+/// Verifies a certificate against no authority at all. The verifier checks dates and constraints
+/// before it looks for the issuer, so its error describes the certificate itself.
+fn first_objection(certificate: &CertificateDer<'_>, at: UnixTime) -> Option<rustls::Error> {
+    let parsed = ParsedCertificate::try_from(certificate).ok()?;
+    let algorithms = provider().signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], at, algorithms).err()
+}
+
+/// Explains a TLS error whose own text does not say what to do.
+pub(crate) fn remedy(error: &dyn std::error::Error) -> Option<&'static str> {
+    // rustls has no variant for this error: it wraps the verifier's, and prints its name.
+    error.to_string().contains("CaUsedAsEndEntity").then_some(NEEDS_CA_FALSE)
 }
 
 fn provider() -> Arc<CryptoProvider> {
@@ -206,6 +225,8 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// What is spoken over TLS.
 pub const HTTP_2: &[u8] = b"h2";
+const NEEDS_CA_FALSE: &str = "the certificate is a CA certificate (CA:TRUE), and a server or client needs one with \
+    CA:FALSE; make it with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE ...`";
 const CERTIFICATE: &str = "CERTIFICATE";
 const PRIVATE_KEY: &str = "PRIVATE KEY";
 const USUAL_VERSIONS: &str = "ring has what the usual versions of TLS need";
