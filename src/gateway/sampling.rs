@@ -1,6 +1,6 @@
 //! What topics hold and how consumer groups stand, looked at now and then in the own replicas, for the metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -15,14 +15,28 @@ use crate::server::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
 #[derive(Default)]
 struct Sample {
     topics: BTreeMap<String, TopicTotals>,
-    consumers: BTreeMap<(String, String), ConsumerTotals>,
+    consumers: BTreeMap<(String, String), ConsumerSample>,
+}
+
+/// A consumer group, summed over the partitions of its topic.
+#[derive(Clone, Copy, Debug, Default)]
+struct ConsumerSample {
+    totals: ConsumerTotals,
+    dead_dropped: u64,
+    /// The topic's limit of dead letters a partition.
+    dead_max: u32,
 }
 
 /// Looks at everything again and again.
 pub(super) async fn run(topics: Arc<Topics>, metrics: GatewayMetrics) {
+    let mut before = Sample::default();
     loop {
         match look(&topics, &metrics).await {
-            Ok(sample) => sample.tell(&metrics),
+            Ok(sample) => {
+                sample.tell(&before, &metrics);
+                sample.warn_of_losses(&before);
+                before = sample;
+            }
             Err(error) => tracing::debug!(%error, "the metrics of topics stay as they were"),
         }
         sleep(EVERY).await;
@@ -71,7 +85,10 @@ impl Sample {
         totals.ready += partition.ready;
         totals.message_ids += partition.ids;
         for group in &partition.groups {
-            let totals = self.consumers.entry((topic.to_owned(), group.name.clone())).or_default();
+            let consumer = self.consumers.entry((topic.to_owned(), group.name.clone())).or_default();
+            consumer.dead_dropped += group.dead_dropped;
+            consumer.dead_max = partition.config.dead_max;
+            let totals = &mut consumer.totals;
             totals.lag += group.lag;
             totals.open += group.open;
             totals.dead += group.dead;
@@ -79,15 +96,59 @@ impl Sample {
         }
     }
 
-    /// The first ones by name have series of their own.
-    fn tell(&self, metrics: &GatewayMetrics) {
+    /// Gives the first names their series, and removes the series that only `before` had.
+    fn tell(&self, before: &Self, metrics: &GatewayMetrics) {
+        for topic in with_series(&before.topics).difference(&with_series(&self.topics)) {
+            metrics.forget_topic(topic);
+        }
+        for (topic, group) in with_series(&before.consumers).difference(&with_series(&self.consumers)) {
+            metrics.forget_consumer_group(topic, group);
+        }
         for (topic, totals) in self.topics.iter().take(SERIES_MAX) {
             metrics.topic(topic, *totals);
         }
-        for ((topic, group), totals) in self.consumers.iter().take(SERIES_MAX) {
-            metrics.consumer_group(topic, group, *totals);
+        for ((topic, group), consumer) in self.consumers.iter().take(SERIES_MAX) {
+            metrics.consumer_group(topic, group, consumer.totals);
+            metrics.dead_letters_dropped(topic, group, consumer.dead_dropped);
         }
     }
+
+    /// Logs each group that has lost deliveries since `before`, whether it has series or not.
+    fn warn_of_losses(&self, before: &Self) {
+        for (name @ (topic, group), now) in &self.consumers {
+            let before = before.consumers.get(name).copied().unwrap_or_default();
+            if let Some(count) = growth(before.dead_dropped, now.dead_dropped) {
+                tracing::warn!(
+                    topic,
+                    group,
+                    count,
+                    total = now.dead_dropped,
+                    limit = now.dead_max,
+                    "dead letters were dropped and cannot be redriven: a partition keeps `limit` of them, within the \
+                     topic's retention; raise the limit with `chronon topic alter TOPIC --dead N`"
+                );
+            }
+            if let Some(count) = growth(before.totals.expired, now.totals.expired) {
+                let total = now.totals.expired;
+                tracing::warn!(
+                    topic,
+                    group,
+                    count,
+                    total,
+                    "events expired before the group acknowledged them"
+                );
+            }
+        }
+    }
+}
+
+fn with_series<K: Ord, V>(all: &BTreeMap<K, V>) -> BTreeSet<&K> {
+    all.keys().take(SERIES_MAX).collect()
+}
+
+/// Returns by how much a total has grown. A lower total belongs to a new group of the same name.
+fn growth(before: u64, now: u64) -> Option<u64> {
+    Some(now.checked_sub(before).unwrap_or(now)).filter(|count| *count > 0)
 }
 
 /// How long ago something was, by this machine's clock.
@@ -100,3 +161,54 @@ fn ago(time: Timestamp) -> Duration {
 const EVERY: Duration = Duration::from_secs(5);
 /// Topics, and consumer groups, that have series.
 const SERIES_MAX: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use super::{ConsumerSample, SERIES_MAX, Sample, TopicTotals, growth};
+    use crate::server::metrics::Metrics;
+    use crate::server::status::StatusReport;
+
+    fn sample(topics: impl IntoIterator<Item = String>, dead_dropped: u64) -> Sample {
+        let mut sample = Sample::default();
+        for topic in topics {
+            let consumer = ConsumerSample { dead_dropped, ..ConsumerSample::default() };
+            sample.consumers.insert((topic.clone(), "g".to_owned()), consumer);
+            sample.topics.insert(topic, TopicTotals::default());
+        }
+        sample
+    }
+
+    fn series(metrics: &Metrics, part: &str) -> Vec<String> {
+        let text = metrics.text(&StatusReport::default());
+        text.lines().filter(|line| line.contains(part)).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn names_that_come_and_go_leave_no_series_and_stay_within_the_bound() {
+        let metrics = Metrics::default();
+        let many = |prefix: &str| sample((0..=SERIES_MAX).map(|number| format!("{prefix}{number}")), 0);
+        let (old, new) = (many("old"), many("new"));
+        old.tell(&Sample::default(), &metrics.gateway);
+        let full = series(&metrics, "topic=\"old").len();
+        assert_eq!(full, 9 * SERIES_MAX);
+        new.tell(&old, &metrics.gateway);
+        assert_eq!((series(&metrics, "topic=\"old").len(), series(&metrics, "topic=\"new").len()), (0, full));
+    }
+
+    #[test]
+    fn the_count_of_dropped_dead_letters_follows_the_group_also_when_it_is_recreated() {
+        let (metrics, mut before) = (Metrics::default(), Sample::default());
+        for total in [0, 10, 10, 12, 3] {
+            let now = sample(["t".to_owned()], total);
+            now.tell(&before, &metrics.gateway);
+            before = now;
+            let line =
+                format!("chronon_dead_letters_dropped_total{{topic=\"t\",consumer_group=\"g\"}} {total}");
+            assert_eq!(series(&metrics, "dropped_total{"), [line]);
+        }
+        assert_eq!(
+            [growth(10, 10), growth(10, 12), growth(12, 3), growth(3, 0)],
+            [None, Some(2), Some(3), None]
+        );
+    }
+}

@@ -8,6 +8,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+use super::labels::label;
 use super::{Labels, Seconds, signed};
 
 /// What a gateway counts and measures.
@@ -28,6 +29,7 @@ pub struct GatewayMetrics {
     lag: Family<Labels, Gauge>,
     open: Family<Labels, Gauge>,
     dead: Family<Labels, Gauge>,
+    dead_dropped: Family<Labels, Counter>,
     expired: Family<Labels, Gauge>,
     overdue: Family<Labels, Seconds>,
     breakers: Family<Labels, Gauge>,
@@ -111,6 +113,7 @@ impl Default for GatewayMetrics {
             lag: Family::default(),
             open: Family::default(),
             dead: Family::default(),
+            dead_dropped: Family::default(),
             expired: Family::default(),
             overdue: Family::default(),
             breakers: Family::default(),
@@ -166,6 +169,11 @@ impl GatewayMetrics {
             "Events that had expired before the group had settled them",
             &self.expired,
         );
+        to.register(
+            "dead_letters_dropped",
+            "Dead letters that were deleted because of the topic's dead letter limit or retention",
+            self.dead_dropped.clone(),
+        );
         to.register_with_unit(
             "group_alarm_overdue",
             "How long the next timer of a group of partitions has been due",
@@ -208,7 +216,7 @@ impl GatewayMetrics {
 
     /// What a topic held when it was looked at.
     pub fn topic(&self, topic: &str, totals: TopicTotals) {
-        let labels = vec![("topic", topic.to_owned())];
+        let labels = topic_labels(topic);
         self.scheduled.get_or_create(&labels).set(signed(totals.scheduled));
         self.ready.get_or_create(&labels).set(signed(totals.ready));
         self.message_ids.get_or_create(&labels).set(signed(totals.message_ids));
@@ -217,11 +225,39 @@ impl GatewayMetrics {
 
     /// How a consumer group stood when it was looked at.
     pub fn consumer_group(&self, topic: &str, group: &str, totals: ConsumerTotals) {
-        let labels = vec![("topic", topic.to_owned()), ("consumer_group", group.to_owned())];
+        let labels = group_labels(topic, group);
         self.lag.get_or_create(&labels).set(signed(totals.lag));
         self.open.get_or_create(&labels).set(signed(totals.open));
         self.dead.get_or_create(&labels).set(signed(totals.dead));
         self.expired.get_or_create(&labels).set(signed(totals.expired));
+    }
+
+    /// Sets the number of dead letters that a consumer group has dropped since it was created.
+    pub(crate) fn dead_letters_dropped(&self, topic: &str, group: &str, total: u64) {
+        let labels = group_labels(topic, group);
+        let counted = self.dead_dropped.get_or_create(&labels).get();
+        if total < counted {
+            // The group was deleted and created again: the counter starts over.
+            self.dead_dropped.remove(&labels);
+        }
+        self.dead_dropped.get_or_create(&labels).inc_by(total.checked_sub(counted).unwrap_or(total));
+    }
+
+    /// Removes the series of a topic.
+    pub(crate) fn forget_topic(&self, topic: &str) {
+        let labels = topic_labels(topic);
+        for family in [&self.scheduled, &self.ready, &self.message_ids, &self.dedup_window] {
+            family.remove(&labels);
+        }
+    }
+
+    /// Removes the series of a consumer group.
+    pub(crate) fn forget_consumer_group(&self, topic: &str, group: &str) {
+        let labels = group_labels(topic, group);
+        for family in [&self.lag, &self.open, &self.dead, &self.expired] {
+            family.remove(&labels);
+        }
+        self.dead_dropped.remove(&labels);
     }
 
     /// How late a group of partitions was with what is due when it was looked at.
@@ -233,7 +269,7 @@ impl GatewayMetrics {
     pub fn breakers<'a>(&self, seen: impl Iterator<Item = (&'a str, &'a str, i64)>) {
         self.breakers.clear();
         for (topic, endpoint, open) in seen.take(SERIES_MAX) {
-            let labels = vec![("topic", topic.to_owned()), ("endpoint", endpoint.to_owned())];
+            let labels = vec![("topic", label(topic)), ("endpoint", label(endpoint))];
             self.breakers.get_or_create(&labels).set(open);
         }
     }
@@ -263,6 +299,14 @@ impl GatewayMetrics {
     pub fn settled(&self, how: &str, count: u64) {
         self.settled.get_or_create(&vec![("result", how.to_owned())]).inc_by(count);
     }
+}
+
+fn topic_labels(topic: &str) -> Labels {
+    vec![("topic", label(topic))]
+}
+
+fn group_labels(topic: &str, group: &str) -> Labels {
+    vec![("topic", label(topic)), ("consumer_group", label(group))]
 }
 
 /// Endpoints that have series.

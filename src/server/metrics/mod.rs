@@ -4,6 +4,7 @@
 mod ages;
 mod driver;
 mod gateway;
+mod labels;
 mod node;
 
 use std::collections::BTreeSet;
