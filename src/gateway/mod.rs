@@ -15,6 +15,7 @@ mod consuming;
 mod farewell;
 mod forwarding;
 mod gate;
+mod headers;
 mod health;
 mod heralds;
 mod leaving;

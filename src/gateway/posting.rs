@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Disposition, GrantPlace, MemberId, NewEvent, Published, Settled, Settlement};
+use chronon_core::events::{Disposition, GrantPlace, MemberId, Published, Settled, Settlement};
 use chronon_core::types::{Hash, Nanos};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
@@ -22,14 +22,14 @@ use tokio::time::sleep;
 use super::consuming::{Consuming, Delivered, Subscription};
 use super::forwarding::Forwarding;
 use super::gate::Membership;
+use super::headers::{self, EventHeaders};
 use super::publishing::Publishing;
 use super::settling::Ends;
 use super::signature;
 use super::taps::Tap;
 use super::topics::{Partition, Refused};
-use super::trace_context;
 use crate::server::metrics::GatewayMetrics;
-use crate::server::poster::{BYTES, Post, Posted, Poster};
+use crate::server::poster::{Post, Posted, Poster};
 use crate::server::status::{BreakerReport, EndpointReport, StatusCell};
 
 /// Posts what endpoints are to have.
@@ -246,28 +246,24 @@ impl Posting {
         let seconds = delivered.present().as_nanos() / 1_000_000_000;
         let Delivered { partition, delivery, accepted, event, .. } = delivered;
         // A cluster that is restored from a backup counts offsets anew, and may post to the same receiver.
-        let key = format!("{}:{}:{:x}:{}", partition.id, delivery.offset, accepted.as_nanos(), endpoint.name);
+        let place = format!("{}:{}:{:x}", partition.id, delivery.offset, accepted.as_nanos());
+        let key = headers::webhook_id(&place, &endpoint.name);
         let token = format!("{}:{}", partition.group, delivery.grant.op);
+        let described = match EventHeaders::of(&partition.topic.name, &event) {
+            Ok(described) => described,
+            Err(why) => return Disposition::Term { why },
+        };
         let mut headers: Vec<(&str, String)> =
             signature::headers(&endpoint.secrets, &key, seconds, event.payload.as_slice());
-        headers.push(("Chronon-Topic", header(&partition.topic.name)));
-        headers.push(("Chronon-Message-Id", header(&event.name.message_id)));
         headers.push(("Chronon-Due", delivery.due_ms.to_string()));
         headers.push(("Chronon-Attempt", delivery.attempt.to_string()));
-        headers.extend(trace_context::headers(&event).map(|(name, value)| (name, header(value))));
-        if !event.ordering_key.is_empty() {
-            headers.push(("Chronon-Ordering-Key", header(&event.ordering_key)));
-        }
-        let meta = meta_headers(&event);
-        headers.extend(meta.iter().map(|(name, value)| (name.as_str(), value.clone())));
-        let content_type = event.meta.iter().find(|(key, _)| key.eq_ignore_ascii_case("content-type"));
-        let content_type = content_type.map_or_else(|| BYTES.to_owned(), |(_, value)| header(value));
+        headers.extend(described.iter().map(|(name, value)| (name, value.to_owned())));
         let posted = self.poster.post(Post {
             target: &endpoint.target,
             key: &key,
             token: &token,
             headers: &headers,
-            content_type: &content_type,
+            content_type: headers::content_type(&event),
             body: event.payload.0.clone(),
             wants_answer: false,
             timeout: Duration::from_nanos(endpoint.timeout.as_nanos()),
@@ -276,11 +272,14 @@ impl Posting {
             Posted::Done(_) => Disposition::Ack,
             Posted::Failed { why, rest } => {
                 let rest = u64::try_from(rest.as_nanos()).unwrap_or(u64::MAX);
-                Disposition::Nack { rest: (rest > 0).then(|| Nanos::from_nanos(rest)), why }
+                Disposition::Nack {
+                    rest: (rest > 0).then(|| Nanos::from_nanos(rest)),
+                    why: described.explain(why),
+                }
             }
             Posted::Refused { status: StatusCode::GONE, why } => Disposition::Term { why },
             // A wrong password, or a proxy that knows no such path, is nothing that the event is to blame for.
-            Posted::Refused { why, .. } => Disposition::Nack { rest: None, why },
+            Posted::Refused { why, .. } => Disposition::Nack { rest: None, why: described.explain(why) },
         }
     }
 }
@@ -302,18 +301,6 @@ async fn forward(forwarding: &Forwarding, endpoint: &Endpoint, delivered: &Deliv
         Err(Refused::NotFound(why)) if is_last => Disposition::Term { why },
         Err(other) => Disposition::Nack { rest: None, why: other.to_string() },
     }
-}
-
-/// The meta of an event whose keys may name headers.
-fn meta_headers(event: &NewEvent) -> Vec<(String, String)> {
-    let is_name = |key: &str| key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    let named = event.meta.iter().filter(|(key, _)| !key.is_empty() && is_name(key));
-    named.map(|(key, value)| (format!("Chronon-Meta-{key}"), header(value))).collect()
-}
-
-/// As much of a text as a header may hold: all but what would end a line, or be taken for nothing.
-fn header(text: &str) -> String {
-    text.chars().map(|char| if char.is_control() { '?' } else { char }).collect()
 }
 
 /// So many endpoints may wait for answers with all that they can, before others wait for them.
