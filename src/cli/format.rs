@@ -15,7 +15,7 @@ use crate::server::sync_disk;
 /// Make the first data directory of a node of a new cluster.
 #[derive(Args, Debug)]
 pub(super) struct FormatArgs {
-    /// The directory; it must be empty, or not exist yet.
+    /// The directory; it must be empty (`lost+found` does not count), or not exist yet.
     #[arg(long, env = "CHRONON_DATA_DIR")]
     data_dir: PathBuf,
     /// The cluster: up to 32 hex digits, the same for all of its nodes.

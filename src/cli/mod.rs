@@ -2,6 +2,7 @@
 
 mod bank;
 mod bench;
+mod chronosdb;
 mod cluster;
 mod crash_test;
 mod effect;
@@ -184,6 +185,7 @@ impl FreshnessArgs {
 /// # Errors
 /// Whatever went wrong, in words for a person. Wrong usage prints help and ends the process with status 2.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
+    let Some(arguments) = chronosdb::serve_if_meant(arguments)? else { return Ok(()) };
     let matches =
         Cli::command().try_get_matches_from(arguments).unwrap_or_else(|error| exit_with_usage(error));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

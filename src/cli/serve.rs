@@ -1,12 +1,16 @@
 //! `chronon serve`: a configuration becomes a running node.
 
+mod invitation;
+mod temporary;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 use chronon_core::builtin::Builtin;
+use chronon_core::events::TopicConfig;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use chronon_core::types::{GroupInit, NodeId};
@@ -14,22 +18,25 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use serde_json::json;
 
-use super::{Answer, Format, Groups, ending};
+use super::ending::Ending;
+use super::{Answer, Format, Groups, chronosdb};
 use crate::gateway::tls::{self, Shown};
-use crate::gateway::{self, Beside, ClusterMap};
+use crate::gateway::{self, Beside, ClusterMap, TopicPolicy};
 use crate::server::address_book::AddressBook;
 use crate::server::config::{
-    Given, KEYS, ServeConfig, Settings, Source, TlsFiles, flag, read_file, variable,
+    Given, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
 };
 use crate::server::disk::DataDirectory;
 use crate::server::disk_usage::DiskUsage;
-use crate::server::founding::lone_node;
+use crate::server::founding::{lone_chronosdb_node, lone_node};
 use crate::server::http;
 use crate::server::metrics::Metrics;
 use crate::server::open_files::Room;
 use crate::server::poster::{Poster, Receivers};
 use crate::server::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
 use crate::server::status::StatusCell;
+use invitation::Invitation;
+use temporary::Temporary;
 
 /// Run a node. A flag has the word over its variable, that over the configuration file, that over the default.
 #[derive(Args, Debug)]
@@ -37,9 +44,20 @@ pub(super) struct ServeArgs {
     /// A TOML file; its keys are the flags below with `_` for `-`.
     #[arg(long, env = "CHRONON_CONFIG")]
     config: Option<PathBuf>,
-    /// A cluster of one node, formatted on first use; it prints commands to try.
+    /// Run a single node for trying things out, and print commands to try. Its data is temporary unless you give
+    /// --data-dir, which is formatted on first use.
     #[arg(long, conflicts_with_all = ["config", "cluster", "node", "peers", "peers_listen"])]
     dev: bool,
+    /// Serve ChronosDB clients: number partitions from 0 and create topics on first use. Without --cluster, --node
+    /// and --peers, run a single node and format --data-dir on first use.
+    #[arg(
+        long,
+        env = "CHRONON_CHRONOSDB",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        default_missing_value = "true"
+    )]
+    chronosdb: Option<String>,
     /// Where the node keeps its data.
     #[arg(long, env = "CHRONON_DATA_DIR")]
     data_dir: Option<String>,
@@ -109,12 +127,20 @@ pub(super) struct Served<A> {
 pub(super) const BUILTIN: Served<Builtin> = Served {
     application: Builtin,
     groups: &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events")],
-    invitation: "  chronon publish hello \"hello in three seconds\" --in 3s{grpc}\n\
-                 \x20 chronon subscribe hello --group me{grpc}\n  chronon topic list{grpc}\n\
-                 \x20 chronon kv set greeting hello{nodes}\n  chronon kv get greeting{nodes}\n\
-                 \x20 chronon bank open 1 100{nodes}\n  chronon bank open 2 0{nodes}\n  chronon bank transfer 1 2 30{nodes}\n\
-                 \x20 chronon bank audit{nodes}\n  chronon post send http://{http}/health hello{nodes}\n",
+    invitation: invitation::COMMANDS,
 };
+
+/// Everything that decides how a node starts.
+#[derive(Debug, Default)]
+pub(super) struct Launch {
+    /// Flags, variables and the configuration file, merged.
+    pub settings: Settings,
+    pub dev: bool,
+    /// The number of partitions that ChronosDB's `-partition-count` asks for.
+    pub partitions: Option<u32>,
+    /// The limits of topics that are created on first use.
+    pub topics: TopicConfig,
+}
 
 /// Runs a node until it halts, or somebody ends it.
 pub(super) fn run<A: ChrApplication>(
@@ -123,7 +149,36 @@ pub(super) fn run<A: ChrApplication>(
     given: &ArgMatches,
     output: Format,
 ) -> anyhow::Result<Answer> {
-    let config = if args.dev { dev_config(settings(given), served.groups)? } else { config(args, given)? };
+    let settings = settings(args, given)?;
+    anyhow::ensure!(
+        args.dev || args.config.is_some() || !settings.is_empty(),
+        "nothing says what to serve: give --dev to try things out, --config FILE, or flags"
+    );
+    launch(served, Launch { settings, dev: args.dev, ..Launch::default() }, output)
+}
+
+/// Like [`run`], after the command line has been read.
+pub(super) fn launch<A: ChrApplication>(
+    served: Served<A>,
+    mut launch: Launch,
+    output: Format,
+) -> anyhow::Result<Answer> {
+    let for_chronosdb = switch(&launch.settings, "chronosdb")?;
+    // Declared first, so that every return removes the directory after the node has let go of it.
+    let (mut temporary, mut ending) = (None, None);
+    if launch.dev && !launch.settings.contains_key("data_dir") {
+        let (directory, signals) = Temporary::create()?;
+        let text = directory.path().display().to_string();
+        launch.settings.insert("data_dir", Given { text, source: Source::Default });
+        (temporary, ending) = (Some(directory), Some(signals));
+    }
+    let is_member = ["cluster", "node", "peers"].iter().any(|key| launch.settings.contains_key(key));
+    let is_alone = launch.dev || (for_chronosdb && !is_member);
+    let config = if is_alone {
+        lone_config(&launch, served.groups, for_chronosdb)?
+    } else {
+        ServeConfig::resolve(launch.settings.clone(), Settings::new())?
+    };
     let tls = config.grpc_tls.as_ref().map(Shown::read).transpose().context("cannot serve gRPC over TLS")?;
     let mut webhooks = Receivers::new(config.webhooks);
     if let Some(path) = &config.webhook_ca {
@@ -132,8 +187,20 @@ pub(super) fn run<A: ChrApplication>(
     let directory = DataDirectory::open_to_serve(&config.data_dir)?;
     let groups = directory.identity()?.groups;
     knows(served.groups, &groups).with_context(|| format!("data directory {}", config.data_dir.display()))?;
+    if for_chronosdb {
+        chronosdb::check_layout(&groups, launch.partitions, is_alone)
+            .with_context(|| format!("data directory {}", config.data_dir.display()))?;
+    }
+    // ChronosDB has no such port, so its command lines do not keep two nodes of one machine apart.
+    let may_move = is_alone && !launch.dev && !launch.settings.contains_key("requests");
     let listeners = Listeners {
-        requests: bind("requests", config.requests)?,
+        requests: match bind("requests", config.requests) {
+            Err(error) if may_move => {
+                tracing::warn!("the requests port moves to a free one: {error}");
+                bind("requests", SocketAddr::new(config.requests.ip(), 0))?
+            }
+            bound => bound?,
+        },
         peers: bind("peers_listen", config.peers_listen)?,
     };
     let http_listener = bind("http", config.http)?;
@@ -163,11 +230,18 @@ pub(super) fn run<A: ChrApplication>(
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = Beside { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
     http::start(http_listener, status, metrics, room.http).context("cannot serve HTTP")?;
+    let policy = TopicPolicy {
+        numbers_from_zero: for_chronosdb,
+        config: launch.topics,
+        ..TopicPolicy::new(&gateway, launch.dev || for_chronosdb)
+    };
     let serving = grpc.map(|listener| {
-        gateway::start(listener, tls, gateway, args.dev, poster, beside).context("cannot serve gRPC")
+        gateway::start_with(listener, tls, gateway, policy, poster, beside).context("cannot serve gRPC")
     });
     let serving = serving.transpose()?;
-    ending::in_order_when_told(runtime.stop(), serving).context("cannot listen for signals")?;
+    let ending = ending.map_or_else(Ending::new, Ok);
+    let told = ending.and_then(|ending| ending.in_order_when_told(runtime.stop(), serving));
+    told.context("cannot listen for signals")?;
     tracing::info!(
         node = %config.node,
         cluster = format!("{:032x}", config.cluster.get()),
@@ -178,14 +252,17 @@ pub(super) fn run<A: ChrApplication>(
         grpc_over = grpc_address.map(|_| spoken_over(config.grpc_tls.as_ref())),
         "serving"
     );
-    if args.dev {
-        let (scheme, tls) = match &config.grpc_tls {
-            None => ("http", ""),
-            Some(TlsFiles { client_ca: None, .. }) => ("https", " --tls-ca AUTHORITY.pem"),
-            Some(_) => ("https", " --tls-ca AUTHORITY.pem --tls-certificate YOURS.pem --tls-key YOURS.key"),
+    if launch.dev {
+        let invitation = Invitation {
+            commands: served.invitation,
+            requests,
+            http: http_address,
+            grpc: grpc_address,
+            tls: config.grpc_tls.as_ref(),
+            data_dir: &config.data_dir,
+            is_temporary: temporary.is_some(),
         };
-        let addresses = Addresses { requests, http: http_address, grpc: grpc_address, scheme, tls };
-        super::print(output, &invitation(served.invitation, addresses, &config.data_dir));
+        super::print(output, &invitation.answer());
     }
     match runtime.run() {
         RuntimeError::Stopped => {
@@ -219,20 +296,10 @@ fn knows(own: Groups, groups: &[GroupInit]) -> anyhow::Result<()> {
     )
 }
 
-fn config(args: &ServeArgs, given: &ArgMatches) -> anyhow::Result<ServeConfig> {
-    let nothing = args.config.is_none() && settings(given).is_empty();
-    anyhow::ensure!(
-        !nothing,
-        "nothing says what to serve: give --dev to try things out, --config FILE, or flags"
-    );
-    let file = args.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
-    Ok(ServeConfig::resolve(settings(given), file)?)
-}
-
-/// What the command line and the environment say.
-fn settings(given: &ArgMatches) -> Settings {
-    let mut settings = Settings::new();
-    for (key, _) in KEYS {
+/// Merges the command line, the environment and the configuration file, in this order of precedence.
+pub(super) fn settings(args: &ServeArgs, given: &ArgMatches) -> anyhow::Result<Settings> {
+    let mut settings = args.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
+    for (key, _) in keys() {
         if let Some(text) = given.get_one::<String>(key) {
             let source = match given.value_source(key) {
                 Some(ValueSource::EnvVariable) => Source::Variable(variable(key)),
@@ -241,27 +308,28 @@ fn settings(given: &ArgMatches) -> Settings {
             settings.insert(key, Given { text: text.clone(), source });
         }
     }
-    settings
+    Ok(settings)
 }
 
 /// A cluster of one, formatted when its directory is not there yet.
-fn dev_config(mut settings: Settings, groups: &[(u32, &str)]) -> anyhow::Result<ServeConfig> {
-    // Variables meant for a member of a cluster mean nothing here.
-    settings.retain(|key, _| {
-        let keys = ["data_dir", "requests", "http", "webhooks", "webhook_ca", "clock_tolerance_ms"];
-        let of_the_disk = ["disk", "flushes_in_flight"];
-        keys.contains(key) || of_the_disk.contains(key) || key.starts_with("grpc")
-    });
-    let mut rest = Settings::new();
+fn lone_config(launch: &Launch, groups: Groups, for_chronosdb: bool) -> anyhow::Result<ServeConfig> {
+    let (mut settings, mut rest) = (launch.settings.clone(), Settings::new());
     let mut default = |key, text: String| rest.insert(key, Given { text, source: Source::Default });
     default("cluster", "0".to_owned());
-    default("node", DEV_NODE.to_string());
+    default("node", LONE_NODE.to_string());
     default("peers_listen", "127.0.0.1:0".to_owned());
-    let own = std::env::temp_dir().join(format!("chronon-dev-{}", std::process::id()));
-    default("webhooks", "http://127.0.0.1:*/,http://localhost:*/".to_owned());
-    default("data_dir", own.display().to_string());
+    if launch.dev {
+        // Variables meant for a member of a cluster mean nothing here.
+        settings.retain(|key, _| !["cluster", "node"].contains(key) && !key.starts_with("peers"));
+        default("webhooks", "http://127.0.0.1:*/,http://localhost:*/".to_owned());
+    }
     let mut config = ServeConfig::resolve(settings, rest)?;
-    config.cluster = lone_node(&config.data_dir, groups)?.cluster;
+    let identity = match (for_chronosdb, launch.dev) {
+        (false, _) => lone_node(&config.data_dir, groups)?,
+        (true, true) => lone_chronosdb_node(&config.data_dir, groups)?,
+        (true, false) => chronosdb::found(&config.data_dir, groups, launch.partitions)?,
+    };
+    config.cluster = identity.cluster;
     Ok(config)
 }
 
@@ -277,31 +345,6 @@ fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     })
 }
 
-/// What to try on a fresh node.
-fn invitation(commands: &str, addresses: Addresses, data_dir: &Path) -> Answer {
-    let Addresses { requests, http, grpc, scheme, tls } = addresses;
-    let server = match grpc {
-        Some(grpc) if grpc.port() != 9000 || scheme != "http" => format!(" --server {scheme}://{grpc}{tls}"),
-        _ => String::new(),
-    };
-    let commands = commands.replace("{grpc}", &server);
-    let nodes = if requests.port() == 9100 { String::new() } else { format!(" --nodes {requests}") };
-    let commands = commands.replace("{nodes}", &nodes).replace("{http}", &http.to_string());
-    let text = format!(
-        "One node of a cluster of its own, with its data in {}. Try:\n\n{commands}  chronon status{nodes}\n\
-         \x20 curl http://{http}/readyz\n",
-        data_dir.display()
-    );
-    let data_dir = data_dir.display().to_string();
-    let json = json!({
-        "requests": requests.to_string(),
-        "http": http.to_string(),
-        "grpc": grpc.map(|grpc| grpc.to_string()),
-        "data_dir": data_dir,
-    });
-    Answer { text, json }
-}
-
 /// Where a node listens, seen from itself: what listens everywhere listens here as well.
 fn within_reach(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
@@ -313,16 +356,4 @@ fn within_reach(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Where a node listens.
-#[derive(Clone, Copy, Debug)]
-struct Addresses {
-    requests: SocketAddr,
-    http: SocketAddr,
-    grpc: Option<SocketAddr>,
-    /// What gRPC is spoken over there, as a URL says it.
-    scheme: &'static str,
-    /// What a command needs for that beside the address.
-    tls: &'static str,
-}
-
-const DEV_NODE: NodeId = NodeId::new(1);
+const LONE_NODE: NodeId = NodeId::new(1);

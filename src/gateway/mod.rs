@@ -21,6 +21,7 @@ mod heralds;
 mod leaving;
 pub(crate) mod limits;
 mod link;
+mod numbering;
 mod operating;
 mod payloads;
 mod planning;
@@ -65,6 +66,7 @@ pub use cluster::ClusterMap;
 use consuming::Consuming;
 use health::Health;
 use leaving::{Door, Keeper, Leaving};
+pub(crate) use numbering::TopicPolicy;
 use payloads::Payloads;
 use planning::Planning;
 use posting::Posting;
@@ -147,7 +149,20 @@ pub fn start(
     poster: Poster,
     node: Beside,
 ) -> io::Result<Serving> {
-    let topics = Topics::new(Cluster::new(map), makes_topics).ok_or_else(|| {
+    let policy = TopicPolicy::new(&map, makes_topics);
+    start_with(listener, tls, map, policy, poster, node)
+}
+
+/// Like [`start`], with the full policy for topics.
+pub(crate) fn start_with(
+    listener: TcpListener,
+    tls: Option<Shown>,
+    map: ClusterMap,
+    policy: TopicPolicy,
+    poster: Poster,
+    node: Beside,
+) -> io::Result<Serving> {
+    let topics = Topics::new(Cluster::new(map), policy).ok_or_else(|| {
         io::Error::other("a gateway needs a group of kind `catalog` and one of kind `events`")
     })?;
     let (room, status, (keeper, leaving)) = (node.room, node.status.clone(), leaving::channel());

@@ -13,14 +13,14 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
 use super::cluster::{Cluster, Failure, encoded};
+use super::numbering::TopicPolicy;
 
 /// The topics that this gateway has met, and how to reach their partitions.
 #[derive(Debug)]
 pub(super) struct Topics {
     pub cluster: Cluster,
     known: Mutex<BTreeMap<String, Arc<KnownTopic>>>,
-    /// Whether a topic is made when somebody first publishes to it or consumes from it.
-    makes: bool,
+    pub policy: TopicPolicy,
     catalog: GroupId,
     shares: Vec<GroupId>,
 }
@@ -38,7 +38,16 @@ pub(super) struct Partition {
     pub topic: Arc<KnownTopic>,
     /// Unique in the cluster.
     pub id: i32,
+    /// The id in answers to clients: `id`, or under `--chronosdb` the position within the topic.
+    pub shown_id: i32,
     pub group: GroupId,
+}
+
+impl Partition {
+    /// Returns true if a client that names the topic and `id` means this partition.
+    pub(super) fn has_id(&self, id: i32) -> bool {
+        id == self.id || id == self.shown_id
+    }
 }
 
 /// What a topic had that was deleted.
@@ -74,10 +83,10 @@ pub(super) enum Refused {
 
 impl Topics {
     /// None when the cluster has no groups for events.
-    pub(super) fn new(cluster: Cluster, makes: bool) -> Option<Self> {
+    pub(super) fn new(cluster: Cluster, policy: TopicPolicy) -> Option<Self> {
         let catalog = *cluster.groups_of("catalog").first()?;
         let shares = cluster.groups_of("events");
-        (!shares.is_empty()).then(|| Self { cluster, known: Mutex::default(), makes, catalog, shares })
+        (!shares.is_empty()).then(|| Self { cluster, known: Mutex::default(), policy, catalog, shares })
     }
 
     /// A topic by its name; made if that is allowed.
@@ -89,12 +98,12 @@ impl Topics {
         if let Some(found) = self.find(name).await? {
             return Ok(found);
         }
-        if !self.makes {
+        if !self.policy.creates_topics {
             return Err(Refused::NotFound(format!(
                 "no such topic: {name}; `chronon topic create` makes one"
             )));
         }
-        self.create(name, 0, TopicConfig::default()).await
+        self.create(name, 0, self.policy.config.clone()).await
     }
 
     /// Makes a topic, or finds that it is there; of as many partitions as there are groups for them when `partitions` is 0.
@@ -265,7 +274,7 @@ impl Topics {
     }
 
     /// All partitions of a topic when `id` is -1; otherwise the one of this id, or at this place of the topic: earlier clients count
-    /// a topic's partitions from 0.
+    /// a topic's partitions from 0. Under `--chronosdb`, 0 is the first partition.
     pub(super) fn some_partitions(
         &self,
         topic: &Arc<KnownTopic>,
@@ -273,7 +282,7 @@ impl Topics {
     ) -> Result<Vec<Partition>, Refused> {
         let all = self.partitions(topic);
         // Who says nothing says 0: that is no partition's number.
-        if id == -1 || id == 0 {
+        if id == -1 || (id == 0 && !self.policy.numbers_from_zero) {
             return Ok(all);
         }
         let by_place = usize::try_from(id).ok().and_then(|place| all.get(place)).cloned();
@@ -284,9 +293,7 @@ impl Topics {
 
     /// The partition of what has this key.
     pub(super) fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
-        let hash = chronon_core::types::Hash::of(key.as_bytes());
-        let number = hash.as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
-        let place = number % u64::from(topic.topic.partitions.max(1));
+        let place = self.policy.key_hash.of(key) % u64::from(topic.topic.partitions.max(1));
         self.nth(topic, u32::try_from(place).unwrap_or_default())
     }
 
@@ -294,7 +301,8 @@ impl Topics {
         // Topics begin with different groups, so that those of one partition are spread.
         let share = (topic.topic.number as usize + place as usize) % self.shares.len();
         let id = i32::try_from(topic.topic.number * PARTITIONS_MAX + place).unwrap_or(i32::MAX);
-        Partition { topic: Arc::clone(topic), id, group: self.shares[share] }
+        let shown_id = if self.policy.numbers_from_zero { place.cast_signed() } else { id };
+        Partition { topic: Arc::clone(topic), id, shown_id, group: self.shares[share] }
     }
 
     /// Has a command executed by a partition, which is told of its topic if it has not met it.

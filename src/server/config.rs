@@ -64,7 +64,7 @@ pub struct TlsFiles {
     pub client_ca: Option<PathBuf>,
 }
 
-/// Every key, and what it may be. The names of flags and variables derive from the keys.
+/// Every key of a [`ServeConfig`], and what it may be. The names of flags and variables derive from the keys.
 pub const KEYS: [(&str, &str); 17] = [
     ("data_dir", "the path of a formatted data directory"),
     ("disk", "io_uring or sync"),
@@ -87,6 +87,9 @@ pub const KEYS: [(&str, &str); 17] = [
     ("clock_tolerance_ms", "milliseconds from 1 to 60000"),
     ("flushes_in_flight", "a number from 1 to 16"),
 ];
+
+/// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
+const SWITCHES: [(&str, &str); 1] = [("chronosdb", "true or false")];
 
 const AUTHORITY: &str = "the path of an authority's certificate in PEM";
 const ADDRESS: &str = "an IP address and a port, such as 127.0.0.1:9100";
@@ -217,7 +220,7 @@ pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
             let (line, column) = position(&text, offset);
             Source::File { path: path.to_owned(), line, column }
         };
-        let Some((known, _)) = KEYS.iter().find(|(known, _)| known == key.get_ref()) else {
+        let Some((known, _)) = keys().find(|(known, _)| known == key.get_ref()) else {
             return Err(ConfigError::UnknownKey { place: place(key.span().start), key: key.into_inner() });
         };
         let source = place(value.span().start);
@@ -260,6 +263,25 @@ impl ServeConfig {
             webhook_ca: path(&settings, "webhook_ca")?,
             clock_tolerance: get(&settings, "clock_tolerance_ms", parse_tolerance)?,
         })
+    }
+}
+
+/// Returns every key with a description of its values.
+pub(crate) fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
+    KEYS.into_iter().chain(SWITCHES)
+}
+
+/// Reads a key that is on or off; a missing one is off.
+pub(crate) fn switch(settings: &Settings, key: &'static str) -> Result<bool, ConfigError> {
+    if settings.contains_key(key) { get(settings, key, parse_switch) } else { Ok(false) }
+}
+
+/// Reads a boolean as flags and variables commonly spell it.
+pub(crate) fn parse_switch(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "t" | "1" | "yes" | "on" => Some(true),
+        "false" | "f" | "0" | "no" | "off" => Some(false),
+        _ => None,
     }
 }
 
@@ -340,11 +362,11 @@ fn as_text(value: &toml::Value) -> String {
 }
 
 fn allowed(key: &str) -> &'static str {
-    KEYS.iter().find(|(known, _)| *known == key).map_or("", |(_, allowed)| allowed)
+    keys().find(|(known, _)| *known == key).map_or("", |(_, allowed)| allowed)
 }
 
 fn all_keys() -> String {
-    KEYS.map(|(key, _)| key).join(", ")
+    Vec::from_iter(keys().map(|(key, _)| key)).join(", ")
 }
 
 /// Line and column of a byte, both from 1.

@@ -109,8 +109,7 @@ impl DataDirectory {
         own.recursive(true).mode(OWNER_ALONE);
         own.create(path).map_err(io("create it"))?;
         let lock = lock(path)?;
-        let mut entries = fs::read_dir(path).map_err(io("list it"))?;
-        if let Some(entry) = entries.next() {
+        if let Some(entry) = contents(path).map_err(io("list it"))?.next() {
             let found = entry.map_err(io("list it"))?.file_name().to_string_lossy().into_owned();
             return Err(DirectoryError::NotEmpty { path: path.to_owned(), found });
         }
@@ -327,6 +326,15 @@ fn open_direct(options: &mut OpenOptions, others: OFlags, path: &Path) -> io::Re
         }
         other => other,
     }
+}
+
+/// Lists a directory without the `lost+found` folder that a file system keeps at its root, so
+/// that a freshly made volume counts as empty.
+pub(crate) fn contents(path: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
+    let is_the_file_systems = |entry: &fs::DirEntry| {
+        entry.file_name() == "lost+found" && entry.file_type().is_ok_and(|kind| kind.is_dir())
+    };
+    Ok(fs::read_dir(path)?.filter(move |entry| !entry.as_ref().is_ok_and(is_the_file_systems)))
 }
 
 fn lock(path: &Path) -> Result<File, DirectoryError> {

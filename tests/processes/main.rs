@@ -20,6 +20,7 @@ mod membership;
 mod nemesis;
 mod rot;
 mod silent;
+mod single_node;
 mod standstill;
 mod support;
 mod tls;

@@ -332,7 +332,7 @@ fn clean(dir: &Path, data: Option<&Path>) -> anyhow::Result<()> {
 
 /// Removes what is in a data directory, and leaves the directory: it may be the top of a filesystem.
 fn empty(data: &Path) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(data)? {
+    for entry in crate::server::disk::contents(data)? {
         let path = entry?.path();
         if path.is_dir() { std::fs::remove_dir_all(path)? } else { std::fs::remove_file(path)? }
     }

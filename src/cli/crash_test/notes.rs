@@ -63,10 +63,11 @@ impl Notes {
     /// error.
     pub(super) fn remove_test(dir: &Path) -> anyhow::Result<bool> {
         if file(dir).is_file() {
-            fs::remove_dir_all(dir).with_context(|| format!("cannot remove {}", dir.display()))?;
+            super::empty(dir).with_context(|| format!("cannot empty {}", dir.display()))?;
             return Ok(true);
         }
-        let is_empty = fs::read_dir(dir).map_or(true, |mut entries| entries.next().is_none());
+        let is_empty =
+            crate::server::disk::contents(dir).map_or(true, |mut entries| entries.next().is_none());
         anyhow::ensure!(is_empty, "{} is not empty, and no crash test's directory", dir.display());
         Ok(false)
     }

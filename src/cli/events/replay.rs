@@ -72,7 +72,10 @@ pub(in crate::cli) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Resul
             })
             .await?;
         let mut count = 0;
-        while let Some(replayed) = events.next().await {
+        // A `--chronosdb` node ignores a count of 1 in a time range, as ChronosDB does.
+        while args.count.is_none_or(|most| most == 0 || count < most)
+            && let Some(replayed) = events.next().await
+        {
             let replayed = replayed.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
             print(output, &shown(&replayed));
             count += 1;

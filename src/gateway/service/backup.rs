@@ -23,8 +23,8 @@ use super::{Api, status};
 use crate::gateway::proto::cronos_db::CreateConsumerGroupRequest;
 use crate::gateway::proto::ext::backup_record::What;
 use crate::gateway::proto::ext::{
-    BackedUpEnding, BackedUpEvent, BackedUpNames, BackupEnd, BackupRecord, CreateTopicRequest, GroupRequest,
-    PauseTopicRequest, RecurringRequest, SetEndpointRequest, SetRecurringRequest,
+    BackedUpEnding, BackedUpEvent, BackedUpNames, BackupEnd, BackupRecord, GroupRequest, PauseTopicRequest,
+    RecurringRequest, SetEndpointRequest, SetRecurringRequest,
 };
 use crate::gateway::topics::{KnownTopic, Partition, Refused, refused};
 
@@ -65,9 +65,8 @@ impl Api {
         // All of them first: an endpoint may copy events to another topic.
         for topic in &topics {
             let KnownTopic { name, topic } = &**topic;
-            let (of, partitions) = (name.clone(), topic.partitions);
-            tape.tell(What::Topic(CreateTopicRequest { topic: of, partitions, ..Default::default() }))
-                .await?;
+            let record = self.0.topics.policy.key_hash.backup_record(name.clone(), topic.partitions);
+            tape.tell(What::Topic(record)).await?;
             tape.tell(What::Limits(limits(name, &topic.config))).await?;
             if topic.config.is_paused {
                 tape.tell(What::PausedTopic(PauseTopicRequest { topic: name.clone() })).await?;

@@ -54,7 +54,7 @@ impl RaftService for Api {
     ) -> Result<Response<pb::RaftStatusResponse>, Status> {
         let asked = async {
             let group = match request.into_inner().partition_id {
-                Some(id) => Some(self.0.topics.partition(id).await?.group),
+                Some(id) => Some(self.0.topics.select(id).await?.group),
                 None => self.0.topics.cluster.groups_of("events").first().copied(),
             };
             let unknown = || Refused::Unavailable("the node has not recovered yet".to_owned());

@@ -141,7 +141,7 @@ impl Api {
             for group in groups {
                 let info = infos.entry(group.name.clone()).or_insert_with(|| group_info(&topic.name, &group));
                 info.paused |= group.is_paused;
-                info.partitions.push(group_partition(partition.id, &group));
+                info.partitions.push(group_partition(partition.shown_id, &group));
             }
         }
         Ok(infos)
@@ -203,7 +203,7 @@ impl Api {
             let seek = EventsCommand::Seek { topic: topic.clone(), group: group.clone(), to };
             match self.0.topics.command(&partition, &seek).await? {
                 (_, EventsAnswer::Sought { seq, closed }) => partitions.push(SoughtPartition {
-                    partition_id: partition.id,
+                    partition_id: partition.shown_id,
                     ready_seq: signed(seq),
                     closed: signed(closed),
                 }),

@@ -85,7 +85,7 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
 }
 
 pub(super) fn response(partition: &Partition, published: &Published) -> PublishResponse {
-    let partition_id = partition.id;
+    let partition_id = partition.shown_id;
     match published {
         Published::Accepted { offset, due_ms } => PublishResponse {
             success: true,
@@ -127,7 +127,7 @@ pub(super) fn event(partition: &Partition, offset: u64, due_ms: i64, event: NewE
         topic: partition.topic.name.clone(),
         meta: event.meta.into_iter().collect(),
         offset: signed(offset),
-        partition_id: partition.id,
+        partition_id: partition.shown_id,
         ordering_key: event.ordering_key,
         expires_ts: match event.expires {
             Some(Expires::At(at)) => at,

@@ -83,8 +83,12 @@ impl Api {
         let name = letter.ok_or_else(|| Refused::Invalid("letter is required".to_owned()))?;
         let (partition, seq) = (self.partition_in(&topic, name.partition_id).await?, place(&name)?);
         let dead = self.dead(&partition, &group, seq).await?.ok_or_else(|| unknown(&group))?;
-        let none =
-            || Refused::NotFound(format!("consumer group {group} has no dead letter {}:{seq}", partition.id));
+        let none = || {
+            Refused::NotFound(format!(
+                "consumer group {group} has no dead letter {}:{seq}",
+                partition.shown_id
+            ))
+        };
         let row = dead.into_iter().next().filter(|row| row.seq == seq).ok_or_else(none)?;
         self.letter(&partition, row).await
     }
@@ -92,7 +96,7 @@ impl Api {
     /// Topics share groups: the partition of another one would lead to letters of this one that nobody has named.
     async fn partition_in(&self, topic: &str, id: i32) -> Result<Partition, Refused> {
         let known = self.0.topics.existing(topic).await?;
-        let found = self.0.topics.partitions(&known).into_iter().find(|partition| partition.id == id);
+        let found = self.0.topics.partitions(&known).into_iter().find(|partition| partition.has_id(id));
         found.ok_or_else(|| Refused::NotFound(format!("topic {topic} has no partition {id}")))
     }
 

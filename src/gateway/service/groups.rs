@@ -152,7 +152,7 @@ impl Api {
                 };
                 for group in view.groups {
                     let name = (topic.name.clone(), group.name.clone());
-                    add(groups.entry(name).or_default(), &topic.name, partition.id, &group);
+                    add(groups.entry(name).or_default(), &topic.name, partition.shown_id, &group);
                 }
             }
         }

@@ -202,7 +202,7 @@ fn fate(partition: &Partition, view: &EventView) -> EventFate {
         found: true,
         state: state.to_owned(),
         offset: signed(view.offset),
-        partition_id: partition.id,
+        partition_id: partition.shown_id,
         accepted_ts: millis(view.accepted_at),
         schedule_ts: view.open.map_or(0, |(due_ms, _)| due_ms),
         deliveries: view.deliveries.iter().map(|(group, state)| delivery_fate(group, state)).collect(),

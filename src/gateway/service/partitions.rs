@@ -8,6 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::convert::signed;
 use super::{Api, status};
+use crate::gateway::numbering::Selected;
 use crate::gateway::proto::cronos_db::partition_service_server::PartitionService;
 use crate::gateway::proto::cronos_db::{
     CompactRequest, CompactResponse, GetPartitionRequest, GetSchedulerStatusRequest, GetWalStatusRequest,
@@ -17,17 +18,23 @@ use crate::gateway::proto::cronos_db::{
 use crate::gateway::topics::{Partition, Refused};
 use crate::server::disk_usage::JournalUsage;
 
+/// The state of the partitions that one id selects.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    scheduled: u64,
+    ready: u64,
+    /// The highest of them: each topic counts its own offsets.
+    next_offset: u64,
+}
+
 #[tonic::async_trait]
 impl PartitionService for Api {
     async fn get_partition(
         &self,
         request: Request<GetPartitionRequest>,
     ) -> Result<Response<PartitionInfo>, Status> {
-        let found = async {
-            let partition = self.0.topics.partition(request.into_inner().partition_id).await?;
-            let view = self.partition_view(&partition).await?;
-            Ok(self.info(&partition, view.as_ref()))
-        };
+        let found =
+            async { self.info(&self.0.topics.select(request.into_inner().partition_id).await?).await };
         found.await.map(Response::new).map_err(|error: Refused| status(&error))
     }
 
@@ -37,16 +44,9 @@ impl PartitionService for Api {
     ) -> Result<Response<ListPartitionsResponse>, Status> {
         let topic = request.into_inner().topic;
         let listed = async {
-            let topics = if topic.is_empty() {
-                self.0.topics.list().await?
-            } else {
-                let found = self.0.topics.find(&topic).await?;
-                vec![found.ok_or_else(|| Refused::NotFound(format!("no such topic: {topic}")))?]
-            };
             let mut partitions = Vec::new();
-            for partition in topics.iter().flat_map(|topic| self.0.topics.partitions(topic)) {
-                let view = self.partition_view(&partition).await?;
-                partitions.push(self.info(&partition, view.as_ref()));
+            for selected in self.0.topics.select_all(&topic).await? {
+                partitions.push(self.info(&selected).await?);
             }
             Ok(ListPartitionsResponse { partitions })
         };
@@ -58,12 +58,12 @@ impl PartitionService for Api {
         request: Request<GetSchedulerStatusRequest>,
     ) -> Result<Response<SchedulerStatus>, Status> {
         let found = async {
-            let partition = self.0.topics.partition(request.into_inner().partition_id).await?;
-            let view = self.partition_view(&partition).await?;
+            let partition_id = request.into_inner().partition_id;
+            let totals = self.totals(&self.0.topics.select(partition_id).await?).await?;
             Ok(SchedulerStatus {
-                partition_id: partition.id,
-                active_timers: view.as_ref().map_or(0, |view| signed(view.scheduled)),
-                ready_events: view.as_ref().map_or(0, |view| signed(view.ready)),
+                partition_id,
+                active_timers: signed(totals.scheduled),
+                ready_events: signed(totals.ready),
                 tick_ms: 1,
                 ..SchedulerStatus::default()
             })
@@ -75,12 +75,9 @@ impl PartitionService for Api {
         &self,
         request: Request<GetWalStatusRequest>,
     ) -> Result<Response<WalStatus>, Status> {
-        let found = async {
-            let partition = self.0.topics.partition(request.into_inner().partition_id).await?;
-            let view = self.partition_view(&partition).await?;
-            Ok((partition.id, view.map_or(0, |view| view.next_offset)))
-        };
-        let (partition_id, next_offset) = found.await.map_err(|error: Refused| status(&error))?;
+        let partition_id = request.into_inner().partition_id;
+        let found = async { self.totals(&self.0.topics.select(partition_id).await?).await };
+        let Totals { next_offset, .. } = found.await.map_err(|error| status(&error))?;
         let disk = self.0.disk.clone();
         let journal = tokio::task::spawn_blocking(move || disk.journal()).await;
         let journal = journal.map_err(|error| Status::internal(error.to_string()))?;
@@ -104,7 +101,7 @@ impl PartitionService for Api {
     }
 
     async fn compact(&self, request: Request<CompactRequest>) -> Result<Response<CompactResponse>, Status> {
-        let found = self.0.topics.partition(request.into_inner().partition_id).await;
+        let found = self.0.topics.select(request.into_inner().partition_id).await;
         found.map_err(|error| status(&error))?;
         let error = "a node frees the segments of its journal by itself, once snapshots and archives cover what is in them; \
                      RunRetention lets go of events";
@@ -117,25 +114,16 @@ impl PartitionService for Api {
     ) -> Result<Response<RetentionResponse>, Status> {
         let wanted = request.into_inner();
         let run = async {
-            let partition = self.0.topics.partition(wanted.partition_id).await?;
-            let (age, bytes, below) = retention_bounds(&wanted)?;
-            let mut response = RetentionResponse { success: true, ..RetentionResponse::default() };
-            loop {
-                let topic = partition.topic.name.clone();
-                let retain = EventsCommand::Retain { topic, age, bytes, below };
-                let (events, freed) = match self.0.topics.command(&partition, &retain).await? {
-                    (_, EventsAnswer::Retained { events, bytes }) => (events, bytes),
-                    (_, other) => {
-                        return Err(Refused::Unavailable(format!("retention was answered with {other:?}")));
-                    }
-                };
-                response.events_deleted += signed(events);
-                response.bytes_freed += signed(freed);
-                // One command lets go of so many at most.
-                if events < BATCH_MAX {
-                    return Ok(response);
-                }
+            let selected = self.0.topics.select(wanted.partition_id).await?;
+            let bounds @ (_, _, below) = retention_bounds(&wanted)?;
+            if below.is_some() {
+                selected.at_most_one("min_offset")?;
             }
+            let mut response = RetentionResponse { success: true, ..RetentionResponse::default() };
+            for partition in &selected.partitions {
+                self.retain(partition, bounds, &mut response).await?;
+            }
+            Ok(response)
         };
         run.await.map(Response::new).map_err(|error: Refused| status(&error))
     }
@@ -145,13 +133,17 @@ impl PartitionService for Api {
         request: Request<SplitPartitionRequest>,
     ) -> Result<Response<SplitPartitionResponse>, Status> {
         let found = async {
-            let partition = self.0.topics.partition(request.into_inner().source_partition_id).await?;
-            let view = self.partition_view(&partition).await?;
-            let of = &partition.topic;
+            let selected = self.0.topics.select(request.into_inner().source_partition_id).await?;
+            let error = match selected.partitions.as_slice() {
+                [Partition { topic: of, .. }] => {
+                    format!("topic {} has {} partitions, for good", of.name, of.topic.partitions)
+                }
+                _ => "the number of partitions is fixed when the data directory is formatted".to_owned(),
+            };
             Ok(SplitPartitionResponse {
                 success: false,
-                error: format!("topic {} has {} partitions, for good", of.name, of.topic.partitions),
-                source_high_watermark: view.map_or(0, |view| signed(view.next_offset)),
+                error,
+                source_high_watermark: signed(self.totals(&selected).await?.next_offset),
                 new_first_offset: 0,
             })
         };
@@ -190,18 +182,58 @@ impl Api {
         }
     }
 
-    fn info(&self, partition: &Partition, view: Option<&PartitionView>) -> PartitionInfo {
-        let report = self.group_report(partition.group);
+    async fn totals(&self, selected: &Selected) -> Result<Totals, Refused> {
+        let mut totals = Totals::default();
+        for partition in &selected.partitions {
+            let Some(view) = self.partition_view(partition).await? else { continue };
+            totals.scheduled += view.scheduled;
+            totals.ready += view.ready;
+            totals.next_offset = totals.next_offset.max(view.next_offset);
+        }
+        Ok(totals)
+    }
+
+    async fn info(&self, selected: &Selected) -> Result<PartitionInfo, Refused> {
+        let next_offset = signed(self.totals(selected).await?.next_offset);
+        let report = self.group_report(selected.group);
         let primary = report.as_ref().and_then(|report| report.primary);
         let members = report.map(|report| report.members).unwrap_or_default();
-        PartitionInfo {
-            partition_id: partition.id,
-            topic: partition.topic.name.clone(),
+        Ok(PartitionInfo {
+            partition_id: selected.id,
+            topic: match selected.partitions.as_slice() {
+                [only] => only.topic.name.clone(),
+                _ => String::new(),
+            },
             leader_id: primary.map(|node| node.to_string()).unwrap_or_default(),
             replica_ids: members.iter().map(|member| member.node.to_string()).collect(),
-            high_watermark: view.map_or(0, |view| signed(view.next_offset)),
-            last_offset: view.map_or(-1, |view| signed(view.next_offset) - 1),
+            high_watermark: next_offset,
+            last_offset: next_offset - 1,
             ..PartitionInfo::default()
+        })
+    }
+
+    /// Deletes the events of a partition that are beyond the bounds, and adds them to `response`.
+    async fn retain(
+        &self,
+        partition: &Partition,
+        (age, bytes, below): RetentionBounds,
+        response: &mut RetentionResponse,
+    ) -> Result<(), Refused> {
+        loop {
+            let topic = partition.topic.name.clone();
+            let retain = EventsCommand::Retain { topic, age, bytes, below };
+            let (events, freed) = match self.0.topics.command(partition, &retain).await? {
+                (_, EventsAnswer::Retained { events, bytes }) => (events, bytes),
+                (_, other) => {
+                    return Err(Refused::Unavailable(format!("retention was answered with {other:?}")));
+                }
+            };
+            response.events_deleted += signed(events);
+            response.bytes_freed += signed(freed);
+            // One command lets go of so many at most.
+            if events < BATCH_MAX {
+                return Ok(());
+            }
         }
     }
 }

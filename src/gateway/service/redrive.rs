@@ -59,7 +59,10 @@ impl Api {
         let known = self.0.topics.existing(&wanted.topic).await?;
         let (mut chosen, mut is_there) = (Vec::new(), false);
         for partition in self.0.topics.partitions(&known) {
-            let is_named = |seq| named.is_empty() || named.contains(&(partition.id, signed(seq)));
+            let is_named = |seq| {
+                named.is_empty()
+                    || [partition.id, partition.shown_id].iter().any(|id| named.contains(&(*id, signed(seq))))
+            };
             let (mut letters, mut from) = (Vec::new(), 0);
             while let Some(dead) = self.dead(&partition, &wanted.consumer_group, from).await? {
                 is_there = true;
@@ -121,7 +124,7 @@ impl Api {
                     let redrive = EventsCommand::Redrive { topic, group, letters: places.clone().collect() };
                     redriven += u64::from(self.revive_in(partition, &redrive).await?);
                 }
-                let name = |seq| LetterName { partition_id: partition.id, ready_seq: signed(seq) };
+                let name = |seq| LetterName { partition_id: partition.shown_id, ready_seq: signed(seq) };
                 tell(reports, RedriveProgress { matched, redriven, letters: places.map(name).collect() })
                     .await?;
             }

@@ -40,10 +40,11 @@ impl Api {
         wanted: ReplayRequest,
         out: mpsc::Sender<Result<ReplayEvent, Refused>>,
     ) -> Result<(), Refused> {
+        let wanted = self.0.topics.policy.replay(wanted);
         let range = range(&wanted, now_ms())?;
         let unknown = || Refused::NotFound(format!("no such topic: {}", wanted.topic));
         let topic = self.0.topics.find(&wanted.topic).await?.ok_or_else(unknown)?;
-        let partitions = self.0.topics.some_partitions(&topic, wanted.partition_id)?;
+        let partitions = self.0.topics.replayed_partitions(&topic, wanted.partition_id)?;
         let new = |partition| Reel { partition, next: range.from, rows: VecDeque::new(), is_end: false };
         let mut reels: Vec<Reel> = partitions.into_iter().map(new).collect();
         let api = self.clone();

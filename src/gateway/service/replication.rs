@@ -36,8 +36,13 @@ impl ReplicationService for Api {
         request: Request<pb::ReplicationSyncRequest>,
     ) -> Result<Response<Self::SyncStream>, Status> {
         let pb::ReplicationSyncRequest { partition_id, start_offset, max_bytes } = request.into_inner();
-        let found = self.0.topics.partition(partition_id).await;
-        let partition = found.map_err(|error| status(&error))?;
+        let found =
+            self.0.topics.select(partition_id).await.and_then(|selected| selected.at_most_one("Sync"));
+        let Some(partition) = found.map_err(|error| status(&error))? else {
+            let nothing =
+                pb::ReplicationSyncResponse { success: true, ..pb::ReplicationSyncResponse::default() };
+            return Ok(Response::new(Box::pin(tokio_stream::once(Ok(nothing)))));
+        };
         let from = u64::try_from(start_offset).unwrap_or_default();
         let room = usize::try_from(max_bytes).ok().filter(|max| *max > 0).unwrap_or(usize::MAX);
         let (sender, receiver) = mpsc::channel(PAGES_AHEAD);

@@ -11,6 +11,7 @@ use tonic::{Request, Status, Streaming};
 use super::convert::{self, at_ms};
 use super::recurring::now_ms;
 use super::{Api, status};
+use crate::gateway::numbering::KeyHash;
 use crate::gateway::proto::ext::backup_record::What;
 use crate::gateway::proto::ext::effect_service_server::EffectService as _;
 use crate::gateway::proto::ext::group_service_server::GroupService as _;
@@ -92,6 +93,7 @@ impl Restoration {
 
     /// One that is there is somebody's: nothing is mixed with it.
     async fn make_topic(&mut self, wanted: CreateTopicRequest) -> Result<(), Refused> {
+        let key_hash = KeyHash::of_backup(&wanted);
         let (topics, CreateTopicRequest { topic, partitions, .. }) = (&self.api.0.topics, wanted);
         if topics.find(&topic).await?.is_some() {
             return Err(Refused::Invalid(format!(
@@ -100,7 +102,7 @@ impl Restoration {
         }
         let most = u32::try_from(topics.groups().len()).unwrap_or(u32::MAX);
         topics.create(&topic, partitions.min(most), TopicConfig::default()).await?;
-        if partitions > most {
+        if partitions > most || key_hash != topics.policy.key_hash {
             self.repartitioned.insert(topic);
         }
         self.restored.topics += 1;

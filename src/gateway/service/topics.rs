@@ -64,7 +64,8 @@ impl TopicService for Api {
             let mut partitions = Vec::new();
             for partition in self.0.topics.partitions(&topic) {
                 let question = EventsQuery::Partition { topic: name.clone() };
-                let mut state = PartitionState { partition_id: partition.id, ..PartitionState::default() };
+                let mut state =
+                    PartitionState { partition_id: partition.shown_id, ..PartitionState::default() };
                 // One that nobody has published to or consumed from is empty.
                 if let EventsView::Partition(view) = self.0.topics.view(&partition, question).await? {
                     state.next_offset = signed(view.next_offset);

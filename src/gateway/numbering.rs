@@ -1,0 +1,178 @@
+//! Partition ids as clients see them, and the hash that puts a key into a partition.
+//!
+//! A partition's own id is its topic's number × 1000 + its position in the topic. ChronosDB instead
+//! has partitions 0..n-1 that all topics share. Under `--chronosdb`, id `k` therefore means position
+//! `k` of the topic that a call names, or of every topic if the call names none. Only requests and
+//! answers use these ids: the log, delivery ids and webhook ids do not depend on the flag.
+
+use std::sync::Arc;
+
+use chronon_core::events::TopicConfig;
+use chronon_core::types::{GroupId, Hash};
+
+use super::cluster::ClusterMap;
+use super::proto::cronos_db::ReplayRequest;
+use super::proto::ext::CreateTopicRequest;
+use super::topics::{KnownTopic, Partition, Refused, Topics};
+use crate::server::founding::is_for_chronosdb;
+
+/// A gateway's rules for creating topics and addressing their partitions.
+#[derive(Clone, Debug)]
+pub(crate) struct TopicPolicy {
+    /// The first publish or subscription creates a topic.
+    pub creates_topics: bool,
+    /// The limits of a topic that is created that way.
+    pub config: TopicConfig,
+    /// Clients see ChronosDB's partition ids.
+    pub numbers_from_zero: bool,
+    pub key_hash: KeyHash,
+}
+
+/// The hash of routing keys. It never changes during the life of a cluster.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum KeyHash {
+    Blake3,
+    /// 64-bit FNV-1a, which ChronosDB's client uses to predict the partition of a key.
+    Fnv1a,
+}
+
+/// The partitions that an id means in a call that names no topic.
+#[derive(Debug)]
+pub(super) struct Selected {
+    pub id: i32,
+    /// Exactly one for a partition's own id; at most one of each topic for a ChronosDB id.
+    pub partitions: Vec<Partition>,
+    /// The consensus group whose leader and members are reported for the id.
+    pub group: GroupId,
+}
+
+impl TopicPolicy {
+    pub(crate) fn new(map: &ClusterMap, creates_topics: bool) -> Self {
+        let is_fnv = map.groups.iter().any(|init| is_for_chronosdb(init.cluster));
+        let key_hash = if is_fnv { KeyHash::Fnv1a } else { KeyHash::Blake3 };
+        Self { creates_topics, config: TopicConfig::default(), numbers_from_zero: false, key_hash }
+    }
+
+    /// Drops the parts of a time-range replay that ChronosDB ignores and its Go client fills in
+    /// unasked: an unset offset range becomes a count of 1, and "no offset" is -1.
+    pub(super) fn replay(&self, mut wanted: ReplayRequest) -> ReplayRequest {
+        if self.numbers_from_zero && wanted.partition_id >= 0 && (wanted.start_ts > 0 || wanted.end_ts > 0) {
+            wanted.start_offset = wanted.start_offset.max(0);
+            if wanted.count == 1 {
+                wanted.count = 0;
+            }
+        }
+        wanted
+    }
+}
+
+impl KeyHash {
+    pub(super) fn of(self, key: &str) -> u64 {
+        match self {
+            Self::Blake3 => {
+                let hash = Hash::of(key.as_bytes());
+                hash.as_bytes().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+            }
+            Self::Fnv1a => {
+                key.bytes().fold(FNV_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME))
+            }
+        }
+    }
+
+    /// Returns the record that begins a topic in a backup. A restore into a cluster with another
+    /// hash must place the events anew, so the record names the hash. It does so in a limit field
+    /// that restores ignore, because the real limits follow in the next record.
+    pub(super) fn backup_record(self, topic: String, partitions: u32) -> CreateTopicRequest {
+        let dedup_window_ms = if self == Self::Fnv1a { FNV_IN_BACKUP } else { 0 };
+        CreateTopicRequest { topic, partitions, dedup_window_ms, ..CreateTopicRequest::default() }
+    }
+
+    /// Reads the hash from a [`KeyHash::backup_record`].
+    pub(super) fn of_backup(record: &CreateTopicRequest) -> Self {
+        if record.dedup_window_ms == FNV_IN_BACKUP { Self::Fnv1a } else { Self::Blake3 }
+    }
+}
+
+impl Selected {
+    fn one(id: i32, partition: Partition) -> Self {
+        Self { id, group: partition.group, partitions: vec![partition] }
+    }
+
+    /// Returns the only partition for an operation on offsets, which each topic counts by itself.
+    pub(super) fn at_most_one(&self, operation: &str) -> Result<Option<Partition>, Refused> {
+        if self.partitions.len() <= 1 {
+            return Ok(self.partitions.first().cloned());
+        }
+        let named = self.partitions.iter().take(EXAMPLES_MAX);
+        let ids: Vec<String> = named.map(|of| format!("{} for {:?}", of.id, of.topic.name)).collect();
+        Err(Refused::Invalid(format!(
+            "{operation} needs one topic, and {} topics have a partition {}: use a topic's own id, such as {}",
+            self.partitions.len(),
+            self.id,
+            ids.join(", ")
+        )))
+    }
+}
+
+impl Topics {
+    /// Resolves the partition id of a call that names no topic.
+    pub(super) async fn select(&self, id: i32) -> Result<Selected, Refused> {
+        match self.shared_group(id) {
+            Some(group) => Ok(self.across(&self.list().await?, id, group)),
+            None => Ok(Selected::one(id, self.partition(id).await?)),
+        }
+    }
+
+    /// Lists the partitions of a topic, or all partitions if `topic` is empty.
+    pub(super) async fn select_all(&self, topic: &str) -> Result<Vec<Selected>, Refused> {
+        let topics = if topic.is_empty() { self.list().await? } else { vec![self.existing(topic).await?] };
+        if topic.is_empty() && self.policy.numbers_from_zero {
+            return Ok((0..).zip(self.groups()).map(|(id, group)| self.across(&topics, id, group)).collect());
+        }
+        let partitions = topics.iter().flat_map(|topic| self.partitions(topic));
+        Ok(partitions.map(|partition| Selected::one(partition.shown_id, partition)).collect())
+    }
+
+    /// Like [`Topics::some_partitions`], but a listed id beyond the topic's partitions is empty
+    /// instead of unknown: a ChronosDB client replays every listed id.
+    pub(super) fn replayed_partitions(
+        &self,
+        topic: &Arc<KnownTopic>,
+        id: i32,
+    ) -> Result<Vec<Partition>, Refused> {
+        match self.shared_group(id) {
+            Some(group) => Ok(self.across(std::slice::from_ref(topic), id, group).partitions),
+            None => self.some_partitions(topic, id),
+        }
+    }
+
+    /// Returns the group at position `id` if that is one of ChronosDB's ids on this node.
+    fn shared_group(&self, id: i32) -> Option<GroupId> {
+        let position = usize::try_from(id).ok().filter(|_| self.policy.numbers_from_zero)?;
+        self.groups().get(position).copied()
+    }
+
+    fn across(&self, topics: &[Arc<KnownTopic>], id: i32, otherwise: GroupId) -> Selected {
+        let all = topics.iter().flat_map(|topic| self.partitions(topic));
+        let partitions: Vec<Partition> = all.filter(|partition| partition.shown_id == id).collect();
+        Selected { id, group: partitions.first().map_or(otherwise, |first| first.group), partitions }
+    }
+}
+
+const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
+const FNV_IN_BACKUP: i64 = -1;
+/// Topics that an error message lists.
+const EXAMPLES_MAX: usize = 20;
+
+#[cfg(test)]
+mod tests {
+    use super::KeyHash;
+
+    #[test]
+    fn both_hashes_give_their_published_values() {
+        assert_eq!(KeyHash::Fnv1a.of("a"), 0xaf63_dc4c_8601_ec8c);
+        assert_eq!(KeyHash::Fnv1a.of("foobar"), 0x8594_4171_f739_67e8);
+        assert_eq!(KeyHash::Blake3.of(""), 0xaf13_49b9_f5f9_a1a6);
+    }
+}
