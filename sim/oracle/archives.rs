@@ -1,6 +1,6 @@
 //! ArchiveAgree: a chunk is the same on every disk, holds what was committed and nothing else, follows the one before it, and ends
 //! where the log says. RetainedReadable (68): what is looked up is the entry that was committed there, and it is gone only when
-//! the archive is long enough.
+//! the archive is long enough, or the application keeps no history and the committed log needs only later entries.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +39,8 @@ struct Seen {
 struct Log {
     /// The highest commit that any replica knows.
     commit: u64,
+    /// The committed log needs no entry below this op. Zero if the application keeps its history.
+    needed: u64,
     entries: BTreeMap<u64, (Hash, u64)>,
 }
 
@@ -144,8 +146,10 @@ impl Archives {
                         let of_group = self.chunks.range((group, 0)..=(group, u64::MAX));
                         let newest = of_group.clone().next_back().map_or(0, |((_, number), _)| *number);
                         let holder = of_group.clone().find(|(_, seen)| seen.last >= op);
-                        let kept =
-                            holder.is_none_or(|((_, number), _)| number + u64::from(chunks_max) > newest);
+                        let kept = holder.is_none_or(|((_, number), seen)| {
+                            let is_released = seen.last < log.needed && *number < newest;
+                            number + u64::from(chunks_max) > newest && !is_released
+                        });
                         if kept {
                             Err(format!(
                                 "{at} was looked up, it is op {op}, and it is said to be gone: {newest} chunks were sealed, {chunks_max} are to be kept"
@@ -259,6 +263,11 @@ impl Oracle for Archives {
             }
             _ => {}
         }
+    }
+
+    fn observe_references(&mut self, group: GroupId, _op: Op, needed: Op) {
+        let log = self.logs.entry(group).or_default();
+        log.needed = log.needed.max(needed.get());
     }
 
     fn invariants(&self) -> &'static [&'static str] {

@@ -38,6 +38,7 @@ mod side_effects;
 mod side_effects_tests;
 mod simple;
 mod snapshots;
+mod space;
 mod wishes;
 
 use std::borrow::Cow;
@@ -473,6 +474,12 @@ pub trait Oracle: Send {
     /// Takes note of `seen`, and appends what broke to `found`. The run ends at the first violation.
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>);
 
+    /// Takes note that the committed log of `group`, executed up to `op`, needs no entry below
+    /// `needed`. Called only for applications that keep no history.
+    fn observe_references(&mut self, group: GroupId, op: Op, needed: Op) {
+        let _ = (group, op, needed);
+    }
+
     /// Whether it is shown what is of this kind: everything but what lost disks lead to, unless it says otherwise.
     fn wants(&self, kind: Kind) -> bool {
         kind != Kind::Lost
@@ -509,6 +516,7 @@ pub fn all() -> Vec<Box<dyn Oracle>> {
         Box::<AmnesiacMute>::default(),
         Box::<Archives>::default(),
         Box::<ArchiveDurable>::default(),
+        Box::<space::SpaceReturned>::default(),
         Box::<SideEffects>::default(),
         Box::<EventFates>::default(),
         Box::<Replication>::default(),
@@ -547,6 +555,10 @@ impl Judges {
         if let Observed::DiskLost { node } = seen {
             self.lost.push(*node);
         }
+    }
+
+    pub(crate) fn see_references(&mut self, group: GroupId, op: Op, needed: Op) {
+        self.oracles.iter_mut().for_each(|oracle| oracle.observe_references(group, op, needed));
     }
 
     /// Takes what the world itself found.

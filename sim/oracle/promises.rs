@@ -5,7 +5,7 @@ pub fn promise_of(invariant: &str) -> Option<&'static str> {
     PROMISES.iter().find(|(name, _)| *name == invariant).map(|(_, promise)| *promise)
 }
 
-const PROMISES: [(&str, &str); 88] = [
+const PROMISES: &[(&str, &str)] = &[
     ("AbdicateQuiet", "a primary that has given its view up never says again that it leads it"),
     ("AckedSurvives", "what a client was told is committed is in every replica once the world has healed"),
     ("Addressed", "messages and answers go to somebody who exists"),
@@ -118,6 +118,10 @@ const PROMISES: [(&str, &str); 88] = [
     ("SendImpliesDurable", "what a message claims, its sender had made durable before"),
     ("SnapshotAgree", "snapshots of a group at one op are the same bytes on every disk"),
     ("SnapshotAtomic", "a snapshot in force is complete and as it was written, unless it rotted"),
+    (
+        "SpaceReturned",
+        "unreferenced chunks leave the disk, and a node stays full only while space is lacking",
+    ),
     ("StallNamed", "a group that stands still beyond the fault budget names an entry that no voter has"),
     ("StateSafety", "replicas that applied the same op are in the same state"),
     ("TerminalStays", "a delivery that has ended stays as it ended, unless an operator revives it"),

@@ -102,6 +102,10 @@ impl ChrApplication for Standard {
         Builtin.refers_from(state.builtin()?)
     }
 
+    fn keeps_history(&self, state: &StandardState) -> bool {
+        state.builtin().is_none_or(|state| Builtin.keeps_history(state))
+    }
+
     fn relieves(&self, state: &StandardState, command: &[u8]) -> bool {
         state.builtin().is_some_and(|state| Builtin.relieves(state, command))
     }

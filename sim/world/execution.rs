@@ -220,6 +220,15 @@ impl<A: ChrApplication> Execution<A> {
         Err(("PanicHalts", what))
     }
 
+    /// The last op that was executed, and the first op that the state needs then. Returns `None`
+    /// if the application keeps its history.
+    pub(super) fn needs(&self) -> Option<(Op, Op)> {
+        let (Twice(application), state) = (self.executor.application(), &self.executor.state().one);
+        let applied = self.executor.applied();
+        let needed = || application.refers_from(state).unwrap_or(applied.next());
+        (!application.keeps_history(state)).then(|| (applied, needed()))
+    }
+
     /// Whose log it is.
     pub(super) fn group(&self) -> GroupId {
         self.executor.init().group

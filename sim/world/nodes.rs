@@ -223,6 +223,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             for entry in &applied {
                 self.judges.see(self.now, &Observed::Applied { group: status.group, entry });
             }
+            if !applied.is_empty()
+                && let Some((op, needed)) = self.executions[group].needs()
+            {
+                self.judges.see_references(status.group, op, needed);
+            }
             let Some(halt) = process.node.halted(status.group) else { continue };
             match self.workload.skips_after(&self.config.groups[group]) {
                 Some(after_ns) if !self.operators[group] => {

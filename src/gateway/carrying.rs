@@ -1,18 +1,23 @@
-//! Archives that are too long, for old events wait still: a gateway whose node leads a group has the log have these once more, so that
-//! the chunks in which they lay can go.
+//! Archive compaction. A pending event pins its archive chunk and all later ones. The gateway of the
+//! group's leader appends such events again, so that the old chunks can be dropped.
+
+mod plan;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronon_core::engine::Overlong;
 use chronon_core::events::{Carried, EventsCommand, EventsQuery, EventsView, Held, HeldPlace, Holder};
-use chronon_core::types::{Archiving, GroupId, Op};
+use chronon_core::node::PinnedArchive;
+use chronon_core::types::{GroupId, Op};
+use plan::{Planner, Reason, Survey};
 use tokio::time::sleep;
 
 use super::payloads::Payloads;
 use super::publishing::size;
 use super::topics::{Partition, Refused, Topics};
-use crate::server::status::{OverlongReport, StatusCell};
+use crate::server::status::StatusCell;
 
 /// Carries events forward.
 #[derive(Debug)]
@@ -39,56 +44,62 @@ struct Batch {
 }
 
 impl Carrying {
-    /// Sees to the archive of one group, as long as the gateway runs.
+    /// Compacts the archive of one group, as long as the gateway runs.
     pub(super) async fn run(self: Arc<Self>, group: GroupId) {
         let Some(archiving) = self.topics.cluster.archiving(group) else { return };
-        // Below this nothing is held, and the archive grows shorter with its next chunks.
-        let mut free_below = 0;
+        let mut planner = Planner::new(archiving);
         let mut pause = LOOK_EACH;
         loop {
             sleep(pause).await;
             pause = LOOK_EACH;
-            let Some(OverlongReport { below, chunks }) = self.status.overlong(group) else { continue };
-            if below <= free_below || chunks < least(archiving) {
-                continue;
-            }
-            let (began, worth) = (Instant::now(), chunks * u64::from(archiving.chunk_bytes) / 2);
-            match self.carry(group, Op::new(below), worth).await {
-                Ok(Some(Done { events, ended })) => {
-                    free_below = below;
-                    tracing::info!(%group, below, events, ended, "old events were written to the log once more: their part of the archive can go");
+            let PinnedArchive { cuts, lacks_space, .. } =
+                self.status.pinned_archive(group).unwrap_or_default();
+            let overlong = self.status.overlong(group);
+            let overlong =
+                overlong.map(|report| Overlong { below: Op::new(report.below), chunks: report.chunks });
+            let began = Instant::now();
+            let Some(survey) = planner.plan(began, overlong, &cuts, lacks_space) else { continue };
+            let reason = survey.reason;
+            match self.compact(group, survey).await {
+                Ok(Some((below, Done { events, ended }))) => {
+                    planner.compacted(reason, below);
+                    if events + ended > 0 {
+                        tracing::info!(%group, %below, events, ended, ?reason, "old events were written to the log once more: their part of the archive can go");
+                    }
+                    if reason == Reason::DiskStillFull && ended > 0 {
+                        tracing::warn!(%group, ended, "the disk is full: the oldest settled events were dropped before their retention ended; add space or lower the topics' retention");
+                    }
                 }
                 Ok(None) => {
-                    tracing::debug!(%group, below, "too much of the archive is needed to write it once more")
+                    tracing::debug!(%group, "too much of the archive is needed to write it once more")
                 }
                 Err(error) => tracing::debug!(%error, %group, "old events stay where they are for now"),
             }
-            // Who looks reads the whole state: that is to take no more than a twentieth of the time.
-            pause = LOOK_EACH.max(20 * began.elapsed());
+            // A survey reads the whole state, so it gets a bounded share of the time.
+            pause = LOOK_EACH.max(began.elapsed() * if lacks_space { 2 } else { 20 });
         }
     }
 
-    /// Has the log have once more what it has below an op and is needed, unless that is more than it is `worth` in bytes.
-    async fn carry(&self, group: GroupId, below: Op, worth: u64) -> Result<Option<Done>, Refused> {
-        let (mut bytes, mut after) = (0, None);
-        loop {
+    /// Moves the events out of the prefix that the survey chooses. Returns the end of the prefix,
+    /// or `None` if each one holds too much.
+    async fn compact(&self, group: GroupId, mut survey: Survey) -> Result<Option<(Op, Done)>, Refused> {
+        let mut after = None;
+        while let Some(below) = survey.below() {
             let (held, next) = self.held(group, below, after).await?;
-            bytes += held.iter().filter(|held| !held.ended).map(|held| u64::from(held.bytes)).sum::<u64>();
-            if bytes > worth {
-                return Ok(None);
-            }
+            held.iter().for_each(|held| survey.count(held.stored.op, held.bytes, held.ended));
             match next {
                 Some(next) => after = Some(next),
                 None => break,
             }
         }
+        let Some(below) = survey.choice() else { return Ok(None) };
         let (mut done, mut after) = (Done::default(), None);
         loop {
             let (held, next) = self.held(group, below, after).await?;
-            self.carry_some(group, held, &mut done).await?;
+            self.carry_some(group, held, survey.reason, &mut done).await?;
             match next {
                 Some(next) => after = Some(next),
-                None => return Ok(Some(done)),
+                None => return Ok(Some((below, done))),
             }
         }
     }
@@ -105,7 +116,13 @@ impl Carrying {
         }
     }
 
-    async fn carry_some(&self, group: GroupId, mut held: Vec<Held>, done: &mut Done) -> Result<(), Refused> {
+    async fn carry_some(
+        &self,
+        group: GroupId,
+        mut held: Vec<Held>,
+        reason: Reason,
+        done: &mut Done,
+    ) -> Result<(), Refused> {
         // In the order of the log, which is read in passing.
         held.sort_by_key(|held| (held.stored.op, held.stored.index, held.stored.item));
         let mut batches: BTreeMap<(String, u32), Batch> = BTreeMap::new();
@@ -113,7 +130,7 @@ impl Carrying {
             let of = (topic, id);
             let batch = batches.entry(of.clone()).or_default();
             match holder {
-                Holder::Ready { seq } if ended => batch.ended.push(seq),
+                Holder::Ready { seq } if ended && reason.drops_settled() => batch.ended.push(seq),
                 _ => {
                     let (accepted_at, event) = self.payloads.next(group, stored).await?;
                     batch.bytes += size(&event);
@@ -121,12 +138,23 @@ impl Carrying {
                 }
             }
             if batch.bytes >= BATCH_BYTES {
+                self.check_space(group, reason)?;
                 let batch = std::mem::take(batch);
                 self.send(group, of, batch, done).await?;
             }
         }
         for (of, batch) in batches {
+            self.check_space(group, reason)?;
             self.send(group, of, batch, done).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a long move when the disk fills up: the rest of the journal is for acknowledgements.
+    fn check_space(&self, group: GroupId, reason: Reason) -> Result<(), Refused> {
+        let lacks_space = self.status.pinned_archive(group).is_some_and(|pinned| pinned.lacks_space);
+        if lacks_space && matches!(reason, Reason::Overlong | Reason::Sparse) {
+            return Err(Refused::Overloaded("the disk has filled up".to_owned()));
         }
         Ok(())
     }
@@ -153,11 +181,6 @@ impl Carrying {
         let Some(topic) = self.topics.find(topic).await? else { return Ok(None) };
         Ok(self.topics.partitions(&topic).into_iter().find(|partition| partition.group == group))
     }
-}
-
-/// An archive is looked at once it is a sixteenth too long.
-fn least(archiving: Archiving) -> u64 {
-    u64::from(archiving.chunks_max / 16).max(1)
 }
 
 const LOOK_EACH: Duration = Duration::from_secs(1);

@@ -414,8 +414,12 @@ impl<A: ChrApplication> Runtime<A> {
         StatusReport { endpoints: self.status.endpoints(), ..report }
     }
 
-    fn publish(&self) {
+    fn publish(&mut self) {
+        self.node.hold_archives(self.status.are_archives_held());
         let report = self.report();
+        let groups = report.groups.iter().map(|group| GroupId::new(group.group));
+        let pinned = groups.filter_map(|group| Some((group, self.node.pinned_archive(group)?)));
+        self.status.set_pinned_archives(pinned.collect());
         report.tell_changes_since(&self.status.get());
         self.metrics.seen(&report);
         self.status.set(report);

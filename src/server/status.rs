@@ -1,12 +1,13 @@
 //! What a node tells about itself: to `chronon status`, to HTTP, to tests.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive, EncodeDerive};
 use chronon_core::engine::{Amnesia, Overlong};
 use chronon_core::kernel::{ChrApplication, Halt};
-use chronon_core::node::{GroupStatus, Node, Phase, Role};
+use chronon_core::node::{GroupStatus, Node, Phase, PinnedArchive, Role};
 use chronon_core::types::{CommitIndex, GroupId, Marks, Membership, NodeId, Op};
 use serde::Serialize;
 
@@ -510,6 +511,16 @@ fn members<A: ChrApplication, M: Marks>(
 pub struct StatusCell {
     report: Arc<Mutex<StatusReport>>,
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
+    pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
+    /// Each [`ArchiveHold`] owns a clone of the inner `Arc`.
+    holds: Arc<Arc<()>>,
+}
+
+/// Keeps this node from dropping unreferenced chunks while it exists, unless the disk is full.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct ArchiveHold {
+    _count: Arc<()>,
 }
 
 /// A log whose time is ahead of the clocks by less is nothing to speak of.
@@ -546,6 +557,24 @@ impl StatusCell {
         let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         let led = report.groups.iter().find(|known| known.group == group.get() && known.role == "primary");
         led?.overlong
+    }
+
+    /// The part of a group's archive that only references keep, if the node leads the group.
+    pub(crate) fn pinned_archive(&self, group: GroupId) -> Option<PinnedArchive> {
+        self.pinned.lock().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+    }
+
+    pub(super) fn set_pinned_archives(&self, pinned: BTreeMap<GroupId, PinnedArchive>) {
+        *self.pinned.lock().unwrap_or_else(PoisonError::into_inner) = pinned;
+    }
+
+    /// Holds the archives for a reader that uses log positions long after it has learned them.
+    pub(crate) fn hold_archives(&self) -> ArchiveHold {
+        ArchiveHold { _count: Arc::clone(&*self.holds) }
+    }
+
+    pub(super) fn are_archives_held(&self) -> bool {
+        Arc::strong_count(&*self.holds) > 1
     }
 
     /// The latest report.

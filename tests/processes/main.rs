@@ -21,6 +21,8 @@ mod nemesis;
 mod rot;
 mod silent;
 mod single_node;
+mod space;
+mod space_load;
 mod standstill;
 mod support;
 mod tls;

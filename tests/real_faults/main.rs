@@ -9,3 +9,6 @@ mod loop_disk;
 mod power_cut;
 mod read_only;
 mod series;
+mod small_disk;
+#[path = "../processes/space_load.rs"]
+mod space_load;

@@ -212,6 +212,17 @@ impl ChrApplication for Builtin {
         }
     }
 
+    fn keeps_history(&self, state: &BuiltinState) -> bool {
+        match state {
+            BuiltinState::Events(state) => Events.keeps_history(state),
+            BuiltinState::Bank(_)
+            | BuiltinState::Catalog(_)
+            | BuiltinState::Post(_)
+            | BuiltinState::Register(_)
+            | BuiltinState::Unknown => true,
+        }
+    }
+
     fn refers_from(&self, state: &BuiltinState) -> Option<Op> {
         match state {
             BuiltinState::Events(state) => Events.refers_from(state),

@@ -68,7 +68,7 @@ pub enum DiskOp {
     /// Make `file` exist with `bytes` zeros, written out and not merely reserved (what the file held before is
     /// gone). Completes once that is durable, the file's name included. Without bytes a chunk of an
     /// archive is removed, with all older ones of its group, none of which is made again; and of another file no more is
-    /// said than that it takes no space.
+    /// said than that it takes no space. A disk may hold removed chunks for reuse; removing the last one again releases them.
     Allocate {
         /// Ties the completion to this operation.
         id: DiskOpId,

@@ -58,6 +58,8 @@ pub(in crate::engine) struct Journal {
     idle_since: Option<Monotonic>,
     /// Since when the next flush has not fitted the segment, and no spare one has been there.
     blocked_since: Option<Monotonic>,
+    /// Bytes of all flushes since the start.
+    written: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -120,6 +122,7 @@ impl Journal {
             // A mark at once: until something follows the last flush of the run before, nothing names it.
             idle_since: named.then(Monotonic::default),
             blocked_since: None,
+            written: 0,
         }
     }
 
@@ -201,6 +204,21 @@ impl Journal {
     /// When the idle journal wants its barrier mark.
     pub(in crate::engine) fn mark_due(&self) -> Option<Monotonic> {
         self.idle_since.filter(|_| !self.is_blocked()).map(|since| since.after(self.config.idle_mark_after))
+    }
+
+    /// Bytes of all flushes since the start.
+    pub(in crate::engine) fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Bytes that can be written without an allocation.
+    pub(in crate::engine) fn room(&self) -> u64 {
+        self.segment.meta.bytes - self.segment.at + self.spare.map_or(0, |spare| spare.bytes)
+    }
+
+    /// The file of the open segment.
+    pub(in crate::engine) fn open_slot(&self) -> u32 {
+        self.segment.meta.slot
     }
 
     /// Whether a spare segment is wanted.
@@ -335,6 +353,7 @@ impl Journal {
         });
         let (file, offset) = (FileId::Segment(self.segment.meta.slot), self.segment.at);
         self.segment.note(self.number, u64_of(built.data.bytes()), &records);
+        self.written += u64_of(built.data.bytes());
         self.segment.fresh &= !whole;
         self.hash = built.hash;
         self.directory = built.directory;

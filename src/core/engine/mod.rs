@@ -16,6 +16,7 @@
 mod archive;
 mod archiving;
 mod boots;
+mod calm;
 mod disk;
 mod findings;
 mod flush;
@@ -37,6 +38,7 @@ mod manifest_store;
 mod opening;
 #[cfg(test)]
 pub(crate) mod perfect_disk;
+mod reclaiming;
 mod record;
 pub(crate) mod recovered_log;
 mod retention;

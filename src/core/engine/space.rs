@@ -74,6 +74,11 @@ impl Space {
         !self.waits && self.on_its_way.is_none()
     }
 
+    /// Returns true if no file is being resized or waits to be cut.
+    pub(in crate::engine) fn is_idle(&self) -> bool {
+        self.on_its_way.is_none() && self.unused.is_empty()
+    }
+
     /// An allocation found no space.
     pub(in crate::engine) fn found_none(&mut self, marks: &mut dyn Marks) {
         marks.hit(Mark::DiskFull);

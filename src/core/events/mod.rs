@@ -179,12 +179,20 @@ impl ChrApplication for Events {
                 | EventsCommand::Retain { .. }
                 | EventsCommand::Discard { .. }
                 | EventsCommand::DeleteGroup { .. }
-                | EventsCommand::Close { .. })
+                | EventsCommand::Close { .. }
+                | EventsCommand::Open { .. }
+                | EventsCommand::MakeGroup { .. }
+                | EventsCommand::Seek { .. }
+                | EventsCommand::Carry { .. })
         )
     }
 
     fn refers_from(&self, state: &EventsState) -> Option<Op> {
         state.refers_from()
+    }
+
+    fn keeps_history(&self, _state: &EventsState) -> bool {
+        false
     }
 
     fn next_wakeup(&self, state: &EventsState) -> Option<Timestamp> {

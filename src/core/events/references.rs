@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! log      |....|..x.|....|x.x.|xxxx|      x: an entry with an event that waits, is ready or is kept
-//! spans         1         2    4           how many events refer to each span of 64 ops
+//! spans         1         2    4           how many events refer to each span of 8 ops
 //!               ^ the archive keeps everything from here on
 //! ```
 
@@ -43,5 +43,6 @@ impl References {
     }
 }
 
-/// Ops of a span: an unbatched event takes one, a batch of many megabytes as well.
-const SPAN_OPS: u64 = 64;
+/// Ops of a span. A longer span saves memory, but keeps more unreferenced entries on disk, and an
+/// entry may hold megabytes.
+const SPAN_OPS: u64 = 8;

@@ -155,6 +155,13 @@ pub trait ChrApplication: Clone {
         None
     }
 
+    /// Returns true if the archive keeps its configured number of chunks even when the state refers
+    /// to none of them. With false, a node drops the chunks below [`ChrApplication::refers_from`]
+    /// within seconds. The answer must not change during the life of a group.
+    fn keeps_history(&self, _state: &Self::State) -> bool {
+        true
+    }
+
     /// Whether a command is taken while a quorum has no space left: it is short, and what follows from it lets go of something, or has
     /// somebody get on with what is there.
     fn relieves(&self, _state: &Self::State, _command: &[u8]) -> bool {

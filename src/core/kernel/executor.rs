@@ -280,6 +280,13 @@ impl<A: ChrApplication> Executor<A> {
         self.application.refers_from(&self.state)
     }
 
+    /// The op below which the application needs no entry, now or later. Returns `None` if it keeps
+    /// its history. Entries that are not applied yet count as needed.
+    pub fn releases_below(&self) -> Option<Op> {
+        let next = self.applied().next();
+        (!self.application.keeps_history(&self.state)).then(|| self.refers_from().unwrap_or(next).min(next))
+    }
+
     /// Whether a command is taken while a quorum has no space left. To register is short, and comes before everything else.
     pub fn relieves(&self, command: &Command) -> bool {
         command.is_registration() || self.application.relieves(&self.state, command.body.as_slice())

@@ -207,8 +207,14 @@ impl<A: ChrApplication> Group<A> {
     /// Tells the archive which part of the log the application refers to. A state that a panic spoilt says nothing.
     pub(in crate::node) fn tell_references(&self, engine: &mut Engine) {
         if self.halted.is_none() {
-            engine.need_log(self.id(), self.executor.refers_from());
+            engine.need_log(self.id(), self.releases_below().or_else(|| self.executor.refers_from()));
         }
+    }
+
+    /// The op below which the archive may drop chunks whatever its length. Returns `None` if the
+    /// application keeps its history, or the group is halted.
+    pub(in crate::node) fn releases_below(&self) -> Option<Op> {
+        self.halted.is_none().then(|| self.executor.releases_below())?
     }
 
     pub(in crate::node) fn executor(&self) -> &Executor<A> {
@@ -287,7 +293,8 @@ impl<A: ChrApplication> Group<A> {
             marks.hit(Mark::RefusedWithoutClock);
             return Some(Answer::NoTime);
         }
-        if self.keeps_too_much && !is_waited_for() {
+        // On a full disk the journal may only shrink after the commands that free space.
+        if self.keeps_too_much && !is_full && !is_waited_for() {
             marks.hit(Mark::RefusedOverQuota);
             return Some(Answer::Busy);
         }

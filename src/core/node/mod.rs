@@ -20,6 +20,7 @@ mod journal_length;
 mod orders;
 mod peers_in_turn;
 mod queries;
+mod reclaiming;
 mod recovery;
 mod snapshots;
 mod state_reads;
@@ -63,6 +64,7 @@ pub use door::{
 use group::Group;
 use heartbeat::Heartbeats;
 pub use heartbeat::{ClockBeat, GroupBeat, Heartbeat};
+pub use reclaiming::PinnedArchive;
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
 pub use transfer::RequestSnapshot;
 use transfer::Transfer;
@@ -94,6 +96,8 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     now: Now,
     disk_ops: Vec<DiskOp>,
     outgoing: Vec<(NodeId, VsrMessage)>,
+    /// A long read wants unreferenced chunks to stay.
+    holds_archives: bool,
     marks: M,
 }
 
@@ -171,6 +175,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             now: Now::default(),
             disk_ops: Vec::new(),
             outgoing: Vec::new(),
+            holds_archives: false,
             marks,
         }
     }
@@ -399,6 +404,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     self.see_to_chunks(effects);
                     self.fill_gaps(effects);
                     self.copy_forward(effects);
+                    self.reclaim_space(effects);
                     self.keep_disk(effects);
                     self.ask_for_digests(effects);
                 }
@@ -507,11 +513,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     effects.push(refused(&request, if waits { Answer::Busy } else { Answer::UnknownGroup }));
                     return;
                 };
-                let me = self.config.node;
-                let is_full = |voter: NodeId| {
-                    if voter == me { self.engine.is_full() } else { running.heartbeats.is_full(voter) }
-                };
-                let is_full = is_full(me) || running.groups[index].lacks_space(is_full);
+                let is_full = running.lacks_space(&running.groups[index], self.config.node, &self.engine);
                 let limits = &self.config.limits;
                 let reply = running.groups[index].request(route, request, is_full, limits, &mut self.marks);
                 effects.extend(reply.map(|reply| Effect::Reply { route, reply }));

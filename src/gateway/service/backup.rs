@@ -62,6 +62,7 @@ impl Api {
         for name in names {
             topics.push(self.0.topics.existing(name).await?);
         }
+        let _hold = self.0.status.hold_archives();
         // All of them first: an endpoint may copy events to another topic.
         for topic in &topics {
             let KnownTopic { name, topic } = &**topic;

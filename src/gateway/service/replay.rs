@@ -62,6 +62,7 @@ impl Api {
         range: Range,
         out: &mpsc::Sender<Result<ReplayEvent, Refused>>,
     ) -> Result<(), Refused> {
+        let _hold = self.0.status.hold_archives();
         let mut last: Option<Timestamp> = None;
         for _ in 0..range.count {
             for reel in reels.iter_mut() {

@@ -113,27 +113,37 @@ impl DataDirectory {
     /// Best effort: what is left over is never read, and the next one writes over it. There may be no space.
     fn give_up(&self, unfinished: &Path) {
         let _ = fs::remove_file(unfinished);
-        for spare in 0..SPARE_CHUNKS {
-            let _ = fs::remove_file(self.spare_chunk(spare));
-        }
+        let _ = self.remove_spare_chunks();
     }
 
     /// Removes the chunks of `group` up to `last`. The folder may hold very many: it is read only where they are not a few behind
-    /// those that went before.
+    /// those that went before. If `last` is already gone, the spare files go too.
     fn remove_chunks(&self, group: GroupId, last: u64) -> io::Result<()> {
         let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
         let numbers = match removed.get(&group) {
             Some(before) if last.saturating_sub(*before) <= UNLISTED_CHUNKS_MAX => (*before..=last).collect(),
             _ => self.listed_chunks(group)?,
         };
+        let mut is_repeated = removed.get(&group).is_none_or(|before| *before <= last);
         for number in numbers.into_iter().filter(|number| *number <= last) {
             match self.retire_chunk(&self.path_of(FileId::Archive { group, number })) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => {}
+                Ok(()) => is_repeated = false,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
             }
+        }
+        if is_repeated {
+            self.remove_spare_chunks()?;
         }
         removed.entry(group).and_modify(|before| *before = last.max(*before)).or_insert(last);
         Ok(())
+    }
+
+    fn remove_spare_chunks(&self) -> io::Result<()> {
+        (0..SPARE_CHUNKS).try_for_each(|spare| match fs::remove_file(self.spare_chunk(spare)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        })
     }
 
     /// Removes a chunk. A later one may use its blocks, and makes this durable with its own name. Should the power
@@ -251,6 +261,7 @@ mod tests {
         assert_eq!(held(2), Some(vec![3; length]));
         directory.allocate(chunk(2), 0, Pace::Hurried).unwrap();
         directory.allocate(chunk(2), 0, Pace::Hurried).unwrap();
-        assert_eq!(held(2), None, "to remove it again changes nothing");
+        let left = std::fs::read_dir(directory.path().join(super::ARCHIVE)).unwrap().count();
+        assert_eq!(left, 0, "the second removal releases the spare file");
     }
 }

@@ -40,6 +40,17 @@ impl Lengths {
         self.ends.extend(names.iter().map(|name| ((group, name.number), name.last_op)));
     }
 
+    /// The last op of a chunk, if it is known.
+    pub(super) fn end(&self, group: GroupId, number: u64) -> Option<Op> {
+        self.ends.get(&(group, number)).copied()
+    }
+
+    /// The number and last op of each chunk of `meta` whose end is known, oldest first.
+    pub(super) fn known_ends(&self, meta: &ArchiveMeta) -> impl Iterator<Item = (u64, Op)> {
+        let ends = self.ends.range((meta.group, meta.first)..=(meta.group, meta.newest.number));
+        ends.map(|((_, number), end)| (*number, *end))
+    }
+
     /// What is older than the first chunk of `meta` is not kept.
     pub(super) fn forget_below(&mut self, meta: &ArchiveMeta) {
         self.ends.retain(|(group, number), _| *group != meta.group || *number >= meta.first);

@@ -7,12 +7,13 @@
 //! ```
 //!
 //! The manifest names the newest chunk alone: that one names the earlier ones, and a start reads none of them. A chunk is never
-//! changed, and dropped oldest first, once there are too many and nobody refers to what it holds.
+//! changed, and dropped oldest first, once nobody refers to what it holds and there are too many, or sooner (`release.rs`).
 
 mod chunk;
 mod inspection;
 mod length;
 mod lookup;
+mod release;
 mod writes;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ pub(in crate::engine) use length::Lengths;
 pub use length::Overlong;
 pub use lookup::Found;
 use lookup::Lookup;
+use release::Release;
 use writes::{ChunkWrites, WritingChunk};
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -78,8 +80,9 @@ pub(in crate::engine) struct ArchiveStore {
     /// Those of them of which not even the head can be read.
     headless: BTreeSet<(GroupId, u64)>,
     pub lengths: Lengths,
-    /// The head of a chunk that is being read for where others end.
-    end_read: Option<(DiskOpId, GroupId, u64)>,
+    /// Heads that are being read for where chunks end, at most one for each group.
+    end_reads: Vec<(DiskOpId, GroupId, u64)>,
+    releases: BTreeMap<GroupId, Release>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -125,6 +128,11 @@ impl ArchiveStore {
         self.writes.len() > 0
     }
 
+    /// Returns true if a corrupt chunk of `group` is being replaced.
+    pub(in crate::engine) fn is_repairing(&self, group: GroupId) -> bool {
+        self.writes.is_repairing(group)
+    }
+
     /// How many chunks are on their way, and their bytes.
     pub(in crate::engine) fn on_their_way(&self) -> (usize, u64) {
         (self.writes.len(), self.writes.bytes())
@@ -167,11 +175,23 @@ impl ArchiveStore {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
-        let Some(meta) = meta.filter(|_| self.end_read.is_none()) else { return };
+        let Some(meta) = meta else { return };
         if let Some(number) = self.lengths.tells_ends(meta, chunks_max) {
+            self.read_ends(meta.group, number, ids, out);
+        }
+    }
+
+    fn read_ends(
+        &mut self,
+        group: GroupId,
+        number: u64,
+        ids: &mut impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
+        if self.end_reads.iter().all(|(_, other, _)| *other != group) {
             let id = ids();
-            out.push(head_of(id, meta.group, number));
-            self.end_read = Some((id, meta.group, number));
+            out.push(head_of(id, group, number));
+            self.end_reads.push((id, group, number));
         }
     }
 
@@ -319,10 +339,16 @@ impl ArchiveStore {
             let is_read = !piece.bytes.as_slice().is_empty();
             return Some(is_read.then_some(EngineEvent::PieceRead { to, piece }));
         }
-        if let Some((_, group, number)) = self.end_read.take_if(|(id, ..)| *id == done.id) {
+        if let Some(index) = self.end_reads.iter().position(|(id, ..)| *id == done.id) {
+            let (_, group, number) = self.end_reads.swap_remove(index);
             let head =
                 ChunkHead::read(&bytes).filter(|head| (head.group, head.name.number) == (group, number));
-            head.iter().for_each(|head| self.lengths.learn(group, &head.earlier));
+            let release = self.releases.entry(group).or_default();
+            release.failed_reads = if head.is_some() { 0 } else { release.failed_reads + 1 };
+            if let Some(head) = head {
+                self.lengths.learn(group, &[head.name]);
+                self.lengths.learn(group, &head.earlier);
+            }
             return Some(None);
         }
         if let Some(index) = self.heads.iter().position(|read| read.id == done.id) {

@@ -46,6 +46,11 @@ impl ChunkWrites {
         self.0.iter().map(|write| write.chunk.name.bytes).sum()
     }
 
+    /// Returns true if a corrupt chunk of `group` is being replaced.
+    pub(super) fn is_repairing(&self, group: GroupId) -> bool {
+        self.0.iter().any(|write| write.chunk.group == group && write.chunk.meta.is_none())
+    }
+
     /// The archive of `group` as it is once all of them count, if they add to it.
     pub(super) fn coming(&self, group: GroupId) -> Option<&ArchiveMeta> {
         let counting = self.0.iter().filter(|write| write.chunk.group == group && !write.is_given_up);

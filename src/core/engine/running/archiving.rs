@@ -39,12 +39,12 @@ pub(super) fn durable_archive<'a>(
 }
 
 impl Running {
-    fn archiving(&self, group: GroupId) -> Option<Archiving> {
+    pub(super) fn archiving(&self, group: GroupId) -> Option<Archiving> {
         let groups = &self.manifest.body().identity.groups;
         groups.iter().find(|init| init.group == group)?.archive
     }
 
-    fn archive_meta(&self, group: GroupId) -> Option<&ArchiveMeta> {
+    pub(super) fn archive_meta(&self, group: GroupId) -> Option<&ArchiveMeta> {
         durable_archive([&self.pending, &self.installing], &self.manifest, group)
     }
 
@@ -105,9 +105,16 @@ impl Running {
         let first = self.archive.first_behind_rotten(&meta, number);
         if (meta.first + 1..=meta.newest.number).contains(&first) {
             marks.hit(Mark::RottenChunkLetGo);
-            self.pending.shortened.insert(group);
-            self.pending.archives.insert(group, ArchiveMeta { first, ..meta });
+            self.begin_archive_at(first, meta);
         }
+    }
+
+    /// Has the next manifest drop the chunks below `first`, and returns the remaining archive.
+    pub(super) fn begin_archive_at(&mut self, first: u64, meta: ArchiveMeta) -> ArchiveMeta {
+        let meta = ArchiveMeta { first, ..meta };
+        self.pending.shortened.insert(meta.group);
+        self.pending.archives.insert(meta.group, meta);
+        meta
     }
 
     pub(in crate::engine) fn can_write_chunk(&self) -> bool {
@@ -226,10 +233,13 @@ impl Running {
     }
 
     /// A chunk more is durable: the next manifest names it, and not those that it takes the place of.
-    fn chunk_sealed(&mut self, meta: ArchiveMeta) {
-        if self.archive_meta(meta.group).is_some_and(|before| before.first < meta.first) {
+    fn chunk_sealed(&mut self, mut meta: ArchiveMeta) {
+        let before = self.first_chunk(meta.group).unwrap_or(meta.first);
+        if before < meta.first {
             self.pending.shortened.insert(meta.group);
         }
+        // Chunks may have been dropped while this one was being written.
+        meta.first = meta.first.max(before);
         self.pending.archives.insert(meta.group, meta);
         self.pending.chunks += 1;
     }

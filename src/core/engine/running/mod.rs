@@ -3,6 +3,7 @@
 mod archiving;
 mod changes;
 mod receiving;
+mod reclaiming;
 mod segments;
 
 use alloc::collections::BTreeMap;
@@ -11,10 +12,12 @@ use alloc::vec::Vec;
 
 use archiving::durable_archive;
 use changes::Changes;
+use reclaiming::Reclaiming;
 use segments::MakingSpare;
 
 use crate::engine::archive::{ArchiveMeta, ArchiveStore};
 use crate::engine::boots::{Amnesia, Witnessed};
+use crate::engine::calm::Calm;
 use crate::engine::disk::{DiskDone, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::engine::journal::Journal;
 use crate::engine::log_writer::LogWriter;
@@ -56,6 +59,8 @@ pub(in crate::engine) struct Running {
     archive: ArchiveStore,
     scrub: Scrub,
     space: Space,
+    calm: Calm,
+    reclaiming: Reclaiming,
     /// On a full disk it is a spare segment's turn to be made, and not a snapshot's.
     spare_comes_first: bool,
     /// Files that earlier processes left in no manifest were given back.
@@ -90,6 +95,8 @@ impl Running {
             snapshots,
             archive: ArchiveStore::default(),
             space,
+            calm: Calm::default(),
+            reclaiming: Reclaiming::default(),
             spare_comes_first: true,
             nameless_gone: false,
             config,
@@ -214,6 +221,7 @@ impl Running {
         if let Some(meta) = self.snapshots.take_back(now, self.space.is_full()) {
             self.space.let_go(meta.file());
         }
+        self.calm.observe(now, self.journal.written(), self.config.segment_bytes);
         if self.space.tries(now) {
             self.try_for_space(ids, out);
         }
@@ -227,15 +235,15 @@ impl Running {
         let is_changing = self.pending.reserve.is_some() || self.installing.reserve.is_some();
         if self.space.is_full() && held > 0 && !is_changing {
             self.pending.reserve = Some(0);
-        } else if self.space.is_full() && !self.journal.wants_spare() {
-            for meta in self.recycled.drain(..) {
-                self.space.let_go(FileId::Segment(meta.slot));
-            }
+        } else {
+            self.release_spare_files();
         }
-        let is_wanted = held < self.reserve_wanted() && !is_changing && self.pending.reserve.is_none();
+        let wanted = self.reserve_wanted();
+        let is_wrong = held < wanted || (held > wanted && self.calm.is_on());
+        let is_wanted = is_wrong && !is_changing && self.pending.reserve.is_none();
         let may_be_made = !self.journal.wants_spare() && !self.is_saving() && self.space.may_allocate();
         if is_wanted && may_be_made {
-            self.space.make_reserve(self.reserve_wanted(), ids, out);
+            self.space.make_reserve(wanted, ids, out);
         }
     }
 
@@ -386,6 +394,7 @@ impl Running {
             self.space.let_go(gone.file());
         }
         self.archives_installed(&changes, marks);
+        self.reclaiming.installed(&changes);
         match changes.reserve {
             Some(0) => self.space.let_go(FileId::Reserve),
             Some(_) => self.space.found(marks),

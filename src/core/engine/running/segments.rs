@@ -12,6 +12,8 @@ use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 
 /// Slots behind the highest one in use that may have been used before.
 const NAMELESS_BEHIND: u32 = 8;
+/// Sealed segments that the journal aims for once an allocation has found no space.
+const SCARCE_SEALED_TARGET: u32 = 2;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MakingSpare {
@@ -46,9 +48,8 @@ impl Running {
         oldest.is_some_and(is_pinned) || !self.snapshots.rotten().is_empty()
     }
 
-    /// A new segment found no space. Files of segments that a process let go of before it died take some, and no manifest
-    /// names them.
-    fn let_go_of_nameless_segments(&mut self) {
+    /// Cuts the segment files that an earlier process freed and did not reuse. No manifest names them.
+    pub(super) fn let_go_of_nameless_segments(&mut self) {
         let body = self.manifest.body();
         let is_named = |slot: u32| body.segments.iter().any(|meta| meta.slot == slot);
         let is_kept = |slot: u32| self.recycled.iter().any(|meta| meta.slot == slot);
@@ -161,8 +162,18 @@ impl Running {
             return sealed.len();
         }
         let rotten = sealed.iter().rposition(SegmentContents::is_rotten).map_or(0, |last| last + 1);
-        let target = u64::from(self.config.sealed_segments_target).max(self.segments_a_snapshot());
-        self.sealed_beyond(target).max(rotten)
+        let most = if self.space.is_scarce() { SCARCE_SEALED_TARGET } else { u32::MAX };
+        let target = u64::from(self.config.sealed_segments_target.min(most)).max(self.segments_a_snapshot());
+        self.sealed_beyond(target).max(rotten).max(self.calm_surplus())
+    }
+
+    /// Counts the segments that a calm node frees. Those in the open file would return no space.
+    fn calm_surplus(&self) -> usize {
+        if !self.calm.is_on() {
+            return 0;
+        }
+        let oldest = self.journal.sealed().iter().take(self.sealed_beyond(self.segments_a_snapshot()));
+        oldest.take_while(|segment| segment.meta.slot != self.journal.open_slot()).count()
     }
 
     /// How many of the oldest segments could go, and leave so many usual ones. A long one counts for as many as it could hold.
@@ -210,7 +221,30 @@ impl Running {
     pub(in crate::engine) fn oldest_entries(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         let is_too_long = self.sealed_beyond(self.most_sealed()) > 0;
         let has_rotten = self.journal.sealed().iter().any(SegmentContents::is_rotten);
-        let oldest = self.journal.sealed().front().filter(|_| is_too_long || has_rotten)?;
+        (is_too_long || has_rotten).then(|| self.needed_of_oldest())?
+    }
+
+    /// The same when the journal is within its limit and should shrink all the same.
+    pub(in crate::engine) fn entries_to_compact(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
+        let should_shrink = (self.space.is_scarce() || self.calm.is_on()) && self.surplus() > 0;
+        (should_shrink && !self.is_copying() && !self.journal.is_blocked())
+            .then(|| self.needed_of_oldest())?
+    }
+
+    /// Returns true if copying `bytes` of entries to the journal's end gains space.
+    pub(in crate::engine) fn may_compact(&self, bytes: u64) -> bool {
+        let is_due = if self.space.is_full() {
+            // The copies must fit, with their directories: a blocked journal takes no deletion.
+            3 * bytes <= self.journal.room()
+        } else {
+            // A snapshot may release the entries without a copy.
+            self.pins().is_none_or(|pins| pins.snapshots.is_empty())
+        };
+        is_due && 2 * bytes <= self.sealed_bytes()
+    }
+
+    fn needed_of_oldest(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
+        let oldest = self.journal.sealed().front()?;
         let covered = |group| self.floors.get(&group).copied().unwrap_or_default();
         let live = oldest.entries().filter(|(group, op)| covered(*group) < *op).collect();
         Some((live, oldest.last_ordinal()))
@@ -218,9 +252,12 @@ impl Running {
 
     /// Whether what the oldest segment holds may be written again.
     pub(in crate::engine) fn may_copy_forward(&self) -> bool {
+        !self.is_copying() && !self.space.is_full() && !self.journal.is_blocked()
+    }
+
+    fn is_copying(&self) -> bool {
         let oldest = self.journal.sealed().front().map(|segment| segment.meta.generation);
-        let is_under_way = self.copied.is_some_and(|(generation, _)| Some(generation) == oldest);
-        !is_under_way && !self.space.is_full() && !self.journal.is_blocked()
+        self.copied.is_some_and(|(generation, _)| Some(generation) == oldest)
     }
 
     pub(in crate::engine) fn note_copied_forward(&mut self) {

@@ -401,3 +401,50 @@ fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
     let newest = bench.engine.next_chunk(GROUP) - 1;
     assert_eq!(bench.engine.first_chunk(GROUP), Some(newest - 3));
 }
+
+impl Bench {
+    /// Runs the heartbeats of these seconds, while the application needs the log from `needed` on.
+    fn release(&mut self, seconds: core::ops::Range<u64>, needed: Op, is_held: bool) {
+        for tenth in seconds.start * 10..seconds.end * 10 {
+            let now = Monotonic::from_nanos(tenth * 100_000_000);
+            self.act(|engine, out| engine.release_archive(now, (GROUP, needed), is_held, out));
+            self.act(|engine, out| engine.keep_space(now, out)).expect("the disk is perfect");
+        }
+    }
+}
+
+#[test]
+fn unreferenced_chunks_are_dropped_after_a_restart_without_a_new_chunk() {
+    let chunks = chunks(&log(400));
+    let last_of = |number: usize| chunks[number - 1].last().expect("a chunk has entries").0.op();
+    let mut bench = bench(archiving(1000));
+    bench.seal(&chunks[..50]);
+    let mut bench = self::bench(core::mem::take(&mut bench.disk));
+    // The search for the boundary has to get past a head that cannot be read.
+    bench.rot_chunk(32, 100);
+
+    bench.release(0..7, last_of(21), true);
+    assert_eq!(bench.stored_chunks().len(), 50, "a reader holds the archive");
+    bench.release(7..8, last_of(21), false);
+    assert_eq!(bench.stored_chunks(), (21..=50).collect::<Vec<_>>());
+    let cuts = bench.engine.archive_cuts(GROUP, last_of(21));
+    assert_eq!(cuts.last(), Some(&crate::engine::Overlong { below: last_of(49).next(), chunks: 29 }));
+
+    bench.release(8..12, last_of(50).next(), false);
+    assert_eq!(bench.engine.first_chunk(GROUP), Some(42), "eight chunks stay for the grace period");
+    bench.release(12..15, last_of(50).next(), false);
+    assert_eq!(bench.stored_chunks(), [50]);
+}
+
+#[test]
+fn a_chunk_that_was_being_written_does_not_bring_dropped_ones_back() {
+    let chunks = chunks(&log(100));
+    let mut bench = bench(archiving(1000));
+    bench.seal(&chunks[..10]);
+    let mut put = Vec::new();
+    bench.engine.seal_chunk(GROUP, &chunks[10], &mut DiskOut { ops: &mut put, marks: &mut NoMarks });
+    bench.release(0..7, Op::new(100), false);
+    bench.drain(put).expect("the disk is perfect");
+    assert_eq!(bench.engine.first_chunk(GROUP), Some(10));
+    assert_eq!(bench.stored_chunks(), [10, 11]);
+}

@@ -1,0 +1,52 @@
+//! Detects that the journal is nearly idle.
+//!
+//! A busy node keeps sealed segments and spare files, because they save it snapshots and
+//! allocations. A calm node has time for both, and returns that space.
+
+use crate::types::{Monotonic, Nanos};
+
+/// The journal is calm once it has taken little for this long.
+const CALM_AFTER: Nanos = Nanos::from_secs(10);
+/// "Little" is one segment divided by this.
+const SEGMENT_SHARE: u64 = 32;
+
+/// Tracks the journal's write rate.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::engine) struct Calm {
+    /// The start of the current period, and the bytes that the journal had taken by then.
+    since: Option<(Monotonic, u64)>,
+    is_on: bool,
+}
+
+impl Calm {
+    /// Notes that the journal has taken `written` bytes in all.
+    pub(in crate::engine) fn observe(&mut self, now: Monotonic, written: u64, segment_bytes: u64) {
+        let current = self.since.filter(|(_, before)| written - before <= segment_bytes / SEGMENT_SHARE);
+        let (since, before) = current.unwrap_or((now, written));
+        self.since = Some((since, before));
+        self.is_on = now.since(since) >= CALM_AFTER;
+    }
+
+    pub(in crate::engine) fn is_on(&self) -> bool {
+        self.is_on
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Calm;
+    use crate::types::Monotonic;
+
+    #[test]
+    fn a_trickle_is_calm_and_a_burst_ends_it() {
+        let mut calm = Calm::default();
+        let mut is_on = |second: u64, written| {
+            calm.observe(Monotonic::from_nanos(second * 1_000_000_000), written, 3200);
+            calm.is_on()
+        };
+        assert!(!is_on(100, 0) && !is_on(109, 50));
+        assert!(is_on(110, 100));
+        assert!(!is_on(111, 101) && !is_on(120, 101));
+        assert!(is_on(121, 101));
+    }
+}
