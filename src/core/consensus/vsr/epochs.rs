@@ -259,6 +259,23 @@ impl VsrNode {
         self.timers.resend = None;
         self.arm_patience(turn);
         self.follow(turn);
+        self.resume_repair(turn);
+    }
+
+    /// Resumes the repair of missing payloads once the replica has its role in a new epoch.
+    ///
+    /// A restart can find a committed payload corrupt. The replica enters later epochs without it,
+    /// and no message of the group points at a gap below the commit, so only the resend timer gets
+    /// it repaired. A primary accepts no entries from its peers, so it gives up its view instead.
+    fn resume_repair(&mut self, turn: &mut Turn<'_>) {
+        if self.missing().is_none() {
+            return;
+        }
+        if matches!(self.status, Status::Primary(_)) {
+            self.resign(turn);
+            self.arm_patience(turn);
+        }
+        self.ask_later(turn);
     }
 
     /// Who was here before said what it has on its disk, and in a group that goes idle it does not say so again.
@@ -301,6 +318,7 @@ impl VsrNode {
             let from = self.members.node(self.primary_of(beat.view));
             self.take_beat(turn, from, beat);
         }
+        self.resume_repair(turn);
         self.on_durable(turn);
     }
 

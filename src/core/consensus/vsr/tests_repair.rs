@@ -1,13 +1,17 @@
 //! One replica, one input: what is missing or rotted comes from peers.
 
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use super::tests::{Stage, first_entries, founding, init, kinds, log_of, prepare};
 use super::{Beat, VsrNode};
+use crate::codec;
 use crate::consensus::VsrMessage;
 use crate::engine::{RecoveredEntry, RecoveredLog};
-use crate::types::{CommitIndex, Entry, NoMarks, NodeId, Op, View, usize_of};
+use crate::types::{CommitIndex, Entry, EntryKind, MembershipChange, NoMarks, NodeId, Op, View, usize_of};
 
 /// The payload of an entry rots.
 fn lose(log: &mut RecoveredLog, op: u64) {
@@ -160,4 +164,56 @@ fn who_sent_what_lies_below_the_log_is_asked_for_the_rest_at_once() {
     assert_eq!(hear(&entries[..1]), [(3, VsrMessage::RequestEntries { from: Op::new(2), to: Op::new(3) })]);
     assert_eq!(hear(&entries[..1]), [], "an answer that comes twice is followed by one question");
     assert_eq!(hear(&entries[1..]), []);
+}
+
+/// Restarts node 3 with ops 1 to 3 committed and op 2 corrupt, then moves it into an epoch whose
+/// first view `lead` leads. Returns the replica and the three entries.
+fn in_a_new_epoch_without_op_2(lead: u64) -> (Stage, Vec<Entry>) {
+    let entries = first_entries(3);
+    let mut before = Stage::fresh(3);
+    before.turn(|replica, turn| replica.begin(turn));
+    for entry in &entries {
+        before.hear(1, prepare(1, entry)).0.expect("it is taken");
+    }
+    let last = before.journal.last();
+    let mut log = log_of(before.journal.take(usize_of(last.get())).collect());
+    log.commit = CommitIndex::At(Op::new(3));
+    lose(&mut log, 2);
+    let mut stage = Stage::recovered(3, &log, last);
+    stage.turn(|replica, turn| replica.begin(turn));
+
+    let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
+    let next = founding().changed(&change, Op::new(4), NodeId::new(lead)).expect("there is room");
+    let (head, payload) = (entries[2].header(), Bytes::from(codec::encode(&next)));
+    let entry = Entry::next(head, EntryKind::Membership, View::new(1), head.timestamp().next(), payload);
+    stage.hear(1, committed(&entry)).0.expect("it ends the epoch");
+    assert_eq!(stage.replica.views().0, next.first_view);
+    assert_eq!(stage.replica.missing(), Some(Op::new(2)));
+    (stage, entries)
+}
+
+/// A repair answer with one entry, from a peer that has committed op 4.
+fn committed(entry: &Entry) -> VsrMessage {
+    let commit = CommitIndex::At(Op::new(4));
+    VsrMessage::Entries { log_view: View::new(1), commit, entries: vec![entry.clone()] }
+}
+
+#[test]
+fn a_backup_asks_for_a_corrupt_committed_entry_after_a_membership_change() {
+    let (mut backup, entries) = in_a_new_epoch_without_op_2(1);
+    backup.sync();
+    let asked: Vec<VsrMessage> = backup.wait().into_iter().map(|(_, message)| message).collect();
+    assert_eq!(asked, [VsrMessage::RequestEntries { from: Op::new(2), to: Op::new(4) }]);
+    backup.hear(1, committed(&entries[1])).0.expect("it is taken");
+    assert_eq!(backup.replica.missing(), None);
+}
+
+#[test]
+fn a_replica_that_lacks_a_committed_entry_does_not_lead_a_new_epoch() {
+    let (mut replica, entries) = in_a_new_epoch_without_op_2(3);
+    replica.sync();
+    assert!(!replica.replica.leads(), "it could not apply anything that it commits");
+    assert_eq!(kinds(&replica.wait())[..2], [(1, "start-view-change"), (2, "start-view-change")]);
+    replica.hear(1, committed(&entries[1])).0.expect("it is taken");
+    assert_eq!(replica.replica.missing(), None);
 }
