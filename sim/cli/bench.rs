@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use super::bench_checker;
 use super::core_share::CoreShare;
 use super::memory::peak_memory_mib;
+use super::progress::Progress;
 use crate::config::{Ahead, Asks, WorldConfig};
 use crate::run::{ALL_HELD, NOT_DETERMINISTIC, Report, Simulation};
 use crate::scenario::{nodes_up_to, quiet_config};
@@ -18,8 +19,8 @@ use crate::time::{SECOND, WorldTime};
 pub(super) struct BenchArgs {
     #[command(subcommand)]
     what: Option<What>,
-    /// Simulated seconds.
-    #[arg(long, default_value = "600", value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
+    /// Simulated seconds. The other measurements shrink with it: try 10 for a quick look.
+    #[arg(long, default_value_t = SECONDS_DEFAULT, value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     seconds: u64,
 }
 
@@ -32,26 +33,33 @@ enum What {
 /// Runs and prints the figures; the exit status.
 pub(super) fn run(args: &BenchArgs, json: bool) -> Result<u8, String> {
     match &args.what {
-        Some(What::Checker(args)) => bench_checker::run(args, json),
-        None => Ok(run_simulator(args.seconds, json)),
+        Some(What::Checker(checker)) => {
+            if args.seconds != SECONDS_DEFAULT {
+                eprintln!("warning: --seconds has no effect on `bench checker`; --histories sets its size");
+            }
+            bench_checker::run(checker, json)
+        }
+        None => run_simulator(args.seconds, json),
     }
 }
 
-fn run_simulator(seconds: u64, json: bool) -> u8 {
+fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
     let config = bench_config(seconds);
     let simulation = simulation();
-    let report = simulation.run(config.clone(), None);
-    let forks = forks_a_second(&config);
+    let report = simulation.run(config, None);
+    // A fork draws the faults of the rest of the run, which takes a run of some length.
+    let forks = forks_a_second(&bench_config(seconds.max(2 * FORK_AT_SECONDS)))?;
     let Report { steps, simulated, tally, wall, .. } = &report;
     let wall = wall.as_secs_f64().max(1e-9);
     let (steps_rate, time_rate) = (*steps as f64 / wall, simulated.as_secs_f64() / wall);
     let requests = tally.committed as f64 / simulated.as_secs_f64();
     let memory = peak_memory_mib();
-    let (quiet, seeds) = match shares(&simulation) {
+    let share_seeds = scaled(SHARE_SEEDS_MAX, seconds);
+    let (quiet, seeds) = match shares(&simulation, seconds, share_seeds) {
         Ok(shares) => shares,
         Err(what) => {
             eprintln!("FAILED: {what}");
-            return NOT_DETERMINISTIC;
+            return Ok(NOT_DETERMINISTIC);
         }
     };
     if json {
@@ -67,6 +75,7 @@ fn run_simulator(seconds: u64, json: bool) -> u8 {
                 "peak_memory_mib": memory,
                 "core_share": quiet.fraction(),
                 "core_share_of_seeds": seeds.fraction(),
+                "share_seeds": share_seeds,
                 "exit": report.exit_code(),
             })
         );
@@ -77,7 +86,7 @@ fn run_simulator(seconds: u64, json: bool) -> u8 {
         println!("{steps} steps, {requests:.0} requests a simulated second, all oracles on");
         let percent = |share: CoreShare| 100.0 * share.fraction();
         println!(
-            "the nodes themselves take {:.0}% of the time here, {:.0}% in seeds 1 to {SHARE_SEEDS} of a swarm; the rest is the \
+            "the nodes themselves take {:.0}% of the time here, {:.0}% in seeds 1 to {share_seeds} of a swarm; the rest is the \
              simulator's",
             percent(quiet),
             percent(seeds),
@@ -89,18 +98,33 @@ fn run_simulator(seconds: u64, json: bool) -> u8 {
     }
     if let Some(cause) = &report.cause {
         eprintln!("FAILED: {cause}");
-        return report.exit_code();
+        return Ok(report.exit_code());
     }
-    ALL_HELD
+    Ok(ALL_HELD)
+}
+
+/// Scales a count of the default bench down to a bench of `seconds`, so that a short bench is short.
+fn scaled(count: u64, seconds: u64) -> u64 {
+    (count * seconds / SECONDS_DEFAULT).clamp(1, count)
 }
 
 /// The core's share of the time: of the bench itself, and of a swarm's seeds.
-fn shares(simulation: &Simulation<Standard, StandardWorkload>) -> Result<(CoreShare, CoreShare), String> {
+fn shares(
+    simulation: &Simulation<Standard, StandardWorkload>,
+    seconds: u64,
+    last_seed: u64,
+) -> Result<(CoreShare, CoreShare), String> {
     let (mut quiet, mut seeds) = (CoreShare::default(), CoreShare::default());
-    quiet.add(&bench_config(SHARE_SECONDS))?;
-    for seed in 1..=SHARE_SEEDS {
-        seeds.add(&simulation.config_of_seed(seed))?;
-    }
+    let rounds = scaled(SHARE_ROUNDS_MAX, seconds);
+    quiet.add(&bench_config(seconds.min(SHARE_SECONDS_MAX)), rounds)?;
+    let mut progress = Progress::new("seeds", Some(last_seed));
+    let measured = (1..=last_seed).try_for_each(|seed| {
+        seeds.add(&simulation.config_of_seed(seed), rounds).map_err(|what| format!("seed {seed}: {what}"))?;
+        progress.advance("measuring the nodes' share of the time".to_owned());
+        Ok::<(), String>(())
+    });
+    progress.finish();
+    measured?;
     Ok((quiet, seeds))
 }
 
@@ -114,9 +138,9 @@ fn bench_config(seconds: u64) -> WorldConfig {
 }
 
 /// How often a world in the middle of its run can be cloned and sent another way.
-fn forks_a_second(config: &WorldConfig) -> f64 {
-    let Ok(mut world) = simulation().world(config.clone(), false) else { return 0.0 };
-    world.run_until(WorldTime::from_nanos(10 * SECOND));
+fn forks_a_second(config: &WorldConfig) -> Result<f64, String> {
+    let mut world = simulation().world(config.clone(), false).map_err(|error| error.to_string())?;
+    world.run_until(WorldTime::from_nanos(FORK_AT_SECONDS * SECOND));
     let began = Instant::now();
     let mut steps = 0;
     for branch in 1..=FORKS {
@@ -126,9 +150,22 @@ fn forks_a_second(config: &WorldConfig) -> f64 {
         steps += fork.steps();
     }
     assert!(steps >= world.steps(), "a fork goes on from where it was made");
-    f64::from(FORKS) / began.elapsed().as_secs_f64()
+    Ok(f64::from(FORKS) / began.elapsed().as_secs_f64())
 }
 
 const FORKS: u32 = 1000;
-const SHARE_SECONDS: u64 = 60;
-const SHARE_SEEDS: u64 = 20;
+const FORK_AT_SECONDS: u64 = 10;
+const SECONDS_DEFAULT: u64 = 600;
+const SHARE_SECONDS_MAX: u64 = 60;
+const SHARE_SEEDS_MAX: u64 = 20;
+const SHARE_ROUNDS_MAX: u64 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::scaled;
+
+    #[test]
+    fn a_short_bench_measures_fewer_seeds_and_a_long_one_no_more_than_the_default() {
+        assert_eq!([1, 60, 600, 86_400].map(|seconds| scaled(20, seconds)), [1, 2, 20, 20]);
+    }
+}

@@ -14,6 +14,7 @@ use chronon_core::types::{NodeId, Now};
 use crate::config::WorldConfig;
 use crate::marks::MarkCounts;
 use crate::oracle::{self, Counts, Observed, Oracle, Violation};
+use crate::panics::GUARD;
 use crate::random::{Purpose, Randomness};
 use crate::standard::{Standard, StandardWorkload};
 use crate::time::WorldTime;
@@ -33,14 +34,14 @@ impl CoreShare {
         self.core.as_secs_f64() / self.whole.as_secs_f64().max(1e-9)
     }
 
-    /// Runs `config`, and its nodes alone, in turns, and adds the least time of each: what else the machine does makes
-    /// either slower, never quicker.
+    /// Runs `config`, and its nodes alone, in turns, `rounds` times, and adds the least time of each: what else the
+    /// machine does makes either slower, never quicker.
     ///
     /// # Errors
     /// Says where the nodes alone went another way than in the world.
-    pub(super) fn add(&mut self, config: &WorldConfig) -> Result<(), String> {
+    pub(super) fn add(&mut self, config: &WorldConfig, rounds: u64) -> Result<(), String> {
         let (mut whole, mut core) = (Duration::MAX, Duration::MAX);
-        for _ in 0..ROUNDS {
+        for _ in 0..rounds {
             let mut world = world(config, oracle::all())?;
             let began = processor_time();
             world.run();
@@ -53,9 +54,6 @@ impl CoreShare {
         Ok(())
     }
 }
-
-/// How often each is measured.
-const ROUNDS: u32 = 3;
 
 /// What the nodes of a run are given.
 fn record(config: &WorldConfig) -> Result<Vec<Recorded>, String> {
@@ -84,7 +82,8 @@ fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, Str
         let Some(Step { now, given, effects: expected }) = step else {
             let entropy = randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
             let fresh = Node::with_marks(config.node(node), Standard, entropy, MarkCounts::default());
-            nodes.insert(node, fresh);
+            // The world guards its nodes too: the fragile application panics on purpose.
+            nodes.insert(node, fresh.guarded(GUARD));
             continue;
         };
         let input = match given {
@@ -203,7 +202,11 @@ impl Oracle for Recorder {
 
 #[cfg(test)]
 mod tests {
-    use super::CoreShare;
+    use chronon_core::types::Mark;
+
+    use super::{CoreShare, record, replay};
+    use crate::config::Asks;
+    use crate::scenario::{nodes_up_to, quiet_config};
     use crate::standard::simulation;
     use crate::time::SECOND;
 
@@ -214,8 +217,18 @@ mod tests {
             let mut config = simulation().config_of_seed(1);
             config.bytes_on_the_wire = in_bytes;
             config.faults_ns = config.faults_ns.min(5 * SECOND);
-            share.add(&config).expect("the nodes go the same way");
+            share.add(&config, 2).expect("the nodes go the same way");
             assert!(share.fraction() > 0.0, "{share:?}");
         }
+    }
+
+    #[test]
+    fn a_replayed_node_survives_a_panic_of_its_application() {
+        let mut config = quiet_config(&nodes_up_to(1), &["fragile"]);
+        config.asking = Asks::everything(8, &config.groups);
+        config.faults_ns = 10 * SECOND;
+        let report = simulation().run(config.clone(), None);
+        assert!(report.marks.of(Mark::RefusedHalted) > 0, "the application never panicked");
+        replay(&config, record(&config).expect("a run")).expect("the nodes go the same way");
     }
 }
