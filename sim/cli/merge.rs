@@ -15,7 +15,7 @@ use crate::swarm::{Known, News, merge};
 /// is a failure (13) when they are not the same.
 #[derive(Debug, Args)]
 pub(super) struct MergeArgs {
-    /// What `swarm --out DIR` wrote.
+    /// Directories that `swarm --out DIR` wrote. A volume's lost+found among them is skipped.
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
     /// What is known already, each with its reason: failures that do not count, and marks that no run can pass. Every

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::ranges::Ranges;
 use super::record::{Record, program};
-use super::results::{Header, Past, read};
+use super::results::{Header, Past, RESULTS, read};
 use super::summary::Summary;
 use crate::lines::ResultsError;
 use crate::run::{ALL_HELD, Cause, CauseKey};
@@ -37,6 +37,8 @@ struct Part {
 /// Reads the results in each of `dirs` and puts them together.
 ///
 /// A seed with several results counts once when they have the same trace, and is a failure when they have not.
+/// A directory named `lost+found` without readable results is skipped: `merge /results/*` names it on
+/// an ext4 volume, where only root may read it.
 ///
 /// # Errors
 /// [`ResultsError`] when one of them has no results or a line that cannot be read, or when they come from different
@@ -45,12 +47,18 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
     let mut pasts: Vec<Past> = Vec::new();
     for dir in dirs {
         let dir = dir.as_ref();
+        if is_lost_and_found(dir) {
+            continue;
+        }
         let past = read(dir)?.ok_or_else(|| ResultsError::Missing { dir: dir.to_owned() })?;
         if let Some(first) = pasts.first().filter(|first| first.header.program != past.header.program) {
             let named = |past: &Past| (past.path.clone(), past.header.program.clone());
             return Err(ResultsError::Programs { one: named(first), other: named(&past) });
         }
         pasts.push(past);
+    }
+    if let Some(dir) = dirs.first().filter(|_| pasts.is_empty()) {
+        return Err(ResultsError::Missing { dir: dir.as_ref().to_owned() });
     }
     let mut summary = Summary::default();
     let mut results: BTreeMap<u64, (&Record, &Path)> = BTreeMap::new();
@@ -85,6 +93,11 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
     let mut merged = Merged { summary, parts, covered, gaps, overlaps: Ranges::of(twice) };
     merged.summary.missing = merged.missing();
     Ok(merged)
+}
+
+/// Returns true for the directory that `mkfs` leaves at the root of a volume, unless it holds results.
+fn is_lost_and_found(dir: &Path) -> bool {
+    dir.ends_with("lost+found") && !dir.join(RESULTS).is_file()
 }
 
 /// Two runs of one seed that went different ways.

@@ -119,4 +119,4 @@ mod shard_text {
 }
 
 /// The name of the file in its folder.
-const RESULTS: &str = "results.jsonl";
+pub(super) const RESULTS: &str = "results.jsonl";

@@ -275,3 +275,18 @@ fn who_knows_a_failure_hears_of_new_ones_and_of_paths_that_nobody_took() {
     assert_eq!(news.exit_code(), 14, "no mark was reached");
     assert!(news.markdown().contains(&format!("* never reached: {}\n", Mark::TailCut.text())));
 }
+
+#[test]
+fn merge_skips_the_lost_and_found_of_a_volume_and_no_other_directory() {
+    let volume = tempfile::tempdir().expect("a folder");
+    let [shard, lost, empty] = ["0", "lost+found/", "1"].map(|name| volume.path().join(name));
+    fs::create_dir(&lost).expect("a folder");
+    fs::create_dir(&empty).expect("a folder");
+    write(&shard, &header(Some(1), None), &[record(1, "a", None)]);
+    assert_eq!(merge(&[&shard, &lost]).expect("results"), merge(&[&shard]).expect("results"));
+    assert!(matches!(merge(&[&shard, &lost, &empty]), Err(ResultsError::Missing { dir }) if dir == empty));
+    assert!(matches!(merge(&[&lost]), Err(ResultsError::Missing { .. })), "a fresh volume has no results");
+
+    write(&lost, &header(Some(2), None), &[record(2, "b", None)]);
+    assert_eq!(merge(&[&shard, &lost]).expect("results").covered.count(), 2, "results are never skipped");
+}
