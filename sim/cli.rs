@@ -132,7 +132,12 @@ struct OwnCli {
 
 /// Runs the command that the arguments name.
 pub fn main() -> ExitCode {
-    let Cli { json, command } = Cli::parse();
+    main_with(std::env::args_os())
+}
+
+/// Runs `chronon-sim` with these arguments, of which the first is the program's name.
+pub fn main_with(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let Cli { json, command } = Cli::parse_from(arguments);
     let simulation = standard::simulation();
     end(match command {
         Command::Runs(runs) => run_one(&simulation, runs, json),

@@ -23,6 +23,7 @@ mod silent;
 mod single_node;
 mod space;
 mod space_load;
+mod smoke;
 mod standstill;
 mod support;
 mod tls;

@@ -1,0 +1,242 @@
+//! The scripts for `chronon`.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+
+use super::coverage::{Elsewhere, assert_complete};
+use super::script::{Format, Program, Runner, Step, plain, refused, run, set};
+use crate::folder::{CHRONON, Folder};
+
+/// Steps against one `serve --dev` node, whose HTTP port is `{http}`. They depend on their order.
+#[rustfmt::skip]
+const WITH_A_NODE: &[Step] = &[
+    run("topic create orders", "/topic", "orders"),
+    run("topic list", "/0", "orders"),
+    run("topic describe orders", "/partitions/0", "orders"),
+    run("topic alter orders --dedup-window 1h", "/dedup_window_ms", "orders"),
+    run("topic pause orders", "/paused", "orders"),
+    run("topic resume orders", "/paused", "orders"),
+
+    run("consumers create orders billing", "/group", "billing"),
+    run("consumers list", "/0/group", "billing"),
+    run("consumers describe orders billing", "/partitions/0", "billing"),
+    run("consumers alter orders billing --max-deliver 9", "/max_deliver", "billing"),
+    run("consumers pause orders billing", "/group", "billing"),
+    run("consumers resume orders billing", "/group", "billing"),
+    run("publish orders hello --id first", "/offset", "first"),
+    run("topic lag orders billing", "/lag", "billing"),
+    run("subscribe orders --group billing --count 1", "/payload", "hello"),
+    run("event show orders first", "/state", "billing"),
+    run("event watch orders first", "/state", "billing"),
+    run("replay orders --count 1", "/payload", "hello"),
+    run("consumers seek orders billing --to end", "/partitions/0", "billing"),
+    run("consumers delete orders billing", "/group", "billing"),
+
+    run("publish orders hello --id later --in 1h", "/due", "later"),
+    run("event list orders --state scheduled", "/0/id", "later"),
+    run("schedule list orders", "/0/id", "later"),
+    run("schedule show orders later", "/payload", "hello"),
+    run("schedule reschedule orders later --in 2h", "/due", "later"),
+    run("schedule run-now orders later", "/due", "later"),
+    run("publish orders hello --id never --in 1h", "/due", "never"),
+    run("schedule cancel orders never", "/offset", "never"),
+
+    run("publish orders tick --id hourly --every 1h", "/next/0", "hourly"),
+    run("schedule recurring orders", "/0/name", "hourly"),
+    run("schedule pause orders hourly", "/paused", "hourly"),
+    run("schedule resume orders hourly", "/next/0", "hourly"),
+    run("schedule run orders hourly", "/offset", "hourly"),
+    run("schedule backfill orders hourly --from 2026-01-01T00:00:00Z --to 2026-01-01T02:00:00Z", "/published", "3"),
+    run("schedule delete orders hourly", "/name", "hourly"),
+
+    run("endpoint set orders hook http://{http}/health", "/target", "hook"),
+    run("endpoint list", "/0/name", "hook"),
+    run("endpoint remove orders hook", "/name", "hook"),
+    run("effect endpoint set orders relay http://{http}/health", "/target", "relay"),
+    run("effect endpoint list", "/0/name", "relay"),
+    run("effect endpoint remove orders relay", "/name", "relay"),
+
+    run("topic create jobs", "/topic", "jobs"),
+    run("publish jobs work --id job-1", "/offset", "job-1"),
+    run("effect claim jobs crew --within 1m --lease 1h", "/0/delivery", "job-1"),
+    run("publish jobs work --id job-2", "/offset", "job-2"),
+    CLAIM,
+    run("effect renew {delivery}", "/delivery", ""),
+    run("effect complete {delivery}", "/delivery", ""),
+    run("publish jobs work --id job-3", "/offset", "job-3"),
+    CLAIM, GIVE_UP, FIND_LETTER,
+    run("dlq list jobs crew", "/0/letter", "job-3"),
+    run("dlq show jobs crew {letter}", "/payload", "job-3"),
+    run("effect list jobs crew", "/0/state", "job-3"),
+    run("dlq redrive jobs crew", "/redriven", "1"),
+    CLAIM, GIVE_UP, FIND_LETTER,
+    run("effect retry jobs crew {letter}", "/retried", "1"),
+    CLAIM, GIVE_UP, FIND_LETTER,
+    run("effect abandon jobs crew {letter}", "/abandoned", "1"),
+    run("publish jobs work --id job-4", "/offset", "job-4"),
+    CLAIM, GIVE_UP, FIND_LETTER,
+    run("dlq discard jobs crew {letter}", "/discarded", "1"),
+
+    run("cluster backup orders.backup --topic orders", "/events", "orders.backup"),
+    run("topic delete orders --confirm orders", "/topic", "orders"),
+    run("cluster restore orders.backup", "/events", ""),
+
+    run("kv set greeting hello", "/written", ""),
+    run("kv cas greeting goodbye --expected hello", "/written", ""),
+    run("kv get greeting", "/value", "goodbye"),
+    run("bank open 1 100", "/opened", ""),
+    run("bank open 2 0", "/opened", ""),
+    run("bank transfer 1 2 30", "/transferred", ""),
+    run("bank balance 1", "/balance", "70"),
+    run("bank audit", "/total", "100"),
+
+    run("post send worker:press hello", "/letter", ""),
+    run("effect work press --exec cat --count 1", "/done", "1"),
+    set("id", "post send http://{http}/nowhere hello", "/letter"),
+    FIND_DEAD_EFFECT,
+    run("post show {id}", "/state", "404"),
+    run("effect list", "/dead/0/id", "404"),
+    run("effect show {id}", "/body", "hello"),
+    run("effect redrive {id}", "/redriven_by", ""),
+    FIND_DEAD_EFFECT,
+    run("effect discard {id}", "/discarded_by", ""),
+
+    run("status", "/0/groups/0", ""),
+    run("cluster status", "/0/members/0", ""),
+    run("cluster transfer 1 1", "/primary", "1"),
+    run("log entry --group 1 --op 1", "/hash", ""),
+    // The built-in applications have one schema only.
+    refused("group activate --group 1 --schema 2", 1, "schema 1"),
+];
+
+const CLAIM: Step = set("delivery", "effect claim jobs crew --within 1s --lease 1h", "/0/delivery");
+const GIVE_UP: Step = run("effect fail {delivery} broken --give-up", "/delivery", "");
+const FIND_LETTER: Step = set("letter", "dlq list jobs crew", "/0/letter");
+const FIND_DEAD_EFFECT: Step = set("id", "effect list", "/dead/0/id");
+
+/// Steps that need no node, or start their own. The benches are as small as they can be.
+#[rustfmt::skip]
+const WITHOUT_A_NODE: &[Step] = &[
+    plain("completions bash", "publish"),
+    run("endpoint secret", "/secret", "whsec_"),
+    run("effect endpoint secret", "/secret", "whsec_"),
+    run("format --data-dir node --cluster c1 --node 1 --voters 1", "/data_dir", "node"),
+    run("log verify node", "/sound", ""),
+    run("crash-test clean crash", "/dir", "crash"),
+    run("crash-test write crash", "/acknowledged", ""),
+    run("crash-test recover crash", "/survived", ""),
+    run("crash-test test --rounds 1 --disk sync", "/disks/0/acknowledged", "sync"),
+    run("bench snapshot --accounts 2 --transfers 1000", "/alone/p50_us", ""),
+    run("bench cluster --seconds 1 --windows 1", "/rows/0/chronon", "writes/s"),
+    run("bench publish --seconds 1 --window 1 --batch 1 --batches 1", "/rows/0/figure", ""),
+    // This bench waits for a quarter of a minute, and gives up on a busy machine.
+    run("bench timers --timers 8 --seconds 1 --rate 10 --burst 1000 --publishes 100", "/nodes", "").long(),
+    // This bench writes gigabytes, whatever its flags say.
+    run("bench journal --seconds 1 --disk sync", "/rows/0", "sync").long(),
+];
+
+/// Steps on the data directory of the node, after it has stopped.
+const AFTER_THE_NODE: &[Step] =
+    &[run("log dump dev", "/flushes/0", ""), run("log verify dev", "/groups/0", "")];
+
+/// Subcommands that need several nodes or a faulty application, or that another test runs anyway.
+const ELSEWHERE: &[Elsewhere] = &[
+    ("serve", "command_line::a_node_for_trying_things_out_needs_nothing_and_forgets_nothing"),
+    ("cluster add", "membership::nodes_join_are_replaced_and_leave"),
+    ("cluster remove", "membership::nodes_join_are_replaced_and_leave"),
+    ("cluster replace", "membership::nodes_join_are_replaced_and_leave"),
+    ("group skip", "standstill::a_group_stands_still_over_a_panic_until_its_event_is_skipped"),
+    ("bench effects", "bench::effects_are_measured_beside_plain_posts_and_all_arrive"),
+    ("bench failover", "bench::a_primary_that_falls_silent_is_followed_by_another"),
+];
+
+#[test]
+fn every_subcommand_has_a_test() {
+    let steps = [WITH_A_NODE, AFTER_THE_NODE, WITHOUT_A_NODE].concat();
+    assert_complete(&Chronon::default(), &Folder::new("smoke-help"), &steps, ELSEWHERE);
+}
+
+#[test]
+fn client_commands_answer_in_text() {
+    run_with_a_node(&Folder::new("smoke-node-text"), Format::Text);
+}
+
+#[test]
+fn client_commands_answer_in_json() {
+    run_with_a_node(&Folder::new("smoke-node-json"), Format::Json);
+}
+
+#[test]
+fn standalone_commands_answer_in_text() {
+    let folder = Folder::new("smoke-standalone-text");
+    Runner::new(&Chronon::default(), folder.path()).run(WITHOUT_A_NODE, Format::Text);
+}
+
+#[test]
+fn standalone_commands_answer_in_json() {
+    let folder = Folder::new("smoke-standalone-json");
+    Runner::new(&Chronon::default(), folder.path()).run(WITHOUT_A_NODE, Format::Json);
+}
+
+fn run_with_a_node(folder: &Folder, format: Format) {
+    let (node, addresses) = DevNode::start(folder);
+    let address = |key: &str| addresses[key].as_str().unwrap().to_owned();
+    let program = Chronon {
+        environment: vec![
+            ("CHRONON_NODES", address("requests")),
+            ("CHRONON_SERVER", format!("http://{}", address("grpc"))),
+            ("CHRONON_TIMEOUT", "60".to_owned()),
+            ("CHRONON_WAIT", "60s".to_owned()),
+        ],
+    };
+    let mut runner = Runner::new(&program, folder.path());
+    runner.define("http", address("http"));
+    runner.run(WITH_A_NODE, format);
+    drop(node);
+    runner.run(AFTER_THE_NODE, format);
+}
+
+#[derive(Default)]
+struct Chronon {
+    environment: Vec<(&'static str, String)>,
+}
+
+impl Program for Chronon {
+    fn command(&self, arguments: &[String], format: Format) -> Command {
+        let mut command = Command::new(CHRONON);
+        if format == Format::Json {
+            command.args(["-o", "json"]);
+        }
+        command.args(arguments).envs(self.environment.iter().cloned());
+        command
+    }
+}
+
+/// A `serve --dev` process, killed on drop.
+struct DevNode(Child);
+
+impl DevNode {
+    /// Starts the node on free ports, and returns it with the addresses that it prints.
+    fn start(folder: &Folder) -> (Self, Value) {
+        let mut command = Command::new(CHRONON);
+        command.args(["-o", "json", "serve", "--dev", "--data-dir"]).arg(folder.path().join("dev"));
+        for flag in ["--requests", "--http", "--grpc"] {
+            command.args([flag, "127.0.0.1:0"]);
+        }
+        let log = std::fs::File::create(folder.path().join("dev.log")).unwrap();
+        let mut node = Self(command.stdout(Stdio::piped()).stderr(log).spawn().unwrap());
+        let mut line = String::new();
+        BufReader::new(node.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        (node, serde_json::from_str(&line).expect("the node prints its addresses; see dev.log"))
+    }
+}
+
+impl Drop for DevNode {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.kill().and_then(|()| self.0.wait()) {
+            eprintln!("cannot stop the node: {error}");
+        }
+    }
+}

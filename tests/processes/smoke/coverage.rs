@@ -1,0 +1,77 @@
+//! Compares a program's `--help` tree with the subcommands that tests run.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use super::script::{DEADLINE, Format, Program, Runner, Step};
+use crate::folder::Folder;
+
+/// A subcommand that another test runs, and that test as `module::function` in this test binary.
+pub type Elsewhere = (&'static str, &'static str);
+
+/// Panics unless every subcommand has a step or a named test, and all of those name a subcommand.
+pub fn assert_complete(program: &dyn Program, folder: &Folder, steps: &[Step], elsewhere: &[Elsewhere]) {
+    let mut commands = BTreeSet::new();
+    walk(&Runner::new(program, folder.path()), "", &mut commands);
+    elsewhere.iter().for_each(|(_, test)| assert_exists(test));
+    let lines = steps.iter().filter(|step| step.covers_its_command()).map(|step| step.line);
+    let mut missing = commands.clone();
+    for line in lines.chain(elsewhere.iter().map(|(command, _)| *command)) {
+        let command = command_of(line, &commands);
+        missing.remove(command.unwrap_or_else(|| panic!("`--help` lists no subcommand for `{line}`")));
+    }
+    assert!(missing.is_empty(), "add a step to tests/processes/smoke/ for each of {missing:?}");
+}
+
+/// Collects the runnable subcommands at and below `path`.
+fn walk(runner: &Runner<'_>, path: &str, commands: &mut BTreeSet<String>) {
+    let done = runner.execute(&format!("{path} --help"), Format::Text, DEADLINE);
+    assert!(done.status == Some(0) && done.stdout.contains("Usage:"), "`{path} --help`: {done:#?}");
+    let children = subcommands(&done.stdout);
+    // A usage line with `[COMMAND]` belongs to a command that also runs without a subcommand.
+    let usage = done.stdout.lines().find(|line| line.starts_with("Usage:"));
+    if children.is_empty() || usage.is_some_and(|usage| usage.contains("[COMMAND]")) {
+        commands.insert(path.to_owned());
+    }
+    for child in children {
+        walk(runner, format!("{path} {child}").trim_start(), commands);
+    }
+}
+
+/// Returns the names in the `Commands:` section of a help page, without `help`.
+fn subcommands(help: &str) -> Vec<&str> {
+    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let rows = section.take_while(|line| line.is_empty() || line.starts_with(' '));
+    // A description that wraps continues with a deeper indent.
+    let names = rows.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names.filter(|name| !["", "help"].contains(name)).collect()
+}
+
+/// Returns the longest of `commands` that `line` starts with.
+fn command_of<'a>(line: &str, commands: &'a BTreeSet<String>) -> Option<&'a str> {
+    let is_prefix = |command: &&String| format!("{line} ").starts_with(&format!("{command} "));
+    commands.iter().filter(is_prefix).max_by_key(|command| command.len()).map(String::as_str)
+}
+
+fn assert_exists(test: &str) {
+    let (module, function) = test.split_once("::").unwrap();
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/processes/{module}.rs"));
+    let source = fs::read_to_string(path).unwrap();
+    assert!(source.contains(&format!("#[test]\nfn {function}(")), "there is no test {test}");
+}
+
+#[test]
+fn wrapped_descriptions_and_options_are_not_subcommands() {
+    let help = "Usage: x <COMMAND>\n\nCommands:\n  one   First\n        line\n  two\n  help  Help\n\n\
+                Options:\n  -h  Help\n";
+    assert_eq!(subcommands(help), ["one", "two"]);
+}
+
+#[test]
+fn a_step_covers_only_the_longest_command_that_it_starts_with() {
+    let commands = BTreeSet::from(["bench", "bench checker", "run"].map(str::to_owned));
+    assert_eq!(command_of("bench checker --row 0", &commands), Some("bench checker"));
+    assert_eq!(command_of("bench --seconds 1", &commands), Some("bench"));
+    assert_eq!(command_of("run-now x", &commands), None);
+}
