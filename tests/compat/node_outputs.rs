@@ -1,0 +1,241 @@
+//! A tour of a real cluster, which notes JSON keys, metrics, HTTP routes and gRPC services.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use chronon::cli::local_cluster::{CLUSTER, LocalCluster};
+use chronon::client;
+use serde_json::Value;
+
+use crate::folder::Folder;
+use crate::interfaces::Lines;
+use crate::outputs::Shapes;
+use crate::programs::{Client, PATIENCE, Programs, stderr, text, wait_until};
+use crate::protobuf;
+
+struct Tour<'a> {
+    client: Client<'a>,
+    shapes: Shapes,
+}
+
+/// Returns the lines of each file. Gauges are sampled late, so it waits for `expected_metrics`.
+pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'static str, Lines); 4] {
+    let folder = Folder::new("compat-tour");
+    let mut cluster = LocalCluster::at(&programs.chronon, folder.path(), 3).unwrap().founded_with(1);
+    let mut shapes = Shapes::default();
+    for (node, join) in [(1, ""), (2, "--join"), (3, "--join")] {
+        let flags = format!("--data-dir=node-{node} --cluster={CLUSTER} --node={node} --voters=1 {join}");
+        let format = format!("chronon -o json format --archive=1024:100 {flags}");
+        shapes.note("format", &programs.run(&format, &folder));
+    }
+    cluster.start(0).unwrap();
+    let requests = cluster.addresses()[0];
+    wait_until("the node is ready", || client::status(requests, PATIENCE).is_ok_and(|report| report.ready));
+    let mut tour = Tour { client: Client::new(programs, &folder, &cluster), shapes };
+    let http = cluster.http_address(0);
+
+    tour.applications(&folder);
+    tour.events();
+    tour.deliveries();
+    tour.schedules();
+    tour.endpoints(http);
+    let metrics = metrics(http, expected_metrics);
+    let routes = ROUTES.iter().map(|route| format!("{route} {}", request(http, route).0)).collect();
+    tour.status(http);
+    tour.removals();
+    let services = protobuf::observe(cluster.grpc_address(0));
+
+    cluster.start_all().unwrap();
+    tour.client = Client::new(programs, &folder, &cluster);
+    tour.membership(&cluster);
+    cluster.kill(0);
+    tour.ask("log verify", "node-1");
+    tour.ask("log dump", "node-1");
+    [("json", tour.shapes.0), ("metrics", metrics), ("routes", routes), ("protobuf", services)]
+}
+
+impl Tour<'_> {
+    fn ask(&mut self, command: &str, arguments: &str) -> Value {
+        let output = self.client.output(&format!("{command} {arguments}"));
+        assert!(output.status.success(), "chronon {command} {arguments}: {}", stderr(&output));
+        self.shapes.note(command, &output)
+    }
+
+    fn applications(&mut self, folder: &Folder) {
+        self.ask("kv set", "key a");
+        self.ask("kv cas", "key b --expected=a");
+        self.ask("kv get", "key");
+        self.shapes.note("kv cas that fails", &self.client.output("kv cas key c --expected=a"));
+        self.shapes.note("kv get without a key", &self.client.output("kv get"));
+        self.ask("bank open", "1 10");
+        self.ask("bank open", "2 10");
+        self.ask("bank transfer", "1 2 3");
+        self.ask("bank balance", "1");
+        self.ask("bank audit", "");
+        self.ask("log entry", "--group=1 --op=2");
+
+        let mut letters = Vec::new();
+        for _ in 0..2 {
+            letters.push(text(&self.ask("post send", "worker:queue body --attempts=1")["letter"]).to_owned());
+            self.ask("effect work", "queue --count=1 --exec=false");
+        }
+        self.ask("post show", &letters[0]);
+        self.ask("effect list", "");
+        self.ask("effect show", &letters[0]);
+        self.ask("effect redrive", &letters[0]);
+        self.ask("effect discard", &letters[1]);
+        self.ask("effect work", "queue --count=1 --exec=env>worker.env");
+        self.ask("post show", &letters[0]);
+        let environment = fs::read_to_string(folder.path().join("worker.env")).unwrap();
+        let names = environment.lines().filter_map(|line| line.split('=').next());
+        let lines =
+            names.filter(|name| name.starts_with("CHRONON_")).map(|name| format!("effect work: ${name}"));
+        self.shapes.0.extend(lines);
+    }
+
+    fn events(&mut self) {
+        self.ask("topic create", "orders --partitions=1");
+        self.ask("topic alter", "orders --kept=100");
+        self.ask("topic pause", "orders");
+        self.ask("topic resume", "orders");
+        self.ask("consumers create", "orders billing");
+        self.ask("consumers alter", "orders billing --max-deliver=9");
+        self.ask("consumers pause", "orders billing");
+        self.ask("consumers resume", "orders billing");
+        self.ask("publish", "orders text --id=first");
+        self.ask("publish", "orders text --id=first");
+        self.ask("subscribe", "orders --group=billing --count=1");
+        self.ask("event watch", "orders first");
+        self.ask("event show", "orders first");
+        self.ask("event list", "orders --state=processed --group=billing");
+        self.ask("replay", "orders");
+        self.ask("consumers seek", "orders billing --to=beginning");
+        self.ask("consumers describe", "orders billing");
+        self.ask("consumers list", "");
+        self.ask("topic lag", "orders billing");
+        self.ask("topic describe", "orders");
+        self.ask("topic list", "");
+    }
+
+    fn deliveries(&mut self) {
+        self.ask("topic create", "jobs --partitions=1");
+        self.ask("consumers create", "jobs workers --ack-timeout=1h");
+        for number in 0..5 {
+            self.ask("publish", "jobs text");
+            let claimed = self.ask("effect claim", "jobs workers --within=1m");
+            let delivery = text(&claimed[0]["delivery"]);
+            self.ask("effect renew", delivery);
+            if number == 0 {
+                self.ask("effect complete", delivery);
+            } else {
+                self.ask("effect fail", &format!("{delivery} broken --give-up"));
+            }
+        }
+        self.ask("effect list", "jobs workers");
+        let dead = self.ask("dlq list", "jobs workers");
+        let letter = |index: usize| format!("jobs workers {}", text(&dead[index]["letter"]));
+        self.ask("dlq show", &letter(0));
+        self.ask("dlq redrive --dry-run", "jobs workers");
+        self.ask("dlq redrive", &letter(0));
+        self.ask("dlq discard", &letter(1));
+        self.ask("effect retry", &letter(2));
+        self.ask("effect abandon", &letter(3));
+    }
+
+    fn schedules(&mut self) {
+        self.ask("publish", "orders text --id=later --in=1h");
+        self.ask("publish", "orders text --id=never --in=1h");
+        self.ask("schedule list", "orders");
+        self.ask("schedule show", "orders later");
+        self.ask("schedule reschedule", "orders later --in=2h");
+        self.ask("schedule run-now", "orders later");
+        self.ask("schedule cancel", "orders never");
+        self.ask("publish --every=1h", "orders text --id=hourly");
+        self.ask("schedule recurring", "orders");
+        self.ask("schedule pause", "orders hourly");
+        self.ask("schedule resume", "orders hourly");
+        self.ask("schedule run", "orders hourly");
+        self.ask("schedule backfill", "orders hourly --from=2025-01-01T00:00:00Z --to=2025-01-01T02:00:00Z");
+        self.ask("schedule delete", "orders hourly");
+    }
+
+    fn endpoints(&mut self, http: SocketAddr) {
+        self.ask("topic create", "hooks --partitions=1");
+        self.ask("endpoint set", &format!("hooks own http://{http}/health"));
+        self.ask("publish", "hooks text --id=posted");
+        let client = &self.client;
+        wait_until("the event is posted", || client.ask("event show hooks posted")["state"] == "PROCESSED");
+        wait_until("the breaker is known", || client.ask("endpoint list")[0]["breaker"].is_object());
+        wait_until("the status has the endpoint", || client.ask("status")[0]["endpoints"][0].is_object());
+        self.ask("endpoint list", "");
+        self.ask("effect endpoint list", "");
+    }
+
+    fn status(&mut self, http: SocketAddr) {
+        self.ask("status", "");
+        self.ask("cluster status", "");
+        self.shapes
+            .note_keys("GET /status: ", &serde_json::from_str(&request(http, "GET /status").1).unwrap());
+    }
+
+    fn removals(&mut self) {
+        self.ask("endpoint remove", "hooks own");
+        self.ask("cluster backup", "backup --topic=orders");
+        self.ask("consumers delete", "orders billing --force");
+        self.ask("topic delete", "orders --confirm=orders");
+        self.ask("cluster restore", "backup");
+    }
+
+    fn membership(&mut self, cluster: &LocalCluster) {
+        self.ask("cluster add", &format!("2 --address={}", cluster.peer_address(1)));
+        self.ask("cluster transfer", "1 2");
+        self.status(cluster.http_address(0));
+        self.ask("cluster replace", &format!("2 --by=3 --address={}", cluster.peer_address(2)));
+        self.ask("cluster remove", "3");
+    }
+}
+
+/// Scrapes until everything expected was seen. A recording scrapes for a fixed time instead.
+fn metrics(http: SocketAddr, expected: Option<&Lines>) -> Lines {
+    let (start, mut seen) = (Instant::now(), Lines::new());
+    let limit = if expected.is_some() { PATIENCE } else { Duration::from_secs(20) };
+    loop {
+        seen.extend(request(http, "GET /metrics").1.lines().flat_map(series));
+        if expected.is_some_and(|expected| expected.is_subset(&seen)) || start.elapsed() > limit {
+            return seen;
+        }
+        thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// Returns the type of a metric, or the labels of a series with the values that are fixed words.
+fn series(line: &str) -> Vec<String> {
+    if let Some(comment) = line.strip_prefix("# ") {
+        return comment.strip_prefix("TYPE ").map(str::to_owned).into_iter().collect();
+    }
+    let Some((name, rest)) = line.split_once('{') else { return Vec::new() };
+    let labels = rest.split('}').next().unwrap().split(',').filter_map(|label| label.split_once('='));
+    let noted = |(key, value): (&str, &str)| match key {
+        "reason" | "result" | "status" | "what" => format!("{name}{{{key}={value}}}"),
+        _ => format!("{name}{{{key}}}"),
+    };
+    labels.map(noted).collect()
+}
+
+/// Sends `"METHOD PATH"`, and returns the status code and the body.
+fn request(address: SocketAddr, route: &str) -> (String, String) {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(format!("{route} HTTP/1.0\r\ncontent-length: 0\r\n\r\n").as_bytes()).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head.split(' ').nth(1).unwrap().to_owned(), body.to_owned())
+}
+
+/// A server does not list its routes: add the new ones before recording a release.
+const ROUTES: [&str; 6] =
+    ["GET /health", "POST /health", "GET /livez", "GET /readyz", "GET /status", "GET /metrics"];
