@@ -6,6 +6,8 @@ RUN cargo build --release --locked --workspace --bins
 
 FROM debian:bookworm-slim
 COPY --from=build /chronon/target/release/chronon /chronon/target/release/chronon-sim /usr/local/bin/
-# Nodes run as this user; a volume that is mounted there becomes his.
-RUN useradd --system chronon && install -d -m 700 -o chronon -g chronon /var/lib/chronon
+# The ids are fixed because volumes and swarm.yaml refer to them. A new named volume inherits the directory's owner.
+RUN groupadd --system --gid 999 chronon && useradd --system --uid 999 --gid 999 chronon \
+    && install -d -m 700 -o chronon -g chronon /var/lib/chronon
+USER chronon
 ENTRYPOINT ["chronon"]

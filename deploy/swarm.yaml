@@ -7,6 +7,7 @@
 #
 # The image is built by deploy/Dockerfile and loaded into the nodes, or pushed to a registry whose name then stands here.
 # Seeds are told apart by their number modulo the number of pods: a pod that is started again goes on where it was.
+# The pods run as the user `chronon` (999). A volume that ignores fsGroup, such as NFS, must let it write.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -29,17 +30,19 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      securityContext: {runAsUser: 999, runAsGroup: 999, fsGroup: 999}
       containers:
         - name: swarm
           image: chronon:local
           command: [sh, -c]
-          # Seeds that fail are results: they are judged when all are together. Wrong usage (2) is none.
+          # Verdicts (10 to 15) are results, which the merge judges. Any other failure, such as a kill
+          # (137), leaves seeds undone: the pod fails, and the next one of its index resumes.
           args:
             - |
               status=0
               chronon-sim swarm --start "$START" --seeds "$SEEDS" --shard "$((JOB_COMPLETION_INDEX + 1))/16" \
                 --out "/results/$JOB_COMPLETION_INDEX" --resume || status=$?
-              test "$status" -ne 2
+              case "$status" in 0 | 1[0-5]) ;; *) exit "$status" ;; esac
           env:
             - {name: START, value: "1"}
             - {name: SEEDS, value: "1000000"}
@@ -61,10 +64,11 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      securityContext: {runAsUser: 999, runAsGroup: 999, fsGroup: 999}
       containers:
         - name: merge
           image: chronon:local
-          command: [sh, -c, "chronon-sim merge /results/*"]
+          command: [sh, -c, "chronon-sim merge /results/[0-9]*"]
           volumeMounts:
             - {name: results, mountPath: /results}
       volumes:
