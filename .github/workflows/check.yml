@@ -32,3 +32,6 @@ jobs:
             target
           key: check-${{ runner.os }}-${{ hashFiles('Cargo.toml', 'Cargo.lock') }}
       - run: ./check
+        env:
+          # Jobs do not run as root, and real faults need it.
+          CHRONON_SUDO: "1"

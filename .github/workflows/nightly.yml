@@ -1,4 +1,5 @@
-# Every night: seeds that nobody has run before, on eight machines, put together on the page of the run; and every planted bug.
+# Every night: seeds that nobody has run before, on eight machines, put together on the page of the run; every planted bug;
+# and the long checks.
 name: nightly
 
 on:
@@ -17,6 +18,31 @@ env:
   SHARDS: 8
 
 jobs:
+  full-check:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The last release is built from the history.
+          fetch-depth: 0
+      - name: Rust, as Cargo.toml names it
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal --component rustfmt --component clippy
+          rustup default "$version"
+      - name: Tools that ./check installs
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cargo/bin/cargo-nextest
+            ~/.cargo/bin/cargo-semver-checks
+          key: full-check-${{ runner.os }}-${{ hashFiles('Cargo.toml', 'check') }}
+      - run: ./check --full
+        env:
+          # Jobs do not run as root, and real faults need it.
+          CHRONON_SUDO: "1"
+
   # Results of one build alone can be put together, so it is built once.
   build:
     runs-on: ubuntu-latest
@@ -52,13 +78,13 @@ jobs:
         with:
           name: chronon-sim
       - name: Seeds
-        # What failed is judged once all shards are together. Wrong usage is no result.
+        # Verdicts (10 to 15) are judged once all shards are together. Any other failure, such as a kill, is no result.
         run: |
           chmod +x chronon-sim
           status=0
           ./chronon-sim swarm --start "${{ needs.build.outputs.start }}" --for "${{ inputs.span || '2h' }}" \
             --shard "${{ matrix.shard }}/$SHARDS" --out results || status=$?
-          test "$status" -ne 2
+          case "$status" in 0 | 1[0-5]) ;; *) exit "$status" ;; esac
       - uses: actions/upload-artifact@v4
         with:
           name: results-${{ matrix.shard }}
