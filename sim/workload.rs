@@ -32,6 +32,8 @@
 //! ```
 
 mod events;
+pub(crate) mod extended;
+mod fates;
 mod member;
 
 use std::collections::BTreeMap;
@@ -52,7 +54,7 @@ use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
 use crate::config::{LONG_COMMAND_BYTES, WorldConfig};
 use crate::random::Draw;
 use crate::sink::REFUSES;
-use events::EventClients;
+use fates::FateClients;
 
 /// What clients ask of the application `A`.
 pub trait Workload<A: ChrApplication>: Clone {
@@ -159,7 +161,7 @@ pub struct BuiltinWorkload {
     heard: BTreeMap<(GroupId, Blob), Option<Blob>>,
     /// Letters that were accepted.
     letters: BTreeMap<GroupId, Vec<SideEffectId>>,
-    events: EventClients,
+    events: FateClients,
     /// Whether commands may be so long that a journal does not copy them.
     has_long_values: bool,
 }
@@ -170,7 +172,7 @@ impl Workload<Builtin> for BuiltinWorkload {
     }
 
     fn begin(&mut self, config: &WorldConfig) {
-        self.events.begin(config.events);
+        self.events.begin(config);
         self.has_long_values = config.limits.command_bytes_max >= LONG_COMMAND_BYTES;
     }
 
@@ -178,7 +180,7 @@ impl Workload<Builtin> for BuiltinWorkload {
         let body = match group.kind.as_str() {
             "bank" => codec::encode(&bank_command(asking, draw)),
             "catalog" => codec::encode(&catalog_command(draw)),
-            "events" => codec::encode(&self.events.command(group.group, asking, draw)),
+            "events" => self.events.command(group.group, asking, draw),
             "post" => codec::encode(&letter(asking, draw)),
             _ => codec::encode(&self.register_command(group.group, asking, draw)),
         };
@@ -190,7 +192,7 @@ impl Workload<Builtin> for BuiltinWorkload {
             "bank" => BuiltinQuery::Balance { account: draw.between(1, ACCOUNTS) },
             "catalog" if draw.coin() => BuiltinQuery::Catalog(CatalogQuery::TopicsAfter(topic(draw))),
             "catalog" => BuiltinQuery::Catalog(CatalogQuery::Topic(topic(draw))),
-            "events" => BuiltinQuery::Events(self.events.question(group.group, draw)),
+            "events" => self.events.question(group.group, draw),
             "post" => {
                 let letters = self.letters.get(&group.group)?;
                 let letter = letters[draw.below(letters.len() as u64) as usize];
@@ -199,6 +201,10 @@ impl Workload<Builtin> for BuiltinWorkload {
             _ => BuiltinQuery::Value { key: register(draw) },
         };
         Some(Blob::from(codec::encode(&question)))
+    }
+
+    fn activates_at(&self, group: &GroupInit) -> Option<u64> {
+        self.events.activates_at().filter(|_| group.kind == "events")
     }
 
     fn queues(&self, group: &GroupInit) -> &[&'static str] {

@@ -11,6 +11,7 @@ mod consumers;
 mod fate;
 mod pauses;
 mod plans;
+mod reports;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -68,6 +69,7 @@ pub(crate) struct Compared {
     pub unbegun: u64,
     pub payloads: u64,
     pub as_of: u64,
+    pub fate_is_true: u64,
     fates: BTreeMap<EventFate, u64>,
 }
 
@@ -189,6 +191,7 @@ impl Oracle for EventFates {
             "ForwardedOnce",
             "UnbegunIsFree",
             "PayloadKept",
+            "FateIsTrue",
         ]
     }
 
@@ -213,6 +216,7 @@ impl Oracle for EventFates {
         counts.add("ForwardedOnce", compared.forwarded);
         counts.add("UnbegunIsFree", compared.unbegun);
         counts.add("PayloadKept", compared.payloads);
+        counts.add("FateIsTrue", compared.fate_is_true);
         counts.add("ReadAsOf", compared.as_of);
     }
 
@@ -245,6 +249,9 @@ impl Ledger {
             return Ok(());
         }
         self.book.entry(entry.op(), now, kind == EntryKind::Wakeup, compared);
+        if kind == EntryKind::Activation {
+            self.book.activated();
+        }
         if kind == EntryKind::Commands {
             let commands = commands(entry.payload()).map_while(Result::ok);
             for (index, (command, done)) in (0..).zip(commands.zip(executed)) {
@@ -309,7 +316,9 @@ impl Ledger {
 
     fn audit(&mut self, compared: &mut Compared) -> Result<(), Broken> {
         let executor = &self.executor;
-        self.book.audit(|question| ask(executor, question), compared)
+        self.book.audit(|question| ask(executor, question), compared)?;
+        let BuiltinState::Events(state) = executor.state() else { return Ok(()) };
+        self.book.audit_fates(|question| state.fates(question), compared)
     }
 
     /// A node lets a chunk of its archive go. This state is no older than the node's, and what is needed later is needed now.

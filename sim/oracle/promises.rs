@@ -128,6 +128,7 @@ const PROMISES: &[(&str, &str)] = &[
     ("TimeBounded", "an entry is stamped with a time that a majority of its group's clocks bears out"),
     ("TimeMonotone", "each entry is stamped later than the one before it, across views"),
     ("UnbegunIsFree", "a delivery that is given back before it has begun spends no attempt"),
+    ("FateIsTrue", "the reported status of an event and of each delivery is what happened to it"),
     ("PayloadKept", "an archive lets nothing go that an event needs which waits, is ready, or is kept"),
     ("Undisturbed", "a view is left only when a quorum of the voters wishes so"),
     ("ViewChangeStable", "a replica says the same about its log as often as it is asked in one view change"),

@@ -175,7 +175,7 @@ impl Workload<Standard> for StandardWorkload {
     }
 
     fn activates_at(&self, group: &GroupInit) -> Option<u64> {
-        is_fragile(group).then_some(self.fragile.activates_at_ns)
+        if is_fragile(group) { Some(self.fragile.activates_at_ns) } else { self.builtin.activates_at(group) }
     }
 
     fn queues(&self, group: &GroupInit) -> &[&'static str] {

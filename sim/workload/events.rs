@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use chronon_core::codec;
 use chronon_core::events::{
     Carried, DeadLetter, Disposition, Due, Ending, EventName, EventsAnswer, EventsCommand, EventsQuery,
     Expires, Forwarded, GrantPlace, GroupChange, GroupOptions, Holder, KeptFrom, MemberId, Mode, NameHash,
@@ -135,9 +134,12 @@ impl EventClients {
     ///
     /// # Errors
     /// When it does not answer the question.
-    pub(super) fn answered(&mut self, group: GroupId, body: &[u8], answer: &[u8]) -> Result<(), String> {
-        let command = codec::decode(body).map_err(|error| format!("own command: {error}"))?;
-        let answer = codec::decode(answer).map_err(|error| format!("a partition's answer: {error}"))?;
+    pub(super) fn answered(
+        &mut self,
+        group: GroupId,
+        command: EventsCommand,
+        answer: EventsAnswer,
+    ) -> Result<(), String> {
         match (command, answer) {
             (EventsCommand::Attach { member, .. }, EventsAnswer::Attached { open, .. }) => {
                 let known = self.members.entry((group, member)).or_default();
@@ -292,11 +294,9 @@ impl EventClients {
     }
 
     /// A command was refused: who is no member any more is to attach again.
-    pub(super) fn refused(&mut self, group: GroupId, body: &[u8]) {
-        if let Ok(EventsCommand::Settle { member, .. } | EventsCommand::Detach { member, .. }) =
-            codec::decode(body)
-        {
-            self.members.remove(&(group, member));
+    pub(super) fn refused(&mut self, group: GroupId, command: &EventsCommand) {
+        if let EventsCommand::Settle { member, .. } | EventsCommand::Detach { member, .. } = command {
+            self.members.remove(&(group, *member));
         }
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::events::{
-    Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, Forwarded, Holder,
-    Published, Stored,
+    Carried, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, ExtendedAnswer,
+    ExtendedCommand, FateQuery, FateView, Forwarded, Holder, Published, Stored,
 };
 use chronon_core::kernel::Outcome;
 use chronon_core::types::{Nanos, Op, Timestamp};
@@ -16,13 +16,18 @@ use super::broken::Broken;
 use super::consumers::{Consumers, Times, count};
 use super::fate::EventFate;
 use super::plans::Plans;
+use super::reports::History;
 use super::topic::{Topic, check_due, nanos};
+use crate::workload::extended::as_base;
 
 /// What is known of all topics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Book {
     topics: BTreeMap<String, Topic>,
     plans: Plans,
+    histories: BTreeMap<String, History>,
+    /// True once the log has activated schema 2.
+    tracks_fates: bool,
     /// The latest topic of a name that was closed, and whether there is another one by now.
     closed: BTreeMap<String, (u32, bool)>,
     /// Consensus time, by op.
@@ -42,6 +47,10 @@ impl Book {
         if wakes && self.now >= before.saturating_add(QUIET_NS) {
             compared.fate(EventFate::Quiet);
         }
+    }
+
+    pub(super) fn activated(&mut self) {
+        self.tracks_fates = true;
     }
 
     /// The names of all topics.
@@ -68,6 +77,12 @@ impl Book {
         outcome: &Outcome,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        if let (Some(Ok(command)), Outcome::Done(answer)) = (ExtendedCommand::read(body), outcome) {
+            let answer = codec::decode(answer.as_slice());
+            let answer = answer
+                .map_err(|error| Broken::new("FateIsTrue", format!("an answer is unreadable: {error}")))?;
+            return self.extended(index, &command, &answer, compared);
+        }
         let Ok(command) = codec::decode::<EventsCommand>(body) else { return Ok(()) };
         let answer = match outcome {
             Outcome::Done(answer) => codec::decode::<EventsAnswer>(answer.as_slice()),
@@ -81,7 +96,50 @@ impl Book {
             _ => return Ok(()),
         };
         let Ok(answer) = answer else { return Ok(()) };
+        self.executed(index, (command, answer), None, compared)
+    }
+
+    /// A command of schema 2 was executed.
+    fn extended(
+        &mut self,
+        index: u32,
+        command: &ExtendedCommand,
+        answer: &ExtendedAnswer,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        if !self.tracks_fates {
+            return Err(Broken::new("FateIsTrue", format!("schema 1 is active and executes {command:?}")));
+        }
+        for base in as_base(command.clone(), answer.clone()) {
+            self.executed(index, base, Some(command), compared)?;
+        }
+        match command {
+            ExtendedCommand::Reschedule { topic, offset, ttl_ms: Some(ttl_ms), .. } => {
+                self.topics.entry(topic.clone()).or_default().move_expiry(*offset, *ttl_ms, self.now);
+                Ok(())
+            }
+            ExtendedCommand::Cancel { topic, .. } | ExtendedCommand::Replace { topic, .. } => self
+                .histories
+                .entry(topic.clone())
+                .or_default()
+                .check_none_left((command, answer), self.now, compared),
+            _ => Ok(()),
+        }
+    }
+
+    /// A command of schema 1 was executed, or `extended` was, with the same effect.
+    fn executed(
+        &mut self,
+        index: u32,
+        (command, answer): (EventsCommand, EventsAnswer),
+        extended: Option<&ExtendedCommand>,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
         let times = self.at();
+        if let Some(topic) = topic_of(&command) {
+            let history = self.histories.entry(topic.clone()).or_default();
+            history.record((&command, &answer), extended, (times.now, self.tracks_fates));
+        }
         self.plans.told(&command, &answer, times.now, compared)?;
         match (command, answer) {
             (EventsCommand::Open { topic, config, id }, _) => {
@@ -109,6 +167,7 @@ impl Book {
                 if *closed < id {
                     (*closed, *is_open) = (id, false);
                     self.topics.remove(&topic);
+                    self.histories.remove(&topic);
                     self.plans.forget(&topic);
                     compared.fate(EventFate::TopicDeleted);
                 }
@@ -367,6 +426,40 @@ impl Book {
             return Err(Broken::new("PlannedOnce", "nothing is told of what wants a plan".to_owned()));
         };
         self.plans.audit(&unplanned, times.woken, compared)
+    }
+
+    /// Compares the reported fates with the histories.
+    pub(super) fn audit_fates(
+        &mut self,
+        ask: impl Fn(&FateQuery) -> FateView,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let histories = self.histories.iter_mut().filter(|_| self.tracks_fates);
+        let mut histories =
+            histories.filter_map(|(name, history)| Some((name, self.topics.get(name)?, history)));
+        histories
+            .try_for_each(|(name, topic, history)| history.audit((name, topic), &ask, self.now, compared))
+    }
+}
+
+/// The topic of a command that can change a fate.
+fn topic_of(command: &EventsCommand) -> Option<&String> {
+    use EventsCommand as C;
+    match command {
+        C::Publish { topic, .. }
+        | C::Occur { topic, .. }
+        | C::Forward { topic, .. }
+        | C::Restore { topic, .. }
+        | C::Cancel { topic, .. }
+        | C::Reschedule { topic, .. }
+        | C::Recur { topic, .. }
+        | C::Pause { topic, .. }
+        | C::Forget { topic, .. }
+        | C::Settle { topic, .. }
+        | C::Discard { topic, .. }
+        | C::Seek { topic, .. }
+        | C::DeleteGroup { topic, .. } => Some(topic),
+        _ => None,
     }
 }
 

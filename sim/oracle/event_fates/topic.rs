@@ -271,6 +271,13 @@ impl Topic {
         Ok(())
     }
 
+    /// Counts a rescheduled event's time to live from its new due time.
+    pub(super) fn move_expiry(&mut self, offset: u64, ttl_ms: u64, now: u64) {
+        let due = self.due.get(&offset).copied().unwrap_or_default().max(now);
+        let moved = due.div_ceil(NANOS_PER_MS).saturating_add(ttl_ms).saturating_mul(NANOS_PER_MS);
+        self.expires.entry(offset).and_modify(|expires| *expires = moved);
+    }
+
     /// An event that has expired is of no use any more, or its topic or an operator lets it go.
     fn check_expired(
         &self,

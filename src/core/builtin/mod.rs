@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use crate::bank::{Bank, BankError, BankState};
 use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Topic};
+use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::{Events, EventsError, EventsQuery, EventsState, EventsView};
+use crate::events::{Events, EventsError, EventsQuery, EventsState, EventsView, FateQuery, FateView};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema, SideEffectId};
 use crate::post::{Letter, Post, PostError, PostState};
 use crate::register::{RegisterError, RegisterState, Registers};
@@ -51,7 +52,7 @@ pub enum BuiltinQuery {
     Catalog(CatalogQuery),
     /// Partitions of the event database.
     Events(EventsQuery),
-    /// A register.
+    /// A register. A group of kind `events` reads the key as an encoded [`FateQuery`].
     Value {
         /// Which.
         key: Blob,
@@ -61,6 +62,13 @@ pub enum BuiltinQuery {
         /// Which.
         letter: SideEffectId,
     },
+}
+
+impl BuiltinQuery {
+    /// Wraps a fate query. It travels as a `Value` query because this enum cannot gain a variant.
+    pub fn fates(query: &FateQuery) -> Self {
+        Self::Value { key: Blob::from(codec::encode(query)) }
+    }
 }
 
 /// What is seen of it.
@@ -73,12 +81,20 @@ pub enum BuiltinView {
     Topics(Vec<(String, Topic)>),
     /// What is seen of a partition.
     Events(EventsView),
-    /// The register's value, if it is set.
+    /// The register's value, if it is set. A group of kind `events` answers with an encoded [`FateView`].
     Value(Option<Blob>),
     /// The letter, if it is kept.
     Letter(Option<Letter>),
     /// The group is of a kind that has no such thing.
     WrongKind,
+}
+
+impl BuiltinView {
+    /// Unwraps the answer to [`BuiltinQuery::fates`]. Returns `None` for any other answer.
+    pub fn fates(&self) -> Option<FateView> {
+        let Self::Value(Some(value)) = self else { return None };
+        codec::decode(value.as_slice()).ok()
+    }
 }
 
 /// A refusal of one of them.
@@ -106,7 +122,7 @@ pub enum BuiltinError {
 }
 
 impl ChrApplication for Builtin {
-    const SCHEMA: Schema = Schema(1);
+    const SCHEMA: Schema = Events::SCHEMA;
     type State = BuiltinState;
     type QueryRequest = BuiltinQuery;
     type QueryResponse = BuiltinView;
@@ -150,6 +166,11 @@ impl ChrApplication for Builtin {
             (BuiltinState::Events(state), BuiltinQuery::Events(query)) => {
                 BuiltinView::Events(Events.query(state, query, ctx))
             }
+            (BuiltinState::Events(state), BuiltinQuery::Value { key }) => match codec::decode(key.as_slice())
+            {
+                Ok(query) => BuiltinView::Value(Some(Blob::from(codec::encode(&state.fates(&query))))),
+                Err(_) => BuiltinView::WrongKind,
+            },
             (BuiltinState::Post(state), BuiltinQuery::Letter { letter }) => {
                 BuiltinView::Letter(Post.query(state, letter, ctx))
             }
@@ -187,6 +208,13 @@ impl ChrApplication for Builtin {
             BuiltinState::Post(state) => Ok(Post.restore(state, from, chunk)?),
             BuiltinState::Register(state) => Ok(Registers.restore(state, from, chunk)?),
             BuiltinState::Unknown => Err(BuiltinError::UnknownKind),
+        }
+    }
+
+    /// Only the events application has a second schema.
+    fn migrate(&self, state: &mut BuiltinState, from: Schema, to: Schema) {
+        if let BuiltinState::Events(state) = state {
+            Events.migrate(state, from, to);
         }
     }
 
@@ -237,6 +265,9 @@ impl ChrApplication for Builtin {
     fn has_news(&self, state: &BuiltinState, request: &BuiltinQuery) -> bool {
         match (state, request) {
             (BuiltinState::Events(state), BuiltinQuery::Events(request)) => Events.has_news(state, request),
+            (BuiltinState::Events(state), BuiltinQuery::Value { key }) => {
+                codec::decode(key.as_slice()).ok().is_none_or(|query| state.has_fate_news(&query))
+            }
             (
                 BuiltinState::Bank(_)
                 | BuiltinState::Catalog(_)

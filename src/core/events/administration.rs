@@ -131,6 +131,7 @@ impl Partition {
         let key = self.backlog.get(seq).map_or(0, |ready| ready.record.key);
         let had_settled = group.had_settled(seq, key);
         let alone = group.head.leaves == Some(Leaves::Sought);
+        self.keep_acknowledgement(number, seq);
         self.backlog.release(seq, had_settled, self.groups_that_hold(seq), alone);
         true
     }

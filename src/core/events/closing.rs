@@ -62,6 +62,7 @@ impl Partition {
     fn forget_one(&mut self, agenda: &mut Agenda) -> bool {
         if let Some((seq, ready)) = self.backlog.forget_oldest() {
             self.references.remove(ready.record.stored.op);
+            self.acknowledged_earlier.remove(seq);
             if let Some(at) = ready.expires {
                 agenda.clear(at, Alarm::Expires { topic: self.number, seq });
             }

@@ -1,6 +1,7 @@
 //! Events that are of no use from some time on. From then on none is delivered: whoever has not settled it never will.
 
 use crate::events::agenda::{Agenda, Alarm};
+use crate::events::fates::EventStatus;
 use crate::events::group::Place;
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
@@ -23,6 +24,9 @@ impl Partition {
             self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.leaves())
         {
             let dropped = if letters_too { group.drop_letter(seq) } else { None };
+            if dropped.is_some() && self.tracks_fates {
+                group.note_outcome(seq, EventStatus::Dropped);
+            }
             let expires = dropped.is_none() && !ready.expired;
             let expired =
                 expires.then(|| group.expire(Place { topic, group: *number }, seq, key, agenda)).flatten();
@@ -33,7 +37,9 @@ impl Partition {
         }
         self.backlog.expire(seq, ended);
         let has_missed_some = ended > 0 || self.groups_for(seq) == 0;
-        if has_missed_some {
+        // An event that a former group acknowledged, and that no group waits for, stays processed.
+        let was_processed = ended == 0 && self.acknowledged_earlier.contains(seq);
+        if has_missed_some && !was_processed {
             self.ids.moved(ready.record.name, ready.record.offset, Fate::Expired { seq });
         }
         self.backlog.end_settled_by(seq, self.groups_that_hold(seq));

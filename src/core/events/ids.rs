@@ -4,13 +4,17 @@
 //! A name is remembered while its event is open, and for a window of time after it was accepted. What is kept of it is 128 bits of
 //! a hash over partition key and message id.
 
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{PersistentMap, RadixMap};
 use crate::events::command::{PastEnd, PastName};
+use crate::events::error::EventsError;
+use crate::events::fates::{Duplicates, EventStatus, KeyedEvents};
 use crate::events::name::{EventName, NameHash, NameTag};
+use crate::events::schedule::Slot;
 use crate::events::topic::TopicConfig;
 use crate::types::{Nanos, Timestamp, u64_of};
 
@@ -40,11 +44,19 @@ pub enum EventState {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum Fate {
-    Scheduled { due_ms: i64 },
-    Ready { seq: u64 },
+    Scheduled {
+        due_ms: i64,
+    },
+    Ready {
+        seq: u64,
+    },
     Settled,
     Cancelled,
-    Expired { seq: u64 },
+    Expired {
+        seq: u64,
+    },
+    /// The event has left the backlog with a status other than processed. Only schema 2 writes it.
+    Unprocessed(EventStatus),
 }
 
 impl Fate {
@@ -52,20 +64,20 @@ impl Fate {
         match self {
             Self::Scheduled { .. } => EventState::Scheduled,
             Self::Ready { seq } => EventState::Ready { seq },
-            Self::Settled => EventState::Settled,
+            Self::Settled | Self::Unprocessed(_) => EventState::Settled,
             Self::Cancelled => EventState::Cancelled,
             Self::Expired { seq } => EventState::Expired { seq },
         }
     }
 
-    fn is_end(self) -> bool {
+    pub(in crate::events) fn is_end(self) -> bool {
         self.end().is_some()
     }
 
     fn end(self) -> Option<PastEnd> {
         match self {
             Self::Scheduled { .. } | Self::Ready { .. } => None,
-            Self::Settled => Some(PastEnd::Settled),
+            Self::Settled | Self::Unprocessed(_) => Some(PastEnd::Settled),
             Self::Cancelled => Some(PastEnd::Cancelled),
             Self::Expired { .. } => Some(PastEnd::Expired),
         }
@@ -86,6 +98,21 @@ impl Named {
     pub(in crate::events) fn is_over(&self, now: Timestamp, window: Nanos) -> bool {
         self.accepted_at.as_nanos().saturating_add(window.as_nanos()) <= now.as_nanos()
     }
+
+    /// Returns the event's slot in the schedule.
+    ///
+    /// # Errors
+    /// [`EventsError::NotScheduled`].
+    pub(in crate::events) fn slot(&self) -> Result<Slot, EventsError> {
+        let state = match self.fate {
+            Fate::Scheduled { due_ms } => return Ok(Slot { due_ms, offset: self.offset }),
+            Fate::Ready { .. } => "ready",
+            Fate::Settled | Fate::Unprocessed(_) => "settled",
+            Fate::Cancelled => "cancelled",
+            Fate::Expired { .. } => "expired",
+        };
+        Err(EventsError::NotScheduled(state.to_string()))
+    }
 }
 
 /// All names that are remembered.
@@ -94,6 +121,10 @@ pub(in crate::events) struct Ids {
     names: RadixMap<NameHash, Named>,
     /// Those whose events have ended, in the order in which they were accepted.
     ended: PersistentMap<u64, NameHash>,
+    /// Empty under schema 1.
+    pub(in crate::events) duplicates: Duplicates,
+    /// Empty under schema 1.
+    pub(in crate::events) keyed: KeyedEvents,
 }
 
 impl Ids {
@@ -103,6 +134,45 @@ impl Ids {
 
     pub(in crate::events) fn get(&self, name: NameHash) -> Option<&Named> {
         self.names.get(&name)
+    }
+
+    /// Returns the event at `offset`, whether it holds its name or shares it.
+    pub(in crate::events) fn event(&self, tag: NameTag, offset: u64) -> Option<&Named> {
+        let holder = self.name_of(tag, offset).and_then(|name| self.get(name));
+        holder.or_else(|| self.duplicates.get(tag, offset))
+    }
+
+    /// Returns the event that holds the name with this tag.
+    pub(in crate::events) fn holder(&self, tag: NameTag) -> Option<&Named> {
+        let (first, last) = tag.names();
+        self.names.find(&first, &last, |_, _| true).map(|(_, named)| named)
+    }
+
+    /// Returns the event of a name that was accepted last.
+    pub(in crate::events) fn newest(&self, name: NameHash) -> Option<&Named> {
+        let candidates = self.get(name).into_iter().chain(self.duplicates.of(name.tag()).next());
+        candidates.max_by_key(|named| named.offset)
+    }
+
+    /// Returns the slots of all scheduled events of a name.
+    pub(in crate::events) fn scheduled(&self, name: NameHash) -> impl Iterator<Item = Slot> {
+        let events = self.get(name).into_iter().chain(self.duplicates.scheduled(name.tag()));
+        events.filter_map(|named| named.slot().ok())
+    }
+
+    /// Returns the name that the finished event at `offset` holds.
+    pub(in crate::events) fn finished_name(&self, offset: u64) -> Option<NameHash> {
+        self.ended.get(&offset).copied()
+    }
+
+    /// Makes the duplicate at `offset` the holder of its name, and the former holder a duplicate.
+    pub(in crate::events) fn give_name_to(&mut self, name: NameHash, offset: u64) {
+        let Some(named) = self.duplicates.remove(name.tag(), offset) else { return };
+        if let Some(former) = self.names.remove(&name) {
+            self.ended.remove(&former.offset);
+            self.duplicates.put(name.tag(), former);
+        }
+        self.add(name, named);
     }
 
     /// These names are to be added, one after the other; each may push an old one out.
@@ -164,7 +234,10 @@ impl Ids {
     /// The event at `offset`, whose name has this tag, has another fate from here on. Of one that has no name, or whose name is
     /// another's by now, nothing is known.
     pub(in crate::events) fn moved(&mut self, tag: NameTag, offset: u64, fate: Fate) {
-        let Some(name) = self.name_of(tag, offset) else { return };
+        self.keyed.set_fate(offset, fate);
+        let Some(name) = self.name_of(tag, offset) else {
+            return self.duplicates.set_fate(tag, offset, fate);
+        };
         if fate.is_end() {
             self.ended.insert(offset, name);
         }
@@ -173,13 +246,18 @@ impl Ids {
         }
     }
 
-    /// The event is kept no more: it was settled by all, unless it has expired.
-    pub(in crate::events) fn kept_no_more(&mut self, tag: NameTag, offset: u64) {
-        let Some(name) = self.name_of(tag, offset) else { return };
+    /// Gives an event that leaves the backlog its last fate, unless it has expired.
+    pub(in crate::events) fn kept_no_more(&mut self, tag: NameTag, offset: u64, fate: Fate) {
+        let Some(name) = self.name_of(tag, offset) else {
+            if self.duplicates.get(tag, offset).is_some_and(|named| !named.fate.is_end()) {
+                self.duplicates.set_fate(tag, offset, fate);
+            }
+            return;
+        };
         if let Some(named) = self.names.get_mut(&name)
             && matches!(named.fate, Fate::Ready { .. })
         {
-            named.fate = Fate::Settled;
+            named.fate = fate;
             self.ended.insert(offset, name);
         }
     }
@@ -217,7 +295,10 @@ impl Ids {
     /// Forgets a name, of a topic that is no more; whether there was one.
     pub(in crate::events) fn forget_any(&mut self) -> bool {
         let ended = self.ended.pop_first();
-        self.names.pop_first().is_some() || ended.is_some()
+        self.names.pop_first().is_some()
+            || ended.is_some()
+            || self.duplicates.forget_any()
+            || self.keyed.forget_any()
     }
 
     /// Makes room for one more name; whether there is some.

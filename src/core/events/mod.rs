@@ -29,6 +29,7 @@ mod closing;
 mod command;
 mod error;
 mod expiry;
+mod fates;
 mod forwarding;
 mod group;
 mod ids;
@@ -81,6 +82,10 @@ pub use command::{
     Settlement, Source, Start, Stored,
 };
 pub use error::{EventsError, Refusal, check_name};
+pub use fates::{
+    EventStatus, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, NamedEvents,
+    Statuses,
+};
 use group::Moment;
 pub use ids::EventState;
 use ids::FORESEEN_MAX;
@@ -111,10 +116,12 @@ pub struct EventsState {
     /// Topics that were closed, by number, and when. The latest of them: whoever has not heard of it by then opens none again.
     closed: BTreeMap<u32, Op>,
     agenda: Agenda,
+    /// True once schema 2 is active.
+    tracks_fates: bool,
 }
 
 impl ChrApplication for Events {
-    const SCHEMA: Schema = Schema(1);
+    const SCHEMA: Schema = FATES_SCHEMA;
     type State = EventsState;
     type QueryRequest = EventsQuery;
     type QueryResponse = EventsView;
@@ -133,6 +140,11 @@ impl ChrApplication for Events {
         let moment = Moment { now: ctx.timestamp(), op: ctx.op() };
         match event {
             Event::Command(body) => {
+                if let Some(read) = ExtendedCommand::read(body) {
+                    let command = read.map_err(|_| EventsError::Malformed)?;
+                    let answer = state.execute_extended(command, ctx.index(), moment)?;
+                    return Ok(Bytes::from(codec::encode(&answer)));
+                }
                 let answer = if let Some(read) = PublishInPlace::read(body) {
                     let PublishInPlace { topic, events } = read.map_err(|_| EventsError::Malformed)?;
                     state.publish(topic, &events, ctx.index(), moment)?
@@ -166,8 +178,17 @@ impl ChrApplication for Events {
         snapshot::read(state, chunk)
     }
 
+    fn migrate(&self, state: &mut EventsState, from: Schema, to: Schema) {
+        if from < FATES_SCHEMA && to >= FATES_SCHEMA {
+            state.track_fates();
+        }
+    }
+
     /// Consumers get on with what was published, and whoever has to make room can.
     fn relieves(&self, _state: &EventsState, command: &[u8]) -> bool {
+        if let Some(read) = ExtendedCommand::read(command) {
+            return read.is_ok_and(|command| command.frees_space());
+        }
         matches!(
             codec::decode(command),
             Ok(EventsCommand::Cancel { .. }
@@ -227,7 +248,10 @@ impl EventsState {
                 partition.grant(None, moment, agenda);
                 Ok(EventsAnswer::Forwarded(results))
             }
-            EventsCommand::Restore { topic, events } => self.restore(&topic, &events, index, moment),
+            EventsCommand::Restore { topic, events } => {
+                let events: Vec<_> = events.into_iter().map(|event| (event, Vec::new())).collect();
+                self.restore(&topic, &events, index, moment)
+            }
             EventsCommand::Remember { topic, names } => {
                 check_range("names", u64_of(names.len()), 1, BATCH_MAX)?;
                 let (partition, _) = self.partition(&topic)?;
@@ -306,6 +330,7 @@ impl EventsState {
                 Ok(EventsAnswer::Claimed { options: made_with.unwrap_or(options), granted })
             }
             EventsCommand::Settle { topic, group, member, settlements, after } => {
+                let settlements = settlements.into_iter().map(|settlement| (settlement, false)).collect();
                 self.settle((&topic, &group), member, settlements, after, moment)
             }
             EventsCommand::Detach { topic, group, member, begun } => {
@@ -394,7 +419,7 @@ impl EventsState {
         }
         let number = self.partitions.last().map_or(1, |(last, _)| last + 1);
         self.numbers.insert(topic.clone(), number);
-        self.partitions.insert(number, Partition::new(number, (topic, id), config));
+        self.partitions.insert(number, Partition::new(number, (topic, id), config, self.tracks_fates));
         Ok(EventsAnswer::Opened)
     }
 
@@ -441,19 +466,19 @@ impl EventsState {
     fn restore(
         &mut self,
         topic: &str,
-        events: &[RestoredEvent],
+        events: &[(RestoredEvent, Vec<EventStatus>)],
         index: u32,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
         check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
-        for ending in events.iter().flat_map(|restored| &restored.endings) {
+        for ending in events.iter().flat_map(|(restored, _)| &restored.endings) {
             partition.group_named(&ending.group)?;
         }
         let mut results = Vec::with_capacity(events.len());
-        for (item, restored) in (0..).zip(events) {
+        for (item, (restored, statuses)) in (0..).zip(events) {
             let stored = Stored { op: moment.op, index, item };
-            results.push(partition.restore(restored, stored, moment, agenda)?);
+            results.push(partition.restore((restored, statuses), stored, moment, agenda)?);
         }
         partition.grant(None, moment, agenda);
         Ok(EventsAnswer::Published(results))
@@ -463,7 +488,7 @@ impl EventsState {
         &mut self,
         (topic, group): (&str, &str),
         member: MemberId,
-        settlements: Vec<Settlement>,
+        settlements: Vec<(Settlement, bool)>,
         after: Option<GrantPlace>,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
@@ -475,11 +500,16 @@ impl EventsState {
             group.renew(place, member, moment, agenda)?;
         }
         let mut results = Vec::with_capacity(settlements.len());
-        for settlement in settlements {
+        for (settlement, is_filtered) in settlements {
             let Some(group) = partition.groups.get_mut(&number) else { break };
             results.push(match group.settle(place, member, settlement, moment, agenda) {
                 Ok(ended) => {
-                    ended.iter().for_each(|ended| partition.settled(ended));
+                    if let Some(ended) = ended {
+                        if is_filtered {
+                            partition.note_outcome(number, ended.seq(), EventStatus::Filtered);
+                        }
+                        partition.settled(&ended);
+                    }
                     Settled::Done
                 }
                 Err(why) => Settled::Stale { why },

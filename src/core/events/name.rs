@@ -22,7 +22,7 @@ pub struct EventName {
 pub struct NameHash(u128);
 
 /// The first half of a name's hash. An event's record keeps this much: with the offset, which no other event has, it tells the name.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct NameTag(u64);
 

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use crate::collections::PersistentMap;
+use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::answer::{Deliveries, Published};
 use crate::events::arrivals::Arrivals;
@@ -14,6 +14,7 @@ use crate::events::command::{
     Due, Ending, Expires, GroupOptions, MemberId, PastName, RestoredEvent, Start, Stored,
 };
 use crate::events::error::{EventsError, Refusal, check_name};
+use crate::events::fates::EventStatus;
 use crate::events::group::{Candidate, Group, Moment, Place};
 use crate::events::ids::{FORESEEN_MAX, Fate, Ids, Named};
 use crate::events::in_place::EventInPlace;
@@ -49,10 +50,19 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) retain_at: Option<Timestamp>,
     /// What of the log is needed: it follows from the rest.
     pub(in crate::events) references: References,
+    /// True once schema 2 is active.
+    pub(in crate::events) tracks_fates: bool,
+    /// Retained events that a group acknowledged before it was deleted or moved.
+    pub(in crate::events) acknowledged_earlier: IntervalSet,
 }
 
 impl Partition {
-    pub(in crate::events) fn new(number: u32, (name, id): (String, u32), config: TopicConfig) -> Self {
+    pub(in crate::events) fn new(
+        number: u32,
+        (name, id): (String, u32),
+        config: TopicConfig,
+        tracks_fates: bool,
+    ) -> Self {
         Self {
             number,
             name,
@@ -69,6 +79,8 @@ impl Partition {
             sources: BTreeMap::new(),
             retain_at: None,
             references: References::default(),
+            tracks_fates,
+            acknowledged_earlier: IntervalSet::default(),
         }
     }
 
@@ -94,6 +106,7 @@ impl Partition {
             return Published::Refused(refusal);
         }
         self.ids.forget_old(moment.now, self.config.dedup_window, IDS_FORGOTTEN_AT_ONCE);
+        self.ids.duplicates.forget_old(moment.now, &self.config, IDS_FORGOTTEN_AT_ONCE);
         let known = self.holder_of(name, moment.now).map(|named| named.offset);
         if let Some(offset) = known.filter(|_| !event.allow_duplicate) {
             return Published::Duplicate { offset };
@@ -117,8 +130,14 @@ impl Partition {
             self.expiries.insert(record.offset, expires);
         }
         let fate = self.wait(record, moment, agenda);
+        let named = Named { offset, accepted_at: moment.now, fate };
         if known.is_none() {
-            self.ids.add(name, Named { offset, accepted_at: moment.now, fate });
+            self.ids.add(name, named);
+        } else if self.tracks_fates {
+            self.ids.duplicates.put(name.tag(), named);
+        }
+        if self.tracks_fates && !event.partition_key.is_empty() && matches!(fate, Fate::Scheduled { .. }) {
+            self.ids.keyed.add(NameHash::new("", event.message_id).tag(), record.slot());
         }
         Published::Accepted { offset: record.offset, due_ms }
     }
@@ -143,7 +162,7 @@ impl Partition {
     /// [`EventsError::UnknownGroup`], for an event that is ready by then.
     pub(in crate::events) fn restore(
         &mut self,
-        restored: &RestoredEvent,
+        (restored, statuses): (&RestoredEvent, &[EventStatus]),
         stored: Stored,
         moment: Moment,
         agenda: &mut Agenda,
@@ -153,10 +172,14 @@ impl Partition {
         let published = self.publish((&event, event.name()), stored, moment, agenda);
         // One that still waits, or was not accepted, was never delivered.
         if self.backlog.next_seq() > seq {
+            let mut statuses = statuses.iter().copied();
             for Ending { group, dead } in &restored.endings {
-                let number = self.group_named(group)?;
+                let (number, status) = (self.group_named(group)?, statuses.next());
                 let group = self.groups.get_mut(&number);
                 if let Some(ended) = group.and_then(|group| group.had(seq, dead.clone())) {
+                    if let Some(status) = status.filter(|status| *status != EventStatus::Processed) {
+                        self.note_outcome(number, seq, status);
+                    }
                     self.settled(&ended);
                 }
             }
@@ -199,7 +222,19 @@ impl Partition {
         event: &EventName,
         agenda: &mut Agenda,
     ) -> Result<u64, EventsError> {
-        let record = self.take_scheduled(event, agenda)?;
+        self.cancel_slot(self.slot_of(event)?, agenda)
+    }
+
+    /// Cancels the event in a slot of the schedule. Returns its offset.
+    ///
+    /// # Errors
+    /// [`EventsError::NotScheduled`].
+    pub(in crate::events) fn cancel_slot(
+        &mut self,
+        slot: Slot,
+        agenda: &mut Agenda,
+    ) -> Result<u64, EventsError> {
+        let record = self.take_scheduled(slot, agenda)?;
         self.references.remove(record.stored.op);
         self.ids.moved(record.name, record.offset, Fate::Cancelled);
         self.expiries.remove(&record.offset);
@@ -224,7 +259,21 @@ impl Partition {
         {
             return Err(EventsError::ExpiresEarlier(*expires));
         }
-        let mut record = self.take_scheduled(event, agenda)?;
+        self.move_slot(self.slot_of(event)?, due_ms, moment, agenda)
+    }
+
+    /// Moves the event in a slot of the schedule to another time. Returns its offset and that time.
+    ///
+    /// # Errors
+    /// [`EventsError::NotScheduled`].
+    pub(in crate::events) fn move_slot(
+        &mut self,
+        slot: Slot,
+        due_ms: i64,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Result<(u64, i64), EventsError> {
+        let mut record = self.take_scheduled(slot, agenda)?;
         record.due_ms = due_ms;
         let fate = self.wait(record, moment, agenda);
         self.ids.moved(record.name, record.offset, fate);
@@ -326,6 +375,7 @@ impl Partition {
             while let Some(ended) =
                 self.groups.get_mut(&number).and_then(|group| group.drop_oldest_letter(self.config.dead_max))
             {
+                self.note_outcome(number, ended.seq(), EventStatus::Dropped);
                 self.settled(&ended);
             }
         }
@@ -402,20 +452,15 @@ impl Partition {
         }
     }
 
-    fn take_scheduled(&mut self, event: &EventName, agenda: &mut Agenda) -> Result<Record, EventsError> {
+    fn slot_of(&self, event: &EventName) -> Result<Slot, EventsError> {
         let named = self.ids.get(NameHash::of(event));
-        let named = named.ok_or_else(|| EventsError::UnknownEvent(event.message_id.clone()))?;
-        let not_scheduled = |state: &str| EventsError::NotScheduled(state.to_string());
-        let slot = match named.fate {
-            Fate::Scheduled { due_ms } => Slot { due_ms, offset: named.offset },
-            Fate::Ready { .. } => return Err(not_scheduled("ready")),
-            Fate::Settled => return Err(not_scheduled("settled")),
-            Fate::Cancelled => return Err(not_scheduled("cancelled")),
-            Fate::Expired { .. } => return Err(not_scheduled("expired")),
-        };
+        named.ok_or_else(|| EventsError::UnknownEvent(event.message_id.clone()))?.slot()
+    }
+
+    fn take_scheduled(&mut self, slot: Slot, agenda: &mut Agenda) -> Result<Record, EventsError> {
         let before = self.schedule.next();
         let record = self.schedule.take_back(slot);
-        let record = record.ok_or_else(|| not_scheduled("scheduled"))?;
+        let record = record.ok_or_else(|| EventsError::NotScheduled("scheduled".to_string()))?;
         self.follow(before, agenda);
         Ok(record)
     }
@@ -445,7 +490,7 @@ impl Partition {
 }
 
 /// When an event that is due at `due` is of no use any more.
-fn expires_ms(expires: Option<Expires>, due: Timestamp) -> Option<i64> {
+pub(in crate::events) fn expires_ms(expires: Option<Expires>, due: Timestamp) -> Option<i64> {
     match expires? {
         Expires::At(at) => Some(at),
         Expires::After(useful) => {
@@ -456,7 +501,7 @@ fn expires_ms(expires: Option<Expires>, due: Timestamp) -> Option<i64> {
 }
 
 /// What is in the past is due at once.
-fn due_ms(due: Due, moment: Moment) -> i64 {
+pub(in crate::events) fn due_ms(due: Due, moment: Moment) -> i64 {
     match due {
         Due::At(at) => at,
         Due::In(delay) => {

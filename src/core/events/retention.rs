@@ -89,8 +89,9 @@ impl Partition {
         if let Some(at) = ready.expires {
             agenda.clear(at, Alarm::Expires { topic: self.number, seq });
         }
+        self.ids.kept_no_more(ready.record.name, ready.record.offset, self.last_fate(seq, ready));
         self.groups.values_mut().for_each(|group| group.forget(seq));
-        self.ids.kept_no_more(ready.record.name, ready.record.offset);
+        self.acknowledged_earlier.remove(seq);
     }
 
     fn set_retain_alarm(&mut self, moment: Moment, agenda: &mut Agenda) {

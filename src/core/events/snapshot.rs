@@ -4,6 +4,8 @@
 //! closed topics | partition | its names | its scheduled events | their expiries | its recurring schedules | its ready events | source | what came from it | source | ... | group | its rows | group | ... | partition | ...
 //! ```
 //!
+//! Schema 2 adds a first row that says so, and rows for fate tracking before a partition's names.
+//!
 //! A row belongs to the last partition, and to the last source or group, before it. The agenda is set again from what the rows say.
 
 use alloc::boxed::Box;
@@ -19,7 +21,7 @@ use crate::events::backlog::Ready;
 use crate::events::error::EventsError;
 use crate::events::group::{self, Group, GroupRow, RowPlace};
 use crate::events::ids::Named;
-use crate::events::name::NameHash;
+use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
@@ -42,6 +44,10 @@ enum Row {
     Closed(u32, Op),
     Source(u32, Box<Origin>),
     Brought(u64, Brought),
+    TracksFates,
+    Duplicate(NameTag, Named),
+    Keyed(NameTag, Slot),
+    AcknowledgedEarlier(u64),
 }
 
 /// A partition without what it has many of.
@@ -63,6 +69,9 @@ struct Head {
 #[bincode(crate = "crate::codec::wire")]
 enum Place {
     Head,
+    Duplicate((NameTag, u64)),
+    Keyed((NameTag, u64)),
+    AcknowledgedEarlier(u64),
     Name(NameHash),
     Scheduled(Slot),
     Expires(u64),
@@ -99,7 +108,9 @@ fn rows(state: &EventsState, after: Option<(u32, Place)>) -> impl Iterator<Item 
     let begun = state.partitions.get(&number).into_iter();
     let begun = begun.flat_map(move |partition| rows_of(partition, place));
     let later = state.partitions.range(Bound::Excluded(&number));
-    closed.chain(begun).chain(later.flat_map(|(_, partition)| whole(partition)))
+    let schema =
+        (after.is_none() && state.tracks_fates).then_some(((NO_PARTITION, Place::Head), Row::TracksFates));
+    schema.into_iter().chain(closed).chain(begun).chain(later.flat_map(|(_, partition)| whole(partition)))
 }
 
 fn whole(partition: &Partition) -> impl Iterator<Item = ((u32, Place), Row)> {
@@ -161,7 +172,25 @@ fn rows_of(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, P
         core::iter::once(head).chain(rows_of_group(number, *group, known, RowPlace::Head))
     });
     let ready = recurring.chain(ready).chain(sources);
+    let names = rows_of_fates(partition, after).map(move |(place, row)| ((number, place), row)).chain(names);
     names.chain(scheduled).chain(expires).chain(ready).chain(begun).chain(later)
+}
+
+/// The fate-tracking rows of a partition behind `after`.
+fn rows_of_fates(partition: &Partition, after: Place) -> impl Iterator<Item = (Place, Row)> {
+    let (duplicates, keyed, acknowledged) = match after {
+        Place::Head => (Some(None), Some(None), Some(None)),
+        Place::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
+        Place::Keyed(last) => (None, Some(Some(last)), Some(None)),
+        Place::AcknowledgedEarlier(last) => (None, None, Some(Some(last))),
+        _ => (None, None, None),
+    };
+    let duplicates = duplicates.into_iter().flat_map(|last| partition.ids.duplicates.saved(last));
+    let keyed = keyed.into_iter().flat_map(|last| partition.ids.keyed.saved(last));
+    let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
+    (duplicates.map(|(key, named)| (Place::Duplicate(key), Row::Duplicate(key.0, named))))
+        .chain(keyed.map(|(id, slot)| (Place::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
+        .chain(acknowledged.map(|seq| (Place::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
 }
 
 /// Where events come from, and what has come from there, behind `after`.
@@ -190,6 +219,10 @@ fn rows_of_group(
 
 /// Takes a row; none when it belongs nowhere.
 fn take(state: &mut EventsState, row: Row) -> Option<()> {
+    if let Row::TracksFates = row {
+        state.tracks_fates = true;
+        return Some(());
+    }
     if let Row::Closed(id, op) = row {
         state.closed.insert(id, op);
         return Some(());
@@ -202,7 +235,7 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
             }
             Some(at) => state.agenda.set(at, Alarm::Close { topic: number }),
         }
-        let mut partition = Partition::new(number, (name, id), config);
+        let mut partition = Partition::new(number, (name, id), config, state.tracks_fates);
         partition.closes = closes;
         partition.next_offset = next_offset;
         partition.backlog.restore_next(next_seq);
@@ -217,7 +250,12 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
     let last = *last;
     let (partition, agenda) = (state.partitions.get_mut(&last)?, &mut state.agenda);
     match row {
-        Row::Partition(_) | Row::Closed(..) => {}
+        Row::Partition(_) | Row::Closed(..) | Row::TracksFates => {}
+        Row::Duplicate(tag, named) => partition.ids.duplicates.put(tag, named),
+        Row::Keyed(id, slot) => partition.ids.keyed.add(id, slot),
+        Row::AcknowledgedEarlier(seq) => {
+            partition.acknowledged_earlier.insert(seq);
+        }
         Row::Name(name, named) => partition.ids.restore(name, named),
         Row::Scheduled(record) => {
             let before = partition.schedule.next();

@@ -42,7 +42,7 @@ impl Lone {
         self.stays = true;
     }
 
-    fn moment(&mut self) -> Moment {
+    pub(super) fn moment(&mut self) -> Moment {
         self.op += u64::from(!core::mem::take(&mut self.stays));
         Moment { now: Timestamp::from_nanos(self.now_ms * MS + self.op), op: Op::new(self.op) }
     }

@@ -341,6 +341,7 @@ proptest! {
         age_ms in prop::option::of(50..2000_u64),
         retain_bytes in prop::option::of(0..20_u64),
         expires_unsettled in any::<bool>(),
+        tracks_from in 0..80_usize,
     ) {
         let retain_age = age_ms.map(Nanos::from_millis);
         let config = TopicConfig {
@@ -352,7 +353,10 @@ proptest! {
             ..TopicConfig::default()
         };
         let mut lone = Lone::keeping(3, config);
-        for step in course {
+        for (number, step) in course.into_iter().enumerate() {
+            if number == tracks_from {
+                lone.state.track_fates();
+            }
             lone.take(step);
             lone.check();
         }

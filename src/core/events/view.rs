@@ -229,7 +229,8 @@ pub enum DeliveryState {
     Expired,
     /// It was a dead letter, and was to be forgotten.
     Discarded,
-    /// It is done.
+    /// The group is done with it. [`FateQuery`](super::FateQuery) tells an acknowledgement from a
+    /// filtered delivery and from a dropped dead letter.
     Processed,
 }
 

@@ -9,7 +9,7 @@ use crate::events::answer::{Deliveries, Delivery};
 use crate::events::backlog::Ready;
 use crate::events::command::{DeadLetter, Ending, GrantPlace, MemberId};
 use crate::events::group::{Group, Unsettled};
-use crate::events::ids::Fate;
+use crate::events::ids::{Fate, Named};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::recurring::Recurring;
@@ -115,7 +115,7 @@ impl EventsState {
         group.member(*member).is_none() || group.in_flight_of(*member, *after).next().is_some()
     }
 
-    fn partition_of(&self, topic: &str) -> Option<&Partition> {
+    pub(super) fn partition_of(&self, topic: &str) -> Option<&Partition> {
         self.partitions.get(&self.number_of(topic)?)
     }
 
@@ -160,7 +160,10 @@ impl Partition {
     }
 
     fn event(&self, event: &EventName) -> Option<EventView> {
-        let named = self.ids.get(NameHash::of(event))?;
+        self.ids.get(NameHash::of(event)).map(|named| self.event_view(named))
+    }
+
+    pub(super) fn event_view(&self, named: &Named) -> EventView {
         let (offset, accepted_at, state) = (named.offset, named.accepted_at, named.fate.seen());
         let (open, deliveries) = match named.fate {
             Fate::Scheduled { due_ms } => (self.schedule.get(Slot { due_ms, offset }), Vec::new()),
@@ -173,10 +176,10 @@ impl Partition {
                     .flat_map(|ready| self.present().map(move |(_, group)| state(group, ready)));
                 (ready.map(|ready| ready.record), states.collect())
             }
-            Fate::Settled | Fate::Cancelled => (None, Vec::new()),
+            Fate::Settled | Fate::Cancelled | Fate::Unprocessed(_) => (None, Vec::new()),
         };
         let open = open.map(|record| (record.due_ms, record.stored));
-        Some(EventView { offset, accepted_at, state, open, deliveries })
+        EventView { offset, accepted_at, state, open, deliveries }
     }
 
     fn seen(&self) -> PartitionView {
@@ -291,7 +294,7 @@ fn kept_seen(seq: u64, ready: &Ready, group: Option<&Group>) -> KeptView {
     KeptView { seq, offset, due_ms, at: ready.at, stored, ended: ready.ended, delivery }
 }
 
-fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> DeliveryState {
+pub(super) fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> DeliveryState {
     if !group.is_for(seq) {
         return DeliveryState::Skipped;
     }

@@ -177,6 +177,7 @@ impl Group {
         let until = moment.after(self.head.options.ack_timeout);
         // It was discarded before the group began anew.
         self.unsettled.remove(&seq);
+        self.outcomes.remove(&seq);
         self.open.insert(seq, Open { member, attempt, granted, until, key });
         agenda.set(until, Alarm::Unsettled { topic, group, seq });
         if let Some(known) = self.members.get_mut(&member) {

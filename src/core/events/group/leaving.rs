@@ -43,6 +43,7 @@ impl Group {
             ..self.head.clone()
         });
         (group.dead, group.unsettled) = (self.dead.clone(), self.unsettled.clone());
+        group.outcomes = self.outcomes.clone();
         for (seq, _) in self.dead.iter() {
             if *seq < start {
                 group.earlier.insert(*seq);

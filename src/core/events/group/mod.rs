@@ -14,6 +14,7 @@
 mod grant;
 mod leaving;
 mod members;
+mod outcomes;
 mod saved;
 mod settle;
 
@@ -31,6 +32,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::command::{DeadLetter, GrantPlace, GroupOptions, MemberId};
 use crate::events::error::EventsError;
+use crate::events::fates::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
 /// When something happens.
@@ -126,6 +128,8 @@ pub(in crate::events) struct Group {
     revived: IntervalSet,
     /// Of what is kept, what it is done with and has not settled.
     unsettled: PersistentMap<u64, Unsettled>,
+    /// See `outcomes.rs`. Empty under schema 1.
+    outcomes: PersistentMap<u64, EventStatus>,
     members: BTreeMap<MemberId, Member>,
 }
 
@@ -162,6 +166,7 @@ impl Group {
             dead: PersistentMap::default(),
             revived: IntervalSet::default(),
             unsettled: PersistentMap::default(),
+            outcomes: PersistentMap::default(),
             members: BTreeMap::new(),
         }
     }

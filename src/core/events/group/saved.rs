@@ -7,6 +7,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::command::MemberId;
+use crate::events::fates::EventStatus;
 
 /// A row, and with it its place.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -23,6 +24,7 @@ pub(in crate::events) enum GroupRow {
     Unsettled(u64, Unsettled),
     Earlier(u64),
     Revived(u64),
+    Outcome(u64, EventStatus),
 }
 
 /// Where a row stands in its group. Rows are written in this order.
@@ -41,6 +43,7 @@ pub(in crate::events) enum RowPlace {
     Unsettled(u64),
     Earlier(u64),
     Revived(u64),
+    Outcome(u64),
 }
 
 impl GroupRow {
@@ -57,6 +60,7 @@ impl GroupRow {
             Self::Unsettled(seq, _) => RowPlace::Unsettled(*seq),
             Self::Earlier(seq) => RowPlace::Earlier(*seq),
             Self::Revived(seq) => RowPlace::Revived(*seq),
+            Self::Outcome(seq, _) => RowPlace::Outcome(*seq),
         }
     }
 }
@@ -75,10 +79,10 @@ impl Group {
     }
 
     fn saved_deliveries(&self, after: RowPlace) -> impl Iterator<Item = GroupRow> {
-        use RowPlace::{Again, Busy, Dead, Earlier, Held, Open, Rests, Revived, Settled, Unsettled};
+        use RowPlace::{Again, Busy, Dead, Earlier, Held, Open, Outcome, Rests, Revived, Settled, Unsettled};
         let last = |place: RowPlace| match place {
             Open(key) | Rests(key) | Again(key) | Busy(key) | Settled(key) | Dead(key) | Unsettled(key)
-            | Earlier(key) | Revived(key) => key,
+            | Earlier(key) | Revived(key) | Outcome(key) => key,
             Held(_) | RowPlace::Head | RowPlace::Member(_) => 0,
         };
         let last = last(after);
@@ -103,7 +107,9 @@ impl Group {
             numbers(&self.earlier, after, (Earlier(0), Earlier(u64::MAX)), last).map(GroupRow::Earlier);
         let revived =
             numbers(&self.revived, after, (Revived(0), Revived(u64::MAX)), last).map(GroupRow::Revived);
-        let dead = dead.chain(unsettled).chain(earlier).chain(revived);
+        let outcomes = section(&self.outcomes, after, (Outcome(0), Outcome(u64::MAX)), &last)
+            .map(|(seq, status)| GroupRow::Outcome(*seq, *status));
+        let dead = dead.chain(unsettled).chain(earlier).chain(revived).chain(outcomes);
         open.chain(resting).chain(again).chain(held).chain(busy).chain(settled).chain(dead)
     }
 
@@ -144,6 +150,7 @@ impl Group {
             GroupRow::Revived(seq) => {
                 self.revived.insert(seq);
             }
+            GroupRow::Outcome(seq, status) => self.note_outcome(seq, status),
         }
     }
 }

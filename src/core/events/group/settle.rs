@@ -210,6 +210,7 @@ impl Group {
     /// The event is kept no more.
     pub(in crate::events) fn forget(&mut self, seq: u64) {
         self.unsettled.remove(&seq);
+        self.outcomes.remove(&seq);
         self.earlier.remove(seq);
     }
 

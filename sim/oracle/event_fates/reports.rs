@@ -1,0 +1,302 @@
+//! `FateIsTrue`: the status that users are told equals what the log's commands and answers show.
+//!
+//! The model follows every accepted event by its offset, including those that share a name. It
+//! reads from the state under test only an event's position in the ready sequence, which `FireOnce`
+//! checks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronon_core::events::{
+    Disposition, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer,
+    ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published, Settled,
+};
+
+use super::Compared;
+use super::broken::Broken;
+use super::topic::{Topic, nanos};
+
+/// The history of one topic.
+#[derive(Clone, Debug, Default)]
+pub(super) struct History {
+    events: BTreeMap<u64, Event>,
+    offsets: BTreeMap<EventName, BTreeSet<u64>>,
+    /// By ready sequence, then by consumer group.
+    deliveries: BTreeMap<u64, BTreeMap<String, Delivery>>,
+}
+
+#[derive(Clone, Debug)]
+struct Event {
+    accepted_at: u64,
+    due: u64,
+    is_cancelled: bool,
+    /// False for an event of schema 1, which recorded too little to be judged.
+    is_tracked: bool,
+    /// The statuses that a backup gave it, by consumer group. `None` is a dead letter.
+    restored: BTreeMap<String, Option<EventStatus>>,
+}
+
+/// What consumers and operators did with one event in one consumer group, across seeks and deletions.
+#[derive(Clone, Debug, Default)]
+struct Delivery {
+    acknowledged: bool,
+    filtered: bool,
+    discarded: bool,
+    /// The status that the last settlement requires, until a seek or a deletion of the group.
+    settled_as: Option<EventStatus>,
+}
+
+impl History {
+    /// Records a command in its schema 1 form. `extended` is its original, if it had one.
+    pub(super) fn record(
+        &mut self,
+        (command, answer): (&EventsCommand, &EventsAnswer),
+        extended: Option<&ExtendedCommand>,
+        (now, is_tracked): (u64, bool),
+    ) {
+        let mut accept = |event: &NewEvent, result: &Published, restored| {
+            if let Published::Accepted { offset, due_ms } = result {
+                let due = nanos(*due_ms);
+                // Endings apply only to an event that is ready at once.
+                let restored = if due <= now { restored } else { BTreeMap::new() };
+                self.events.insert(
+                    *offset,
+                    Event { accepted_at: now, due, is_cancelled: false, is_tracked, restored },
+                );
+                self.offsets.entry(event.name.clone()).or_default().insert(*offset);
+            }
+        };
+        match (command, answer) {
+            (EventsCommand::Publish { events, .. }, EventsAnswer::Published(results))
+            | (EventsCommand::Occur { events, .. }, EventsAnswer::Occurred { published: results, .. }) => {
+                events.iter().zip(results).for_each(|(event, result)| accept(event, result, BTreeMap::new()));
+            }
+            (EventsCommand::Forward { events, .. }, EventsAnswer::Forwarded(results)) => {
+                let results =
+                    events.iter().zip(results).filter_map(|(sent, result)| Some((sent, result.as_ref()?)));
+                results.for_each(|(sent, result)| accept(&sent.event, result, BTreeMap::new()));
+            }
+            (EventsCommand::Restore { events, .. }, EventsAnswer::Published(results)) => {
+                for (item, (restored, result)) in events.iter().zip(results).enumerate() {
+                    let status = |place: usize| match extended {
+                        Some(ExtendedCommand::Restore { events, .. }) => events[item].1[place],
+                        _ => EventStatus::Processed,
+                    };
+                    let endings = restored.endings.iter().enumerate();
+                    let endings = endings.map(|(place, ending)| {
+                        (ending.group.clone(), ending.dead.is_none().then(|| status(place)))
+                    });
+                    accept(&restored.event, result, endings.collect());
+                }
+            }
+            (_, EventsAnswer::Cancelled { offset }) => {
+                self.events.entry(*offset).and_modify(|event| event.is_cancelled = true);
+            }
+            (_, EventsAnswer::Rescheduled { offset, due_ms }) => {
+                self.events.entry(*offset).and_modify(|event| event.due = nanos(*due_ms));
+            }
+            // A recurring schedule frees the names of the occurrences that it withdraws.
+            (_, EventsAnswer::Recurs { withdrawn, .. } | EventsAnswer::Forgotten { withdrawn }) => {
+                for offset in withdrawn {
+                    self.events
+                        .entry(*offset)
+                        .and_modify(|event| (event.is_cancelled, event.is_tracked) = (true, false));
+                }
+            }
+            _ => self.record_consumption((command, answer), extended),
+        }
+    }
+
+    fn record_consumption(
+        &mut self,
+        said: (&EventsCommand, &EventsAnswer),
+        extended: Option<&ExtendedCommand>,
+    ) {
+        match said {
+            (EventsCommand::Settle { group, settlements, .. }, EventsAnswer::Settled { results, .. }) => {
+                let done = settlements
+                    .iter()
+                    .zip(results)
+                    .enumerate()
+                    .filter(|(_, (_, result))| **result == Settled::Done);
+                for (place, (settlement, _)) in done {
+                    let is_filtered = matches!(extended, Some(ExtendedCommand::Settle { settlements, .. }) if settlements[place].1);
+                    let delivery = self.delivery(settlement.seq, group);
+                    match settlement.disposition {
+                        Disposition::Ack if is_filtered => {
+                            (delivery.filtered, delivery.settled_as) = (true, Some(EventStatus::Filtered));
+                        }
+                        Disposition::Ack => {
+                            (delivery.acknowledged, delivery.settled_as) =
+                                (true, Some(EventStatus::Processed));
+                        }
+                        Disposition::Term { .. }
+                        | Disposition::Nack { .. }
+                        | Disposition::InProgress
+                        | Disposition::Release => {}
+                    }
+                }
+            }
+            (EventsCommand::Discard { group, letters, .. }, EventsAnswer::Revived(1..)) => {
+                letters.iter().for_each(|seq| self.delivery(*seq, group).discarded = true);
+            }
+            (EventsCommand::Seek { group, .. } | EventsCommand::DeleteGroup { group, .. }, _) => {
+                let deliveries = self.deliveries.values_mut().filter_map(|groups| groups.get_mut(group));
+                deliveries.for_each(|delivery| delivery.settled_as = None);
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks that a cancel or a replacement has left no other event of its name scheduled.
+    pub(super) fn check_none_left(
+        &self,
+        (command, answer): (&ExtendedCommand, &ExtendedAnswer),
+        now: u64,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let (name, spared, cancelled) = match (command, answer) {
+            (ExtendedCommand::Cancel { event, .. }, ExtendedAnswer::Cancelled(cancelled)) => {
+                (event, None, cancelled)
+            }
+            (
+                ExtendedCommand::Replace { event, .. },
+                ExtendedAnswer::Replaced { published: Published::Accepted { offset, .. }, cancelled },
+            ) => (&event.name, Some(*offset), cancelled),
+            _ => return Ok(()),
+        };
+        compared.fate_is_true += 1;
+        let own = |offset: &&u64| self.offsets.get(name).is_some_and(|offsets| offsets.contains(offset));
+        if let Some(offset) = cancelled.iter().find(|offset| !own(offset)) {
+            return Err(untrue(format!("cancelling {name:?} took event {offset}, which has another name")));
+        }
+        match self.of(name).find(|(offset, event)| event.waits(now) && Some(*offset) != spared) {
+            Some((offset, _)) => {
+                Err(untrue(format!("{name:?} was cancelled, and its event {offset} is still scheduled")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Compares the report for every name with the history.
+    pub(super) fn audit(
+        &mut self,
+        (name, topic): (&str, &Topic),
+        ask: impl Fn(&FateQuery) -> FateView,
+        now: u64,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let mut forgotten = Vec::new();
+        for event_name in self.offsets.keys() {
+            let FateView::Named(named) =
+                ask(&FateQuery::Named { topic: name.to_owned(), event: event_name.clone() })
+            else {
+                return Err(untrue(format!("topic {name} reports no fates")));
+            };
+            for (offset, event) in self.of(event_name) {
+                let window = topic.config.dedup_window.as_nanos();
+                let is_owed =
+                    event.waits(now) || event.is_tracked && now < event.accepted_at.saturating_add(window);
+                match named.events.iter().find(|report| report.view.offset == offset) {
+                    Some(report) if event.is_tracked => {
+                        compared.fate_is_true += 1;
+                        let checked = self.check(event, report, (topic, now));
+                        checked.map_err(|why| untrue(format!("{event_name:?}, event {offset}, {why}")))?;
+                    }
+                    Some(_) => {}
+                    None if named.more => {}
+                    None if is_owed => {
+                        return Err(untrue(format!("{event_name:?} does not report its event {offset}")));
+                    }
+                    None => forgotten.push((event_name.clone(), offset)),
+                }
+            }
+        }
+        for (name, offset) in forgotten {
+            self.events.remove(&offset);
+            self.offsets.entry(name).and_modify(|offsets| _ = offsets.remove(&offset));
+        }
+        self.offsets.retain(|_, offsets| !offsets.is_empty());
+        Ok(())
+    }
+
+    fn check(&self, event: &Event, report: &FateReport, (topic, now): (&Topic, u64)) -> Result<(), String> {
+        let status = report.statuses.event;
+        let is_true = match status {
+            EventStatus::Cancelled => event.is_cancelled,
+            EventStatus::Scheduled => !event.is_cancelled,
+            _ => !event.is_cancelled && !event.waits(now),
+        };
+        if !is_true {
+            return Err(format!("is reported as {}, and is {event:?}", status.word()));
+        }
+        let seq = match report.view.state {
+            EventState::Ready { seq } | EventState::Expired { seq } => Some(seq),
+            _ => topic.seqs.get(&report.view.offset).copied(),
+        };
+        let mut groups = seq.and_then(|seq| self.deliveries.get(&seq)).cloned().unwrap_or_default();
+        for (group, restored) in &event.restored {
+            let delivery = groups.entry(group.clone()).or_default();
+            delivery.acknowledged |= *restored == Some(EventStatus::Processed);
+            delivery.filtered |= *restored == Some(EventStatus::Filtered);
+            delivery.discarded |= *restored == Some(EventStatus::Discarded);
+        }
+        for ((group, _), status) in report.view.deliveries.iter().zip(&report.statuses.deliveries) {
+            let delivery = groups.get(group).cloned().unwrap_or_default();
+            if !delivery.explains(*status) || delivery.settled_as.is_some_and(|settled| settled != *status) {
+                return Err(format!(
+                    "is reported as {} in group {group}, and is {delivery:?}",
+                    status.word()
+                ));
+            }
+        }
+        let was_acknowledged = groups.values().any(|delivery| delivery.acknowledged);
+        let is_true = match status {
+            // A discard names a ready sequence number, and no answer or audit has shown this event's.
+            EventStatus::Discarded if seq.is_none() => true,
+            EventStatus::Processed => was_acknowledged,
+            EventStatus::Filtered => !was_acknowledged && groups.values().any(|delivery| delivery.filtered),
+            EventStatus::Discarded => groups.values().any(|delivery| delivery.discarded),
+            EventStatus::Skipped => !was_acknowledged,
+            _ => true,
+        };
+        let is_lost = report.statuses.deliveries.iter().any(|status| {
+            matches!(status, EventStatus::Dead | EventStatus::Dropped | EventStatus::Discarded)
+        });
+        if !is_true || status == EventStatus::Processed && is_lost {
+            return Err(format!("is reported as {}, and its deliveries were {groups:?}", status.word()));
+        }
+        Ok(())
+    }
+
+    fn of(&self, name: &EventName) -> impl Iterator<Item = (u64, &Event)> {
+        let offsets = self.offsets.get(name).into_iter().flatten();
+        offsets.filter_map(|offset| Some((*offset, self.events.get(offset)?)))
+    }
+
+    fn delivery(&mut self, seq: u64, group: &str) -> &mut Delivery {
+        self.deliveries.entry(seq).or_default().entry(group.to_owned()).or_default()
+    }
+}
+
+impl Event {
+    fn waits(&self, now: u64) -> bool {
+        !self.is_cancelled && self.due > now
+    }
+}
+
+impl Delivery {
+    /// Returns false for a status that needs a command which the log does not have.
+    fn explains(&self, status: EventStatus) -> bool {
+        match status {
+            EventStatus::Processed => self.acknowledged,
+            EventStatus::Filtered => self.filtered,
+            EventStatus::Discarded => self.discarded,
+            _ => true,
+        }
+    }
+}
+
+#[track_caller]
+fn untrue(what: String) -> Broken {
+    Broken::new("FateIsTrue", what)
+}

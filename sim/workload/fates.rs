@@ -1,0 +1,141 @@
+//! Event clients that use schema 2 once an operator has activated it.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::codec;
+use chronon_core::events::{
+    EventName, EventsAnswer, EventsCommand, EventsQuery, ExtendedCommand, FateQuery, NewEvent, Published,
+};
+use chronon_core::types::GroupId;
+
+use super::Asking;
+use super::events::EventClients;
+use super::extended::{as_base, base_command, extend};
+use crate::config::WorldConfig;
+use crate::random::{Draw, Purpose, Randomness};
+use crate::time::{MILLISECOND, SECOND};
+
+/// [`EventClients`], with schema 2 commands in the runs that activate it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FateClients {
+    base: EventClients,
+    /// The time at which the operator activates schema 2. `None` in runs that stay at schema 1.
+    activates_at_ns: Option<u64>,
+    /// The dead-letter limit of the run's topics, if it is lower than usual.
+    dead_max: Option<u32>,
+    /// The groups that have accepted a schema 2 command.
+    active: BTreeSet<GroupId>,
+    /// The latest accepted events of each topic, so that some commands name events that exist.
+    recent: BTreeMap<(GroupId, String), VecDeque<(EventName, u64)>>,
+}
+
+impl FateClients {
+    pub(super) fn begin(&mut self, config: &WorldConfig) {
+        self.base.begin(config.events);
+        let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[SCHEMA_DRAW]);
+        self.activates_at_ns = match draw.below(4) {
+            0 => None,
+            1 => Some(draw.between(SECOND, 10 * SECOND)),
+            _ => Some(draw.between(100 * MILLISECOND, 500 * MILLISECOND)),
+        };
+        self.dead_max = self.activates_at_ns.and(*draw.pick(&[None, Some(0), Some(2)]));
+    }
+
+    pub(super) fn activates_at(&self) -> Option<u64> {
+        self.activates_at_ns
+    }
+
+    pub(super) fn command(&mut self, group: GroupId, asking: Asking, draw: &mut Draw) -> Vec<u8> {
+        let mut command = self.base.command(group, asking, draw);
+        if let (EventsCommand::Open { config, .. }, Some(dead_max)) = (&mut command, self.dead_max) {
+            config.dead_max = dead_max;
+        }
+        // Before the activation a few commands probe for it, and must be refused.
+        let tries = self.activates_at_ns.is_some() && (self.active.contains(&group) || draw.below(4) == 0);
+        if !tries {
+            return codec::encode(&command);
+        }
+        let offset = self.aim(group, &mut command, draw);
+        extend(&command, offset.as_slice(), draw)
+            .map_or_else(|| codec::encode(&command), |extended| extended.body())
+    }
+
+    pub(super) fn question(&self, group: GroupId, draw: &mut Draw) -> BuiltinQuery {
+        match self.base.question(group, draw) {
+            question if self.activates_at_ns.is_none() || draw.coin() => BuiltinQuery::Events(question),
+            EventsQuery::Event { topic, event } => BuiltinQuery::fates(&FateQuery::Named { topic, event }),
+            rows @ (EventsQuery::Kept { .. } | EventsQuery::Endings { .. }) => {
+                BuiltinQuery::fates(&FateQuery::Rows(rows))
+            }
+            question => BuiltinQuery::Events(question),
+        }
+    }
+
+    /// Takes an answer.
+    ///
+    /// # Errors
+    /// If it does not belong to the command.
+    pub(super) fn answered(&mut self, group: GroupId, body: &[u8], answer: &[u8]) -> Result<(), String> {
+        let unreadable = |error| format!("a command of its own, or a partition's answer: {error}");
+        let pairs = match ExtendedCommand::read(body) {
+            Some(command) => {
+                self.active.insert(group);
+                as_base(command.map_err(unreadable)?, codec::decode(answer).map_err(unreadable)?)
+            }
+            None => {
+                vec![(codec::decode(body).map_err(unreadable)?, codec::decode(answer).map_err(unreadable)?)]
+            }
+        };
+        pairs.into_iter().try_for_each(|(command, answer)| {
+            if let (EventsCommand::Publish { topic, events }, EventsAnswer::Published(results)) =
+                (&command, &answer)
+            {
+                self.note_accepted((group, topic.clone()), events, results);
+            }
+            self.base.answered(group, command, answer)
+        })
+    }
+
+    pub(super) fn refused(&mut self, group: GroupId, body: &[u8]) {
+        let command = match ExtendedCommand::read(body) {
+            Some(command) => command.ok().and_then(base_command),
+            None => codec::decode(body).ok(),
+        };
+        if let Some(command) = command {
+            self.base.refused(group, &command);
+        }
+    }
+
+    /// Points some commands at a recently accepted event, and returns that event's offset.
+    fn aim(&self, group: GroupId, command: &mut EventsCommand, draw: &mut Draw) -> Option<u64> {
+        let (topic, name) = match command {
+            EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. } => {
+                (topic, event)
+            }
+            EventsCommand::Publish { topic, events } if draw.below(4) == 0 => {
+                events[0].allow_duplicate = draw.coin();
+                (topic, &mut events[0].name)
+            }
+            _ => return None,
+        };
+        let recent = self.recent.get(&(group, topic.clone())).filter(|recent| !recent.is_empty())?;
+        let (known, offset) = &recent[draw.below(recent.len() as u64) as usize];
+        name.clone_from(known);
+        Some(*offset)
+    }
+
+    fn note_accepted(&mut self, topic: (GroupId, String), events: &[NewEvent], results: &[Published]) {
+        let recent = self.recent.entry(topic).or_default();
+        for (event, result) in events.iter().zip(results) {
+            if let Published::Accepted { offset, .. } = result {
+                recent.push_back((event.name.clone(), *offset));
+            }
+        }
+        recent.drain(..recent.len().saturating_sub(RECENT_MAX));
+    }
+}
+
+/// Keeps this draw apart from the operator's other draws.
+const SCHEMA_DRAW: u64 = 2;
+const RECENT_MAX: usize = 6;

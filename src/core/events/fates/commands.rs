@@ -1,0 +1,131 @@
+//! The commands that schema 2 adds, and their answers.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::EventStatus;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::codec::{self, CodecError};
+use crate::events::answer::{EventsAnswer, Published};
+use crate::events::command::{Due, GrantPlace, MemberId, NewEvent, PastName, RestoredEvent, Settlement};
+use crate::events::name::EventName;
+
+/// A command of schema 2. Its log form is [`ExtendedCommand::body`].
+///
+/// While schema 1 is active, every build refuses it with
+/// [`EventsError::Malformed`](crate::events::EventsError::Malformed).
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum ExtendedCommand {
+    /// Settles deliveries, some of which the group's filter left out.
+    Settle {
+        /// The topic.
+        topic: String,
+        /// The consumer group.
+        group: String,
+        /// The member.
+        member: MemberId,
+        /// At most 4,096. `true` marks an `Ack` for an event that no consumer saw.
+        settlements: Vec<(Settlement, bool)>,
+        /// The answer lists the member's grants after this one.
+        after: Option<GrantPlace>,
+    },
+    /// Cancels the scheduled events of a name, at most 4,096 of them.
+    Cancel {
+        /// The topic.
+        topic: String,
+        /// The name.
+        event: EventName,
+    },
+    /// Moves one scheduled event to another time.
+    Reschedule {
+        /// The topic.
+        topic: String,
+        /// The event's name.
+        event: EventName,
+        /// The event's offset, which selects it among the events of that name.
+        offset: u64,
+        /// The new due time.
+        due: Due,
+        /// The time to live that the event was published with. It then counts from the new due
+        /// time. `None` leaves the expiry time as it is.
+        ttl_ms: Option<u64>,
+    },
+    /// Publishes an event and cancels the scheduled events of its name.
+    ///
+    /// The answer is a duplicate if the name's last event has already become due. A retry after a
+    /// lost answer therefore never causes a second delivery.
+    Replace {
+        /// The topic.
+        topic: String,
+        /// The new event. Its `allow_duplicate` is not consulted.
+        event: NewEvent,
+    },
+    /// Accepts events from a backup.
+    Restore {
+        /// The topic.
+        topic: String,
+        /// At most 4,096, each with the status of each of its endings.
+        events: Vec<(RestoredEvent, Vec<EventStatus>)>,
+    },
+    /// Accepts the names of finished events from a backup.
+    Remember {
+        /// The topic.
+        topic: String,
+        /// At most 4,096, each with its event's final status.
+        names: Vec<(PastName, EventStatus)>,
+    },
+}
+
+/// The answer to an [`ExtendedCommand`].
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum ExtendedAnswer {
+    /// The answer that the schema 1 command of the same name gives.
+    Base(EventsAnswer),
+    /// The offsets of the cancelled events. Empty if none was scheduled.
+    Cancelled(Vec<u64>),
+    /// The result of a replacement.
+    Replaced {
+        /// The result for the new event.
+        published: Published,
+        /// The offsets of the events that it replaced. Empty unless it was accepted.
+        cancelled: Vec<u64>,
+    },
+}
+
+impl ExtendedCommand {
+    /// Encodes the command for the log.
+    pub fn body(&self) -> Vec<u8> {
+        codec::encode(&(TAG, self))
+    }
+
+    /// Decodes a command body. Returns `None` for a body of another command type.
+    ///
+    /// # Errors
+    /// [`CodecError`] if the body is malformed.
+    pub fn read(body: &[u8]) -> Option<Result<Self, CodecError>> {
+        body.strip_prefix(&TAG.to_le_bytes()).map(codec::decode)
+    }
+
+    /// Returns the events that the command carries, in the order of their `Stored::item`.
+    pub fn into_events(self) -> Vec<NewEvent> {
+        match self {
+            Self::Replace { event, .. } => alloc::vec![event],
+            Self::Restore { events, .. } => events.into_iter().map(|(restored, _)| restored.event).collect(),
+            Self::Settle { .. } | Self::Cancel { .. } | Self::Reschedule { .. } | Self::Remember { .. } => {
+                Vec::new()
+            }
+        }
+    }
+
+    /// Returns true if the command is accepted while a quorum's disks are full.
+    pub(in crate::events) fn frees_space(&self) -> bool {
+        matches!(self, Self::Settle { .. } | Self::Cancel { .. })
+    }
+}
+
+/// The first four bytes of a body. `EventsCommand` has its variant index there, which is far lower.
+const TAG: u32 = 2 << 16;

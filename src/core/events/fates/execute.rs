@@ -1,0 +1,162 @@
+//! Activation of schema 2, and execution of its commands.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::{EventStatus, ExtendedAnswer, ExtendedCommand};
+use crate::events::agenda::Agenda;
+use crate::events::answer::{EventsAnswer, Published};
+use crate::events::command::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
+use crate::events::error::EventsError;
+use crate::events::group::Moment;
+use crate::events::ids::{Fate, Named};
+use crate::events::in_place::EventInPlace;
+use crate::events::name::{EventName, NameHash};
+use crate::events::partition::{Partition, due_ms, expires_ms};
+use crate::events::schedule::{Slot, at_ms};
+use crate::events::{BATCH_MAX, EventsState, check_range};
+use crate::types::{Timestamp, u64_of, usize_of};
+
+impl EventsState {
+    /// Activates schema 2.
+    pub(in crate::events) fn track_fates(&mut self) {
+        self.tracks_fates = true;
+        let numbers: Vec<u32> = self.partitions.iter().map(|(number, _)| *number).collect();
+        for number in numbers {
+            if let Some(partition) = self.partitions.get_mut(&number) {
+                partition.tracks_fates = true;
+                partition.adopt_duplicates();
+            }
+        }
+    }
+
+    pub(in crate::events) fn execute_extended(
+        &mut self,
+        command: ExtendedCommand,
+        index: u32,
+        moment: Moment,
+    ) -> Result<ExtendedAnswer, EventsError> {
+        if !self.tracks_fates {
+            return Err(EventsError::Malformed);
+        }
+        match command {
+            ExtendedCommand::Settle { topic, group, member, settlements, after } => {
+                self.settle((&topic, &group), member, settlements, after, moment).map(ExtendedAnswer::Base)
+            }
+            ExtendedCommand::Cancel { topic, event } => {
+                let (partition, agenda) = self.partition(&topic)?;
+                Ok(ExtendedAnswer::Cancelled(partition.cancel_named(NameHash::of(&event), None, agenda)))
+            }
+            ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms } => {
+                let (partition, agenda) = self.partition(&topic)?;
+                let due_ms = partition.reschedule_one((&event, offset), (due, ttl_ms), moment, agenda)?;
+                partition.grant(None, moment, agenda);
+                Ok(ExtendedAnswer::Base(EventsAnswer::Rescheduled { offset, due_ms }))
+            }
+            ExtendedCommand::Replace { topic, event } => {
+                let (partition, agenda) = self.partition(&topic)?;
+                let stored = Stored { op: moment.op, index, item: 0 };
+                let (published, cancelled) = partition.replace(&event, stored, moment, agenda);
+                partition.grant(None, moment, agenda);
+                Ok(ExtendedAnswer::Replaced { published, cancelled })
+            }
+            ExtendedCommand::Restore { topic, events } => {
+                let statuses = events.iter().flat_map(|(_, statuses)| statuses);
+                check_final(statuses.copied())?;
+                self.restore(&topic, &events, index, moment).map(ExtendedAnswer::Base)
+            }
+            ExtendedCommand::Remember { topic, names } => {
+                check_range("names", u64_of(names.len()), 1, BATCH_MAX)?;
+                check_final(names.iter().map(|(_, status)| *status))?;
+                let (partition, _) = self.partition(&topic)?;
+                let taken = names.iter().map(|(past, status)| partition.remember_as(past, *status, moment));
+                Ok(ExtendedAnswer::Base(EventsAnswer::Remembered(taken.collect())))
+            }
+        }
+    }
+}
+
+impl Partition {
+    /// Starts to track the unfinished duplicates that schema 1 accepted without a record.
+    fn adopt_duplicates(&mut self) {
+        let scheduled =
+            self.schedule.saved(None).map(|record| (record, Fate::Scheduled { due_ms: record.due_ms }));
+        let ready = self.backlog.saved(None).filter(|(_, ready)| !ready.ended && !ready.expired);
+        for (record, fate) in scheduled.chain(ready.map(|(seq, ready)| (ready.record, Fate::Ready { seq }))) {
+            if self.ids.event(record.name, record.offset).is_none() {
+                // Schema 1 did not keep the time. The holder of the name was accepted earlier.
+                let accepted_at =
+                    self.ids.holder(record.name).map_or(Timestamp::default(), |holder| holder.accepted_at);
+                self.ids.duplicates.put(record.name, Named { offset: record.offset, accepted_at, fate });
+            }
+        }
+    }
+
+    /// Cancels the scheduled events of a name, except the one at offset `spared`. Returns their offsets.
+    fn cancel_named(&mut self, name: NameHash, spared: Option<u64>, agenda: &mut Agenda) -> Vec<u64> {
+        let slots = self.ids.scheduled(name).filter(|slot| Some(slot.offset) != spared);
+        let slots: Vec<Slot> = slots.take(usize_of(BATCH_MAX)).collect();
+        slots.into_iter().filter_map(|slot| self.cancel_slot(slot, agenda).ok()).collect()
+    }
+
+    fn reschedule_one(
+        &mut self,
+        (event, offset): (&EventName, u64),
+        (due, ttl_ms): (Due, Option<u64>),
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> Result<i64, EventsError> {
+        let named = self.ids.event(NameHash::of(event).tag(), offset);
+        let slot = named.ok_or_else(|| EventsError::UnknownEvent(event.message_id.clone()))?.slot()?;
+        let due_ms = due_ms(due, moment);
+        let moved = expires_ms(ttl_ms.map(Expires::After), at_ms(due_ms).max(moment.now));
+        let expires = self.expiries.get(&offset).map(|expires| moved.unwrap_or(*expires));
+        if let Some(expires) = expires {
+            if expires <= due_ms {
+                return Err(EventsError::ExpiresEarlier(expires));
+            }
+            self.expiries.insert(offset, expires);
+        }
+        self.move_slot(slot, due_ms, moment, agenda).map(|(_, due_ms)| due_ms)
+    }
+
+    fn replace(
+        &mut self,
+        event: &NewEvent,
+        stored: Stored,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) -> (Published, Vec<u64>) {
+        let event = EventInPlace { allow_duplicate: true, ..EventInPlace::from(event) };
+        let name = event.name();
+        let has_fired = |newest: &&Named| {
+            newest.fate != Fate::Cancelled && !newest.is_over(moment.now, self.config.dedup_window)
+        };
+        if self.ids.scheduled(name).next().is_none()
+            && let Some(fired) = self.ids.newest(name).filter(has_fired)
+        {
+            return (Published::Duplicate { offset: fired.offset }, Vec::new());
+        }
+        // Publishing comes first: a refused event must leave the scheduled one in place.
+        let published = self.publish((&event, name), stored, moment, agenda);
+        let Published::Accepted { offset, .. } = published else { return (published, Vec::new()) };
+        self.ids.give_name_to(name, offset);
+        (published, self.cancel_named(name, Some(offset), agenda))
+    }
+
+    fn remember_as(&mut self, past: &PastName, status: EventStatus, moment: Moment) -> Option<u64> {
+        let offset = self.remember(past, moment.now)?;
+        if past.end == PastEnd::Settled && status != EventStatus::Processed {
+            self.ids.moved(past.name.tag(), offset, Fate::Unprocessed(status));
+        }
+        Some(offset)
+    }
+}
+
+/// Refuses a backup that gives a finished event or delivery an unfinished status.
+fn check_final(mut statuses: impl Iterator<Item = EventStatus>) -> Result<(), EventsError> {
+    if statuses.all(EventStatus::is_final) {
+        return Ok(());
+    }
+    Err(EventsError::OutOfRange { what: String::from("a status in a backup"), allowed: "final".to_string() })
+}

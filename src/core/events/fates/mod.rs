@@ -1,0 +1,33 @@
+//! Fate tracking: the true status of every event and delivery, and every event that shares an id.
+//!
+//! Schema 1 cannot tell a dropped dead letter or a filtered delivery from an acknowledged one, and
+//! it forgets an event that was accepted with `allow_duplicate`. Schema 2 records both. It adds
+//! commands ([`ExtendedCommand`]) and queries ([`FateQuery`]) as types of their own, so the enums
+//! that users match keep their variants.
+//!
+//! Invariants:
+//! * Until schema 2 is active, nothing in this module changes the state. Answers and snapshots are
+//!   then byte for byte those of a build that knows only schema 1.
+//! * An event or delivery is [`EventStatus::Processed`] only if a consumer acknowledged it.
+//! * Every scheduled event can be found, moved and cancelled by its name.
+
+mod commands;
+mod duplicates;
+mod execute;
+mod keyed;
+mod queries;
+mod report;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use commands::{ExtendedAnswer, ExtendedCommand};
+pub(super) use duplicates::Duplicates;
+pub(super) use keyed::KeyedEvents;
+pub use queries::{FateQuery, FateReport, FateView, NamedEvents, Statuses};
+pub use status::EventStatus;
+
+use crate::kernel::Schema;
+
+/// The first schema that records fates and accepts [`ExtendedCommand`].
+pub const FATES_SCHEMA: Schema = Schema(2);

@@ -1,0 +1,101 @@
+//! Queries about fates, and their answers.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::EventStatus;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::command::Stored;
+use crate::events::name::EventName;
+use crate::events::view::{EventView, EventsQuery, EventsView};
+
+/// A query about fates. It works under both schemas; schema 1 has recorded less.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum FateQuery {
+    /// Asks whether schema 2 is active.
+    IsTracking,
+    /// Lists the events of a name.
+    Named {
+        /// The topic.
+        topic: String,
+        /// The name.
+        event: EventName,
+    },
+    /// Reads one event of a name. As a long poll, it waits until the report differs from `known`.
+    Event {
+        /// The topic.
+        topic: String,
+        /// The name.
+        event: EventName,
+        /// The event's offset.
+        offset: u64,
+        /// The last report that the caller has seen.
+        known: Option<FateReport>,
+    },
+    /// Selects the offsets whose name has only cancelled events.
+    Cancelled {
+        /// The topic.
+        topic: String,
+        /// Offsets from `Published::Duplicate` answers.
+        offsets: Vec<u64>,
+    },
+    /// Answers a `Kept`, `Endings` or `Past` query, and adds the statuses of each row.
+    Rows(EventsQuery),
+}
+
+/// The answer to a [`FateQuery`].
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum FateView {
+    /// The group has no partition of the topic.
+    Unknown,
+    /// True if schema 2 is active.
+    IsTracking(bool),
+    /// The events of the name.
+    Named(NamedEvents),
+    /// The event, unless it is forgotten.
+    Event(Option<FateReport>),
+    /// The selected offsets.
+    Cancelled(Vec<u64>),
+    /// The answer to the inner query, and one entry for each of its rows.
+    Rows(EventsView, Vec<Statuses>),
+}
+
+/// The events that one partition knows under a name.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct NamedEvents {
+    /// Scheduled events first, then the newest.
+    pub events: Vec<FateReport>,
+    /// True if the name has more events than the answer holds.
+    pub more: bool,
+    /// The log positions of some scheduled events that have the same message id under another,
+    /// non-empty partition key.
+    pub under_other_keys: Vec<Stored>,
+}
+
+/// The fate of one event.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct FateReport {
+    /// Offset, times, attempts and failure reasons.
+    pub view: EventView,
+    /// The status of the event, and of each entry of `view.deliveries`.
+    pub statuses: Statuses,
+}
+
+/// The status of an event and of its deliveries.
+#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub struct Statuses {
+    /// The event's status over all consumer groups.
+    pub event: EventStatus,
+    /// One status for each delivery or ending that the row lists, in the same order.
+    pub deliveries: Vec<EventStatus>,
+}

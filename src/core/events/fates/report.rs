@@ -1,0 +1,125 @@
+//! Answers to fate queries.
+
+use alloc::vec::Vec;
+
+use super::status::delivery_status;
+use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, Statuses};
+use crate::events::EventsState;
+use crate::events::ids::{Fate, Named};
+use crate::events::name::{EventName, NameHash};
+use crate::events::partition::Partition;
+use crate::events::view::{EventsQuery, EventsView};
+
+impl EventsState {
+    /// Answers a query about fates.
+    pub fn fates(&self, query: &FateQuery) -> FateView {
+        let view = match query {
+            FateQuery::IsTracking => Some(FateView::IsTracking(self.tracks_fates)),
+            FateQuery::Named { topic, event } => {
+                self.partition_of(topic).map(|partition| FateView::Named(partition.named(event)))
+            }
+            FateQuery::Event { topic, event, offset, .. } => self.partition_of(topic).map(|partition| {
+                let named = partition.ids.event(NameHash::of(event).tag(), *offset);
+                FateView::Event(named.map(|named| partition.report(named)))
+            }),
+            FateQuery::Cancelled { topic, offsets } => self.partition_of(topic).map(|partition| {
+                let cancelled = offsets.iter().filter(|offset| partition.is_name_cancelled(**offset));
+                FateView::Cancelled(cancelled.copied().collect())
+            }),
+            FateQuery::Rows(query) => self.rows(query),
+        };
+        view.unwrap_or(FateView::Unknown)
+    }
+
+    /// Returns true once a long poll with this query has something to report.
+    pub fn has_fate_news(&self, query: &FateQuery) -> bool {
+        let FateQuery::Event { known, .. } = query else { return true };
+        !matches!(self.fates(query), FateView::Event(report) if report == *known)
+    }
+
+    fn rows(&self, query: &EventsQuery) -> Option<FateView> {
+        let (topic, group) = match query {
+            EventsQuery::Kept { topic, group, .. } => (topic, group.as_str()),
+            EventsQuery::Endings { topic, .. } | EventsQuery::Past { topic, .. } => (topic, ""),
+            _ => return None,
+        };
+        let (partition, view) = (self.partition_of(topic)?, self.view(query));
+        let statuses = match &view {
+            EventsView::Kept { rows, .. } => {
+                rows.iter().map(|row| partition.statuses_of_row(row.seq, [group].into_iter())).collect()
+            }
+            EventsView::Endings { rows, .. } => (rows.iter())
+                .map(|(row, endings)| {
+                    partition.statuses_of_row(row.seq, endings.iter().map(|ending| ending.group.as_str()))
+                })
+                .collect(),
+            EventsView::Past(rows) => {
+                rows.iter().map(|(_, past)| partition.statuses_of_name(past.name)).collect()
+            }
+            _ => return None,
+        };
+        Some(FateView::Rows(view, statuses))
+    }
+}
+
+impl Partition {
+    fn named(&self, event: &EventName) -> NamedEvents {
+        let name = NameHash::of(event);
+        let (tag, duplicates) = (name.tag(), &self.ids.duplicates);
+        let is_scheduled = |named: &&Named| matches!(named.fate, Fate::Scheduled { .. });
+        let holder = self.ids.get(name).into_iter();
+        let mut found: Vec<&Named> = holder.chain(duplicates.scheduled(tag).take(EVENTS_MAX + 1)).collect();
+        found.extend(duplicates.of(tag).take(EVENTS_MAX + 1).filter(|named| !is_scheduled(named)));
+        found.sort_by_key(|named| (!is_scheduled(named), core::cmp::Reverse(named.offset)));
+        let slots = self.ids.keyed.of(NameHash::new("", &event.message_id).tag()).take(EVENTS_MAX);
+        let others = slots.filter_map(|slot| self.schedule.get(slot)).filter(|record| record.name != tag);
+        NamedEvents {
+            more: found.len() > EVENTS_MAX,
+            events: found.into_iter().take(EVENTS_MAX).map(|named| self.report(named)).collect(),
+            under_other_keys: others.take(OTHER_KEYS_MAX).map(|record| record.stored).collect(),
+        }
+    }
+
+    fn report(&self, named: &Named) -> FateReport {
+        let retained = match named.fate {
+            Fate::Ready { seq } | Fate::Expired { seq } => self.backlog.get(seq).map(|ready| (seq, ready)),
+            Fate::Scheduled { .. } | Fate::Settled | Fate::Cancelled | Fate::Unprocessed(_) => None,
+        };
+        let deliveries = retained.into_iter().flat_map(|(seq, ready)| {
+            self.present().map(move |(_, group)| delivery_status(group, seq, ready))
+        });
+        let statuses = Statuses { event: self.status(named.fate), deliveries: deliveries.collect() };
+        FateReport { view: self.event_view(named), statuses }
+    }
+
+    fn statuses_of_row<'a>(&self, seq: u64, groups: impl Iterator<Item = &'a str>) -> Statuses {
+        let Some(ready) = self.backlog.get(seq) else {
+            return Statuses { event: EventStatus::Ready, deliveries: Vec::new() };
+        };
+        let named = self.ids.event(ready.record.name, ready.record.offset);
+        let groups = groups.filter_map(|name| self.groups.get(&self.group_named(name).ok()?));
+        Statuses {
+            event: self.status(named.map_or(Fate::Ready { seq }, |named| named.fate)),
+            deliveries: groups.map(|group| delivery_status(group, seq, ready)).collect(),
+        }
+    }
+
+    /// A backup holds one status for a name: that of its newest event.
+    fn statuses_of_name(&self, name: NameHash) -> Statuses {
+        let newest = self.ids.newest(name).filter(|named| named.fate.is_end()).or_else(|| self.ids.get(name));
+        let event = newest.map_or(EventStatus::Processed, |named| self.status(named.fate));
+        Statuses { event, deliveries: Vec::new() }
+    }
+
+    fn is_name_cancelled(&self, offset: u64) -> bool {
+        let Some(name) = self.ids.finished_name(offset) else { return false };
+        let events = self.ids.get(name).into_iter().chain(self.ids.duplicates.of(name.tag()));
+        self.ids.scheduled(name).next().is_none()
+            && events.take(EVENTS_MAX).all(|named| named.fate == Fate::Cancelled)
+    }
+}
+
+/// The events of one name in one answer. Each may list 256 deliveries with 512 bytes of reason.
+const EVENTS_MAX: usize = 16;
+/// Events under other partition keys in one answer. The caller reads each one from the log.
+const OTHER_KEYS_MAX: usize = 8;

@@ -1,0 +1,198 @@
+//! The status of a delivery, and the rule that sums deliveries up into the status of their event.
+
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::events::backlog::Ready;
+use crate::events::group::{Group, Unsettled};
+use crate::events::ids::Fate;
+use crate::events::partition::Partition;
+use crate::events::view::DeliveryState;
+use crate::events::views::delivery_state;
+
+/// The status of an event, or of its delivery to one consumer group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+#[non_exhaustive]
+pub enum EventStatus {
+    /// The event is not due yet.
+    Scheduled,
+    /// The event is due, and a consumer group has not finished with it or the topic has no group.
+    Ready,
+    /// The delivery waits for a consumer.
+    Buffered,
+    /// A consumer holds the delivery.
+    Open,
+    /// The delivery failed and waits for its next attempt.
+    Resting,
+    /// The delivery is a dead letter.
+    Dead,
+    /// A consumer acknowledged it.
+    Processed,
+    /// The consumer group starts after the event.
+    Skipped,
+    /// The consumer group's filter does not match the event.
+    Filtered,
+    /// An operator discarded its dead letter.
+    Discarded,
+    /// A limit of the topic removed its dead letter.
+    Dropped,
+    /// Its time to live or the topic's retention ended before a consumer acknowledged it.
+    Expired,
+    /// It was cancelled or replaced before it was due.
+    Cancelled,
+}
+
+impl EventStatus {
+    /// Every status.
+    pub const ALL: &[Self] = &[
+        Self::Scheduled,
+        Self::Ready,
+        Self::Buffered,
+        Self::Open,
+        Self::Resting,
+        Self::Dead,
+        Self::Processed,
+        Self::Skipped,
+        Self::Filtered,
+        Self::Discarded,
+        Self::Dropped,
+        Self::Expired,
+        Self::Cancelled,
+    ];
+
+    /// Returns the word that users see and type.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Scheduled => "scheduled",
+            Self::Ready => "ready",
+            Self::Buffered => "buffered",
+            Self::Open => "open",
+            Self::Resting => "resting",
+            Self::Dead => "dead",
+            Self::Processed => "processed",
+            Self::Skipped => "skipped",
+            Self::Filtered => "filtered",
+            Self::Discarded => "discarded",
+            Self::Dropped => "dropped",
+            Self::Expired => "expired",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    /// Returns true if only an operator or a new consumer group can change this status.
+    pub fn is_final(self) -> bool {
+        !matches!(self, Self::Scheduled | Self::Ready | Self::Buffered | Self::Open | Self::Resting)
+    }
+
+    /// Sums up the deliveries of an event that is due. A failure in one group outranks an
+    /// acknowledgement in another, and an acknowledgement outranks groups that never got the event.
+    pub fn of_deliveries(deliveries: &[Self]) -> Self {
+        const BY_RANK: [EventStatus; 7] = [
+            EventStatus::Dead,
+            EventStatus::Dropped,
+            EventStatus::Discarded,
+            EventStatus::Processed,
+            EventStatus::Expired,
+            EventStatus::Filtered,
+            EventStatus::Skipped,
+        ];
+        let first = BY_RANK.into_iter().find(|status| deliveries.contains(status));
+        first.filter(|_| deliveries.iter().all(|status| status.is_final())).unwrap_or(Self::Ready)
+    }
+}
+
+impl Partition {
+    /// Returns the status of an event, given the fate that its name has.
+    pub(in crate::events) fn status(&self, fate: Fate) -> EventStatus {
+        match fate {
+            Fate::Scheduled { .. } => EventStatus::Scheduled,
+            Fate::Ready { seq } => {
+                self.backlog.get(seq).map_or(EventStatus::Ready, |ready| self.status_of_ready(seq, ready))
+            }
+            Fate::Settled => EventStatus::Processed,
+            Fate::Cancelled => EventStatus::Cancelled,
+            Fate::Expired { .. } => EventStatus::Expired,
+            Fate::Unprocessed(status) => status,
+        }
+    }
+
+    /// Returns the status of a retained event from its deliveries.
+    pub(in crate::events) fn status_of_ready(&self, seq: u64, ready: &Ready) -> EventStatus {
+        let deliveries = self.present().map(|(_, group)| delivery_status(group, seq, ready));
+        let leaving = self.groups.values().filter(|group| group.leaves());
+        let was_acknowledged = self.acknowledged_earlier.contains(seq)
+            || leaving.into_iter().any(|group| group.is_for(seq) && has_acknowledged(group, seq, ready));
+        let all: alloc::vec::Vec<EventStatus> =
+            deliveries.chain(was_acknowledged.then_some(EventStatus::Processed)).collect();
+        EventStatus::of_deliveries(&all)
+    }
+
+    /// Returns the fate that a name keeps once its event has left the backlog.
+    pub(in crate::events) fn last_fate(&self, seq: u64, ready: &Ready) -> Fate {
+        if !self.tracks_fates {
+            return Fate::Settled;
+        }
+        // The usual case needs no allocation: every group acknowledged the event.
+        let mut groups = self.groups.values();
+        if !self.groups.is_empty() && groups.all(|group| group.has_only_acknowledged(seq)) {
+            return Fate::Settled;
+        }
+        match self.status_of_ready(seq, ready) {
+            EventStatus::Processed => Fate::Settled,
+            // Every group that the event was for has been deleted.
+            EventStatus::Ready => Fate::Unprocessed(EventStatus::Skipped),
+            status => Fate::Unprocessed(status),
+        }
+    }
+
+    /// Records why a group is done with an event, where its other state would suggest an
+    /// acknowledgement.
+    pub(in crate::events) fn note_outcome(&mut self, group: u32, seq: u64, status: EventStatus) {
+        if self.tracks_fates
+            && let Some(group) = self.groups.get_mut(&group)
+        {
+            group.note_outcome(seq, status);
+        }
+    }
+
+    /// Preserves the acknowledgement of a group that was deleted or moved, before the group lets
+    /// go of the event.
+    pub(in crate::events) fn keep_acknowledgement(&mut self, number: u32, seq: u64) {
+        let (Some(group), Some(ready)) = (self.groups.get(&number), self.backlog.get(seq)) else { return };
+        if !self.tracks_fates || !has_acknowledged(group, seq, ready) {
+            return;
+        }
+        self.acknowledged_earlier.insert(seq);
+        let successor = self.present().find(|(_, other)| other.head.name == group.head.name);
+        let successor = successor.filter(|_| group.was_moved()).map(|(number, _)| number);
+        if let Some(successor) = successor.and_then(|number| self.groups.get_mut(&number)) {
+            successor.note_earlier_acknowledgement(seq, ready.record.key);
+        }
+    }
+}
+
+/// Returns the status of the delivery of a retained event to one group.
+pub(super) fn delivery_status(group: &Group, seq: u64, ready: &Ready) -> EventStatus {
+    match delivery_state(group, seq, ready) {
+        DeliveryState::Buffered => EventStatus::Buffered,
+        DeliveryState::Processing { .. } => EventStatus::Open,
+        DeliveryState::FailedRetryable { .. } => EventStatus::Resting,
+        DeliveryState::FailedTerminal(_) => EventStatus::Dead,
+        DeliveryState::Expired => EventStatus::Expired,
+        DeliveryState::Discarded => EventStatus::Discarded,
+        DeliveryState::Processed => group.outcome(seq).unwrap_or(EventStatus::Processed),
+        // The group may have had the event before an operator moved it past the event.
+        DeliveryState::Skipped => match (group.outcome(seq), group.unsettled(seq)) {
+            (Some(status), _) => status,
+            (None, Some(Unsettled::Discarded)) => EventStatus::Discarded,
+            (None, Some(Unsettled::Expired)) => EventStatus::Expired,
+            (None, None) => EventStatus::Skipped,
+        },
+    }
+}
+
+/// Returns true if a consumer of the group acknowledged an event that was meant for the group.
+fn has_acknowledged(group: &Group, seq: u64, ready: &Ready) -> bool {
+    group.had_settled(seq, ready.record.key)
+        && group.unsettled(seq).is_none()
+        && group.outcome(seq).is_none_or(|status| status == EventStatus::Processed)
+}

@@ -1,0 +1,263 @@
+//! Fates under schema 2. Every check also restores a snapshot and compares it with the state.
+
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::EventStatus::{
+    Buffered, Cancelled, Dead, Discarded, Dropped, Expired, Filtered, Open, Processed, Ready, Scheduled,
+    Skipped,
+};
+use super::{EventStatus, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, NamedEvents};
+use crate::codec;
+use crate::events::tests::{Lone, event, name, options, settlement};
+use crate::events::{
+    Disposition, Due, EventName, EventsCommand, EventsError, Expires, GroupOptions, MemberId, Mode, NewEvent,
+    Published, Settlement, Start, TopicConfig, snapshot,
+};
+use crate::types::{Blob, Nanos};
+
+fn tracking(kept_max: u64, config: TopicConfig) -> Lone {
+    let mut lone = Lone::keeping(kept_max, config);
+    lone.state.track_fates();
+    lone
+}
+
+impl Lone {
+    fn extended(&mut self, command: ExtendedCommand) -> Result<ExtendedAnswer, EventsError> {
+        let moment = self.moment();
+        self.state.execute_extended(command, 0, moment)
+    }
+
+    fn named(&self, event: EventName) -> NamedEvents {
+        assert!(snapshot::goes_on_anywhere(&self.state));
+        assert_eq!(self.restored(), self.state);
+        match self.state.fates(&FateQuery::Named { topic: "t".to_string(), event }) {
+            FateView::Named(named) => named,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The status of the first event of an id, and of its deliveries.
+    fn fate(&self, id: &str) -> (EventStatus, Vec<EventStatus>) {
+        let statuses = self.named(name(id)).events.remove(0).statuses;
+        (statuses.event, statuses.deliveries)
+    }
+
+    fn all(&self, id: &str) -> Vec<(u64, EventStatus)> {
+        self.named(name(id)).events.iter().map(|report| (report.view.offset, report.statuses.event)).collect()
+    }
+
+    fn end(&mut self, group: &str, seq: u64, disposition: Disposition) {
+        self.settle(group, 1, vec![settlement(seq, 1, disposition)]).expect("a member");
+    }
+
+    fn give_up(&mut self, group: &str, seq: u64) {
+        self.end(group, seq, Disposition::Term { why: "no".to_string() });
+    }
+
+    fn leave_out(&mut self, group: &str) {
+        let grant = self.deliveries(group, 1)[0].grant;
+        let settlement = Settlement { granted: grant.op, ..settlement(grant.seq, 1, Disposition::Ack) };
+        let (topic, group, settlements) = ("t".to_string(), group.to_string(), vec![(settlement, true)]);
+        let settle = ExtendedCommand::Settle { topic, group, member: MemberId(1), settlements, after: None };
+        self.extended(settle).expect("a member");
+    }
+
+    fn send(&mut self, event: NewEvent) {
+        self.ask(EventsCommand::Publish { topic: "t".to_string(), events: vec![event] }).expect("a topic");
+    }
+
+    fn evict_all(&mut self) {
+        let retain =
+            EventsCommand::Retain { topic: "t".to_string(), age: None, bytes: None, below: Some(99) };
+        self.ask(retain).expect("a topic");
+    }
+
+    fn cancel_all(&mut self, id: &str) -> Result<ExtendedAnswer, EventsError> {
+        self.extended(ExtendedCommand::Cancel { topic: "t".to_string(), event: name(id) })
+    }
+
+    fn replace(&mut self, event: NewEvent) -> (Published, Vec<u64>) {
+        match self.extended(ExtendedCommand::Replace { topic: "t".to_string(), event }) {
+            Ok(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn duplicate(id: &str, due: Due) -> NewEvent {
+    NewEvent { allow_duplicate: true, ..event(id, "", due) }
+}
+
+#[test]
+fn only_an_acknowledged_event_is_processed_before_and_after_it_leaves_the_backlog() {
+    let mut lone = tracking(10, TopicConfig { dead_max: 1, ..TopicConfig::default() });
+    lone.publish("skipped", "", Due::In(0));
+    lone.attach("g", 1, 10, GroupOptions { start: Start::Latest, ..options(Mode::Shared) });
+    for id in ["filtered", "processed", "dropped", "discarded"] {
+        lone.publish(id, "", Due::In(0));
+    }
+    assert_eq!(lone.fate("filtered"), (Ready, vec![Open]));
+    lone.leave_out("g");
+    lone.end("g", 2, Disposition::Ack);
+    lone.give_up("g", 3);
+    assert_eq!(lone.fate("dropped"), (Dead, vec![Dead]));
+    lone.give_up("g", 4);
+    let discard = EventsCommand::Discard { topic: "t".to_string(), group: "g".to_string(), letters: vec![4] };
+    lone.ask(discard).expect("a group");
+    let statuses = [Skipped, Filtered, Processed, Dropped, Discarded];
+    for status in statuses {
+        assert_eq!(lone.fate(status.word()), (status, vec![status]));
+    }
+    lone.evict_all();
+    assert_eq!(lone.fate("skipped"), (Expired, vec![]), "it waited for a group until retention ended");
+    for status in &statuses[1..] {
+        assert_eq!(lone.fate(status.word()), (*status, vec![]));
+    }
+}
+
+#[test]
+fn a_failure_in_one_group_outranks_an_acknowledgement_in_another() {
+    assert_eq!(EventStatus::of_deliveries(&[Processed, Dropped]), Dropped);
+    assert_eq!(EventStatus::of_deliveries(&[Filtered, Processed, Skipped]), Processed);
+    assert_eq!(EventStatus::of_deliveries(&[Dead, Buffered]), Ready);
+    assert_eq!(EventStatus::of_deliveries(&[]), Ready);
+}
+
+#[test]
+fn a_dead_letter_that_retention_removes_is_dropped() {
+    let config = TopicConfig { expires_unsettled: true, ..TopicConfig::default() };
+    let mut lone = tracking(10, config);
+    lone.attach("g", 1, 10, options(Mode::Shared));
+    lone.publish("a", "", Due::In(0));
+    lone.give_up("g", 0);
+    lone.evict_all();
+    assert_eq!(lone.fate("a"), (Expired, vec![]));
+}
+
+#[test]
+fn a_seek_skips_what_was_open_and_keeps_what_was_acknowledged() {
+    let mut lone = tracking(10, TopicConfig::default());
+    lone.attach("g", 1, 10, options(Mode::Shared));
+    lone.publish("done", "", Due::In(0));
+    lone.publish("open", "", Due::In(0));
+    lone.end("g", 0, Disposition::Ack);
+    let seek = |to| EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to };
+    lone.ask(seek(Start::Latest)).expect("a group");
+    assert_eq!(
+        (lone.fate("done"), lone.fate("open")),
+        ((Processed, vec![Processed]), (Skipped, vec![Skipped]))
+    );
+    lone.ask(seek(Start::Earliest)).expect("a group");
+    assert_eq!(lone.fate("done"), (Ready, vec![Open]));
+    lone.ask(seek(Start::Latest)).expect("a group");
+    lone.evict_all();
+    assert_eq!((lone.fate("done").0, lone.fate("open").0), (Processed, Skipped));
+}
+
+#[test]
+fn an_acknowledgement_outlives_its_group_and_the_time_to_live() {
+    let mut lone = tracking(10, TopicConfig::default());
+    lone.attach("g", 1, 10, options(Mode::Shared));
+    lone.send(NewEvent { expires: Some(Expires::After(100)), ..event("a", "", Due::In(0)) });
+    lone.end("g", 0, Disposition::Ack);
+    let delete = EventsCommand::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force: true };
+    lone.ask(delete).expect("a group");
+    lone.pass(200);
+    assert_eq!(lone.fate("a"), (Processed, vec![]));
+}
+
+#[test]
+fn a_cancel_takes_every_scheduled_event_of_the_name_including_those_of_schema_1() {
+    let mut lone = Lone::new(TopicConfig::default());
+    lone.publish("a", "", Due::In(0));
+    lone.send(duplicate("a", Due::In(5000)));
+    assert_eq!(lone.cancel_all("a"), Err(EventsError::Malformed));
+    assert_eq!(lone.all("a"), [(0, Ready)]);
+    lone.state.track_fates();
+    lone.send(duplicate("a", Due::In(6000)));
+    assert_eq!(lone.all("a"), [(2, Scheduled), (1, Scheduled), (0, Ready)]);
+    assert_eq!(lone.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![2, 1])));
+    assert_eq!(lone.all("a"), [(2, Cancelled), (1, Cancelled), (0, Ready)]);
+    assert_eq!(lone.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![])));
+}
+
+#[test]
+fn finished_duplicates_are_forgotten_after_the_window() {
+    let mut lone = tracking(0, TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() });
+    lone.publish("a", "", Due::In(9000));
+    lone.send(duplicate("a", Due::In(9000)));
+    lone.cancel_all("a").expect("a topic");
+    lone.pass(1500);
+    lone.publish("b", "", Due::In(0));
+    assert_eq!(lone.all("a"), []);
+}
+
+#[test]
+fn a_replacement_takes_the_name_and_never_fires_twice() {
+    let mut lone = tracking(10, TopicConfig { payload_bytes_max: 4, ..TopicConfig::default() });
+    lone.publish("a", "", Due::At(5000));
+    let too_long = NewEvent { payload: Blob::from(vec![0; 5]), ..event("a", "", Due::At(2000)) };
+    assert!(matches!(lone.replace(too_long), (Published::Refused(_), _)));
+    assert_eq!(lone.all("a"), [(0, Scheduled)]);
+    let accepted = Published::Accepted { offset: 1, due_ms: 2000 };
+    assert_eq!(lone.replace(event("a", "", Due::At(2000))), (accepted, vec![0]));
+    assert_eq!(lone.publish("a", "", Due::In(0)), Published::Duplicate { offset: 1 });
+    lone.pass(9000);
+    assert_eq!(lone.all("a"), [(1, Ready), (0, Cancelled)]);
+    assert_eq!(lone.replace(event("a", "", Due::At(2000))), (Published::Duplicate { offset: 1 }, vec![]));
+}
+
+#[test]
+fn a_name_counts_as_cancelled_only_while_all_its_events_are() {
+    let mut lone = tracking(10, TopicConfig::default());
+    let cancelled =
+        |lone: &Lone| lone.state.fates(&FateQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] });
+    lone.publish("a", "", Due::At(5000));
+    assert_eq!(cancelled(&lone), FateView::Cancelled(vec![]));
+    lone.cancel_all("a").expect("a topic");
+    assert_eq!(cancelled(&lone), FateView::Cancelled(vec![0]));
+    lone.send(duplicate("a", Due::At(5000)));
+    assert_eq!(cancelled(&lone), FateView::Cancelled(vec![]));
+}
+
+#[test]
+fn a_time_to_live_moves_with_its_event_and_an_expiry_time_does_not() {
+    let mut lone = tracking(10, TopicConfig::default());
+    lone.attach("g", 1, 0, options(Mode::Shared));
+    lone.send(NewEvent { expires: Some(Expires::After(100)), ..event("ttl", "", Due::At(2000)) });
+    lone.send(NewEvent { expires: Some(Expires::At(2100)), ..event("fixed", "", Due::At(2000)) });
+    let mut reschedule = |id, offset, ttl_ms| {
+        let (topic, event, due) = ("t".to_string(), name(id), Due::At(3000));
+        lone.extended(ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }).map(|_| ())
+    };
+    assert_eq!(reschedule("ttl", 0, Some(100)), Ok(()));
+    assert_eq!(reschedule("fixed", 1, None), Err(EventsError::ExpiresEarlier(2100)));
+    assert_eq!(reschedule("ttl", 1, None), Err(EventsError::UnknownEvent("ttl".to_string())));
+    lone.pass(2099);
+    assert_eq!(lone.fate("ttl"), (Ready, vec![Buffered]));
+    lone.pass(1);
+    assert_eq!(lone.fate("ttl"), (Expired, vec![Expired]));
+}
+
+#[test]
+fn a_scheduled_event_with_a_partition_key_is_found_by_its_bare_id() {
+    let mut lone = tracking(10, TopicConfig::default());
+    let keyed = EventName { partition_key: "u".to_string(), ..name("a") };
+    lone.send(NewEvent { name: keyed.clone(), ..event("a", "", Due::At(2000)) });
+    let reschedule =
+        EventsCommand::Reschedule { topic: "t".to_string(), event: keyed.clone(), due: Due::At(3000) };
+    lone.ask(reschedule).expect("it is scheduled");
+    assert_eq!(lone.named(name("a")).under_other_keys.len(), 1);
+    assert_eq!(lone.named(keyed).under_other_keys, []);
+    lone.pass(2000);
+    assert_eq!(lone.named(name("a")).under_other_keys, []);
+}
+
+#[test]
+fn a_build_of_schema_1_cannot_mistake_an_extended_command_for_its_own() {
+    let command = ExtendedCommand::Cancel { topic: "t".to_string(), event: name("a") };
+    assert!(codec::decode::<EventsCommand>(&command.body()).is_err());
+    assert_eq!(ExtendedCommand::read(&command.body()), Some(Ok(command)));
+}
