@@ -4,6 +4,7 @@ use chronon_core::events::{
     Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, PastEnd,
     Published,
 };
+use chronon_core::types::Op;
 
 use crate::random::Draw;
 
@@ -28,6 +29,11 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
         }
         EventsCommand::Publish { topic, mut events } if draw.below(3) == 0 => {
             ExtendedCommand::Replace { topic, event: events.swap_remove(0) }
+        }
+        EventsCommand::Recur { topic, schedule, rule, event } => {
+            // No schedule has this revision, so a conditional change must be refused.
+            let revision = (draw.below(4) == 0).then_some(Op::GENESIS);
+            ExtendedCommand::Recur { topic, schedule, rule, event, revision }
         }
         EventsCommand::Restore { topic, events } => {
             let with_statuses = events.into_iter().map(|restored| {
@@ -89,6 +95,9 @@ pub(super) fn base_command(command: ExtendedCommand) -> Option<EventsCommand> {
         }
         ExtendedCommand::Reschedule { topic, event, due, .. } => {
             EventsCommand::Reschedule { topic, event, due }
+        }
+        ExtendedCommand::Recur { topic, schedule, rule, event, .. } => {
+            EventsCommand::Recur { topic, schedule, rule, event }
         }
         ExtendedCommand::Restore { topic, events } => {
             EventsCommand::Restore { topic, events: firsts(events) }

@@ -13,6 +13,7 @@ mod carrying;
 mod cluster;
 mod consuming;
 mod farewell;
+mod fate_tracking;
 mod forwarding;
 mod gate;
 mod headers;
@@ -205,6 +206,7 @@ pub(crate) fn start_with(
         for group in gateway.topics.groups() {
             tokio::spawn(Arc::clone(&planning).run(group));
             tokio::spawn(Arc::clone(&carrying).run(group));
+            tokio::spawn(fate_tracking::run(Arc::clone(&gateway.topics), group, gateway.status.clone()));
         }
         tokio::spawn(planning::log_zone_table());
         tokio::spawn(balancing::run(Arc::clone(&gateway.topics), gateway.status.clone()));

@@ -140,7 +140,7 @@ fn leads(report: Option<&Option<StatusReport>>, group: GroupId) -> bool {
     known.is_some_and(|known| known.role == "primary")
 }
 
-async fn order(address: SocketAddr, order: Order) -> io::Result<Answer> {
+pub(super) async fn order(address: SocketAddr, order: Order) -> io::Result<Answer> {
     let mut question = Vec::new();
     write_one(CLIENTS, ORDER, &order, &mut question);
     let replies: Vec<Reply> = ask(address, &question, REPLIES).await?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use chronon_core::codec;
-use chronon_core::events::{EventsCommand, NewEvent, PublishedEvents, Stored};
+use chronon_core::events::{EventsCommand, ExtendedCommand, NewEvent, PublishedEvents, Stored};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
@@ -129,7 +129,10 @@ impl Events {
             Ok(EventsCommand::Carry { events, .. }) => {
                 events.into_iter().map(|carried| (carried.accepted_at, carried.event)).collect()
             }
-            _ => Vec::new(),
+            _ => now(ExtendedCommand::read(body)
+                .and_then(Result::ok)
+                .map(ExtendedCommand::into_events)
+                .unwrap_or_default()),
         };
         PublishedEvents::of(body).map_or_else(|| Self::Others(others()), Self::Published)
     }

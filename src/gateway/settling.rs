@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronon_core::events::{
-    Delivery, Disposition, EventsAnswer, EventsCommand, GrantPlace, Settled, Settlement,
+    Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantPlace, Settled, Settlement,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
@@ -34,6 +34,8 @@ struct Waiting {
     room: Option<OwnedSemaphorePermit>,
     /// None at all say only that the member is there.
     settlements: Vec<Settlement>,
+    /// True if these acknowledge events that the group's filter left out.
+    are_filtered: bool,
     told: oneshot::Sender<Result<Ends, Refused>>,
 }
 
@@ -72,9 +74,18 @@ impl Settling {
         of: &Membership,
         settlements: Vec<Settlement>,
     ) -> Result<Begun, Refused> {
+        self.enqueue(of, settlements, false).await
+    }
+
+    async fn enqueue(
+        self: &Arc<Self>,
+        of: &Membership,
+        settlements: Vec<Settlement>,
+        are_filtered: bool,
+    ) -> Result<Begun, Refused> {
         let (told, answer) = oneshot::channel();
         let count = u32::try_from(settlements.len().min(WAITING_MAX)).unwrap_or(u32::MAX);
-        let mut waiting = Waiting { room: None, settlements, told };
+        let mut waiting = Waiting { room: None, settlements, are_filtered, told };
         // A way that was closed for want of use is made again.
         loop {
             let way = self.way(of).await?;
@@ -99,8 +110,10 @@ impl Settling {
 
     async fn answer(self: &Arc<Self>, of: &Membership, delivery: &Delivery, disposition: Disposition) {
         let Delivery { grant: GrantPlace { op, seq }, attempt, .. } = *delivery;
+        // The gateway acknowledges on its own only what a filter leaves out.
+        let is_filtered = disposition == Disposition::Ack;
         let settlement = Settlement { seq, attempt, granted: op, disposition };
-        if let Err(error) = self.begin(of, vec![settlement]).await {
+        if let Err(error) = self.enqueue(of, vec![settlement], is_filtered).await {
             tracing::debug!(%error, partition = of.partition, seq, "a delivery that nobody is to see is still open");
         }
     }
@@ -150,18 +163,11 @@ async fn run(settling: Arc<Settling>, partition: Partition, of: Membership, mut 
 /// Makes one command of all that waits, and tells each what became of its part.
 async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiting: Vec<Waiting>) {
     let settlements = || waiting.iter().flat_map(|waiting| &waiting.settlements);
-    let command = EventsCommand::Settle {
-        topic: partition.topic.name.clone(),
-        group: of.group.clone(),
-        member: of.member,
-        settlements: settlements().cloned().collect(),
-        after: None,
-    };
-    let mut answer = match settling.topics.command(partition, &command).await {
-        Ok((_, EventsAnswer::Settled { results, floor, in_hand, .. })) => {
+    let mut answer = match execute(&settling.topics, partition, of, &waiting).await {
+        Ok(EventsAnswer::Settled { results, floor, in_hand, .. }) => {
             Ok((results.into_iter(), floor, in_hand))
         }
-        Ok((_, other)) => Err(Refused::Unavailable(format!("settlements were answered with {other:?}"))),
+        Ok(other) => Err(Refused::Unavailable(format!("settlements were answered with {other:?}"))),
         Err(refused) => Err(refused),
     };
     if answer.is_ok() {
@@ -182,6 +188,35 @@ async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiti
             Err(refused) => Err(refused.clone()),
         });
     }
+}
+
+/// Executes the settlements, by the command of schema 2 if a filter left any of them out.
+async fn execute(
+    topics: &Topics,
+    partition: &Partition,
+    of: &Membership,
+    waiting: &[Waiting],
+) -> Result<EventsAnswer, Refused> {
+    let (topic, group, member) = (&partition.topic.name, &of.group, of.member);
+    let plain = || {
+        let settlements = waiting.iter().flat_map(|waiting| &waiting.settlements).cloned().collect();
+        EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
+    };
+    if !waiting.iter().any(|waiting| waiting.are_filtered) {
+        return topics.command(partition, &plain()).await.map(|(_, answer)| answer);
+    }
+    let mut settlements = Vec::new();
+    for waiting in waiting {
+        settlements.extend(waiting.settlements.iter().map(|one| (one.clone(), waiting.are_filtered)));
+    }
+    let marked = ExtendedCommand::Settle {
+        topic: topic.clone(),
+        group: group.clone(),
+        member,
+        settlements,
+        after: None,
+    };
+    topics.extended_or(partition, &marked, plain).await
 }
 
 /// Members that have said something lately, at most: an acknowledgement may name any member.

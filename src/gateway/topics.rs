@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::catalog::{CatalogCommand, CatalogError, CatalogQuery, PARTITIONS_MAX, Topic};
 use chronon_core::codec;
+use chronon_core::codec::wire::Decode;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, NAME_BYTES_MAX, TopicConfig,
 };
 use chronon_core::node::Freshness;
-use chronon_core::types::{GroupId, Op};
+use chronon_core::types::{Blob, GroupId, Op};
 
 use super::cluster::{Cluster, Failure, encoded};
 use super::numbering::TopicPolicy;
@@ -311,9 +312,18 @@ impl Topics {
         partition: &Partition,
         command: &EventsCommand,
     ) -> Result<(Op, EventsAnswer), Refused> {
+        self.execute(partition, || encoded(command)).await
+    }
+
+    /// Like [`Self::command`], for any command body and answer type.
+    pub(super) async fn execute<A: Decode<()>>(
+        &self,
+        partition: &Partition,
+        body: impl Fn() -> Blob,
+    ) -> Result<(Op, A), Refused> {
         let mut told = false;
         loop {
-            match self.cluster.command(partition.group, encoded(command)).await {
+            match self.cluster.command(partition.group, body()).await {
                 Ok((op, answer)) => {
                     let answer = codec::decode(answer.as_slice());
                     return answer
@@ -343,7 +353,10 @@ impl Topics {
         let open =
             EventsCommand::Open { topic: name.clone(), config: topic.config.clone(), id: topic.number };
         let opened = self.cluster.command(partition.group, encoded(&open)).await;
-        opened.map(|_| ()).map_err(|failure| refused(&failure))
+        opened.map_err(|failure| refused(&failure))?;
+        // In a new cluster, this tracks fates from the first event on.
+        self.ensure_fate_tracking(partition.group).await;
+        Ok(())
     }
 
     /// Asks a partition about its state.
@@ -438,7 +451,7 @@ fn is_unknown_topic(error: &[u8]) -> bool {
     matches!(codec::decode(error), Ok(BuiltinError::Events(EventsError::UnknownTopic(_))))
 }
 
-fn seen(answer: Result<(Op, chronon_core::types::Blob), Failure>) -> Result<(Op, EventsView), Refused> {
+fn seen(answer: Result<(Op, Blob), Failure>) -> Result<(Op, EventsView), Refused> {
     let (op, body) = answer.map_err(|failure| refused(&failure))?;
     match codec::decode(body.as_slice()) {
         Ok(BuiltinView::Events(view)) => Ok((op, view)),

@@ -330,7 +330,8 @@ fn parse_path(text: &str) -> Option<PathBuf> {
 }
 
 fn parse_tolerance(text: &str) -> Option<Nanos> {
-    u64::from_str(text).ok().filter(|ms| (1..=60_000).contains(ms)).map(Nanos::from_millis)
+    let span = chronon_text::parse_span_or_number(text, std::time::Duration::from_millis(1)).ok()?;
+    u64::try_from(span.as_millis()).ok().filter(|ms| (1..=60_000).contains(ms)).map(Nanos::from_millis)
 }
 
 fn get<T>(

@@ -8,6 +8,7 @@ mod command_line;
 mod crash_test;
 mod cron;
 mod events;
+mod fates;
 mod folder;
 mod garbage;
 mod history;

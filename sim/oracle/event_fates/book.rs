@@ -110,12 +110,27 @@ impl Book {
         if !self.tracks_fates {
             return Err(Broken::new("FateIsTrue", format!("schema 1 is active and executes {command:?}")));
         }
+        let before = match command {
+            ExtendedCommand::Recur { topic, schedule, .. } => self.plans.state(topic, schedule),
+            _ => None,
+        };
         for base in as_base(command.clone(), answer.clone()) {
             self.executed(index, base, Some(command), compared)?;
         }
         match command {
             ExtendedCommand::Reschedule { topic, offset, ttl_ms: Some(ttl_ms), .. } => {
                 self.topics.entry(topic.clone()).or_default().move_expiry(*offset, *ttl_ms, self.now);
+                Ok(())
+            }
+            ExtendedCommand::Recur { topic, schedule, revision, .. } => {
+                if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
+                    let what =
+                        format!("a change of {schedule} for revision {revision:?} is accepted at {before:?}");
+                    return Err(Broken::new("PlannedOnce", what));
+                }
+                if before.is_some_and(|(_, is_paused)| is_paused) {
+                    self.plans.keep_paused(topic, schedule);
+                }
                 Ok(())
             }
             ExtendedCommand::Cancel { topic, .. } | ExtendedCommand::Replace { topic, .. } => self

@@ -99,6 +99,16 @@ impl Plans {
         }
     }
 
+    /// Returns a schedule's revision, and whether it is paused.
+    pub(super) fn state(&self, topic: &str, schedule: &str) -> Option<(Op, bool)> {
+        self.0.get(&(topic.to_owned(), schedule.to_owned())).map(|known| (known.revision, known.is_paused))
+    }
+
+    /// Keeps the pause of a schedule that has just been changed.
+    pub(super) fn keep_paused(&mut self, topic: &str, schedule: &str) {
+        self.0.entry((topic.to_owned(), schedule.to_owned())).and_modify(|known| known.is_paused = true);
+    }
+
     /// The topic is no more.
     pub(super) fn forget(&mut self, topic: &str) {
         self.0.retain(|(of, _), _| of != topic);

@@ -140,7 +140,10 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
             ConsumersVerb::List { topic } => {
                 let request = ext::ListGroupsRequest { topic: topic.clone().unwrap_or_default() };
                 let list = |channel, request| async move {
-                    GroupServiceClient::new(channel).list_groups(request).await
+                    GroupServiceClient::new(channel)
+                        .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+                        .list_groups(request)
+                        .await
                 };
                 Ok(listed(&events.call(request, list).await?.groups))
             }

@@ -192,8 +192,9 @@ pub(in crate::cli) fn unended(
     };
     let line = |listed: &ext::ListedEvent| {
         let ((place, id), fate) = (place(listed), listed.delivery.clone().unwrap_or_default());
+        let word = super::fate::word_suffix(&fate);
         let ext::DeliveryFate { state, attempts, until_ts, why, .. } = fate;
-        format!("{place} {id} {state} attempts {attempts}, {}: {why}", time(until_ts))
+        format!("{place} {id} {state} attempts {attempts}, {}: {why}{word}", time(until_ts))
     };
     let row = |listed: &ext::ListedEvent| {
         let ((place, id), fate) = (place(listed), listed.delivery.clone().unwrap_or_default());

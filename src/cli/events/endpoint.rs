@@ -136,7 +136,10 @@ pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 let endpoints = events
                     .await?
                     .call(request, |channel, request| async move {
-                        EffectServiceClient::new(channel).list_endpoints(request).await
+                        EffectServiceClient::new(channel)
+                            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+                            .list_endpoints(request)
+                            .await
                     })
                     .await?
                     .endpoints;

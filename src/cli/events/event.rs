@@ -5,11 +5,12 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use tonic::Code;
 
+use super::fate::{self, delivery, key_flags};
 use super::hint::with_endpoint_hint;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
 use crate::cli::output::rows;
 use crate::cli::{Answer, Format, print};
-use crate::client::events::EventId;
+use crate::client::events::{EventId, Events};
 use crate::gateway::proto::ext;
 use crate::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 
@@ -31,11 +32,11 @@ enum EventVerb {
     /// Events of a topic that are in a state.
     List {
         topic: String,
-        /// Which; all but scheduled, ready and processed take a consumer group, which alone can tell.
-        #[arg(long, value_enum)]
+        /// The state to list. Buffered, open, resting and dead need --group.
+        #[arg(long, value_enum, ignore_case = true)]
         state: State,
         /// In this consumer group.
-        #[arg(long, default_value = "", required_if_eq_any([("state", "buffered"), ("state", "processing"), ("state", "failed-retryable"), ("state", "dead")]))]
+        #[arg(long, default_value = "", required_if_eq_any(NEED_A_GROUP.map(|state| ("state", state))))]
         group: String,
         /// So many at most [default: all].
         #[arg(long)]
@@ -49,8 +50,8 @@ pub(super) struct NameArgs {
     pub(super) topic: String,
     pub(super) id: String,
     /// Its meta `partition_key`, if it has one.
-    #[arg(long, value_name = "KEY", default_value = "", hide_default_value = true)]
-    partition_key: String,
+    #[arg(long, value_name = "KEY")]
+    partition_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
@@ -62,13 +63,26 @@ enum State {
     /// It waits for a consumer with room.
     Buffered,
     /// A consumer has it.
-    Processing,
+    #[value(alias = "processing")]
+    Open,
     /// It failed, and is tried again.
-    FailedRetryable,
+    #[value(aliases = ["failed-retryable", "failed_retryable"])]
+    Resting,
     /// It was given up: a dead letter.
+    #[value(aliases = ["failed-terminal", "failed_terminal"])]
     Dead,
-    /// Settled by the consumer group, or by all of them, and kept for those that come later.
+    /// A consumer acknowledged it.
     Processed,
+    /// The consumer group starts after it.
+    Skipped,
+    /// The consumer group's filter does not match it.
+    Filtered,
+    /// An operator discarded its dead letter.
+    Discarded,
+    /// The topic's limit removed its dead letter.
+    Dropped,
+    /// Its time to live or retention ended first.
+    Expired,
 }
 
 pub(in crate::cli) fn event(args: &EventArgs, output: Format) -> anyhow::Result<Answer> {
@@ -83,20 +97,23 @@ pub(in crate::cli) fn event(args: &EventArgs, output: Format) -> anyhow::Result<
 }
 
 fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
-    let request = name.request();
-    let fate = block_on(async {
+    block_on(async {
         let events = connect(server).await?;
-        let get =
-            |channel, request| async move { LifecycleServiceClient::new(channel).get_event(request).await };
-        Ok(events.call(request, get).await?)
-    })?;
-    anyhow::ensure!(
-        fate.found,
-        "no event {} of topic {} is remembered",
-        escape_line(&name.id),
-        escape_line(&name.topic)
-    );
-    Ok(told(&fate))
+        let unknown =
+            format!("no event {} of topic {} is remembered", escape_line(&name.id), escape_line(&name.topic));
+        let Some(description) = events.describe(&name.topic, name.event()).await? else {
+            let found = events.fate(&name.topic, name.event()).await?;
+            return found.map(|found| fate::of_event(&found)).ok_or_else(|| anyhow::anyhow!(unknown));
+        };
+        match (description.events.is_empty(), description.other_partition_keys.as_slice()) {
+            (false, _) => Ok(fate::of_id(&description)),
+            (true, []) if name.partition_key.is_some() => anyhow::bail!(unknown),
+            (true, []) => anyhow::bail!(
+                "{unknown}; if it was published with the meta partition_key, add --partition-key"
+            ),
+            (true, keys) => anyhow::bail!("{unknown} by that name alone; add {}", key_flags(keys)),
+        }
+    })
 }
 
 fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result<Answer> {
@@ -123,7 +140,7 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
                     name.topic
                 );
                 if last.as_ref() != Some(&fate) {
-                    print(output, &told(&fate));
+                    print(output, &fate::of_event(&fate));
                     count += 1;
                     last = Some(fate);
                 }
@@ -178,46 +195,35 @@ fn row(listed: &ext::ListedEvent) -> Value {
     })
 }
 
-/// A fate in both forms.
-fn told(fate: &ext::EventFate) -> Answer {
-    let mut text = format!("{}: {}", fate.state, escape_line(&fate.why));
-    if fate.schedule_ts > 0 {
-        text.push_str(&format!("\ndue {}", time(fate.schedule_ts)));
-    }
-    for delivery in &fate.deliveries {
-        text.push_str(&format!("\n{}: {}", escape_line(&delivery.consumer_group), delivery.state));
-        if delivery.attempts > 0 {
-            text.push_str(&format!(", attempt {}", delivery.attempts));
-        }
-        if !delivery.why.is_empty() {
-            text.push_str(&format!(", {}", escape_line(&delivery.why)));
-        }
-    }
-    let json = json!({
-        "state": fate.state, "why": fate.why, "offset": fate.offset, "partition": fate.partition_id,
-        "accepted": fate.accepted_ts, "due": fate.schedule_ts,
-        "deliveries": fate.deliveries.iter().map(delivery).collect::<Vec<Value>>(),
-    });
-    Answer { text, json }
-}
-
-fn delivery(delivery: &ext::DeliveryFate) -> Value {
-    json!({
-        "group": delivery.consumer_group, "state": delivery.state, "attempts": delivery.attempts,
-        "until": delivery.until_ts, "why": delivery.why,
-    })
-}
-
 impl NameArgs {
     pub(super) fn event(&self) -> EventId {
-        EventId::from(self.id.as_str()).with_partition_key(&self.partition_key)
+        EventId::from(self.id.as_str()).with_partition_key(self.partition_key.clone().unwrap_or_default())
+    }
+
+    /// Lists the events that a change would apply to. Without `--partition-key`, refuses an id that
+    /// is scheduled under a partition key too: the user may mean either.
+    pub(super) async fn unambiguous(&self, events: &Events) -> anyhow::Result<ext::IdDescription> {
+        let description = events.describe(&self.topic, self.event()).await?.unwrap_or_default();
+        let keys = &description.other_partition_keys;
+        anyhow::ensure!(
+            self.partition_key.is_some() || keys.is_empty(),
+            "{} is scheduled under a partition key; nothing was changed: choose {}{}",
+            escape_line(&self.id),
+            key_flags(keys),
+            if description.events.is_empty() {
+                ""
+            } else {
+                ", or --partition-key \"\" for the event without one"
+            }
+        );
+        Ok(description)
     }
 
     pub(super) fn request(&self) -> ext::GetEventRequest {
         ext::GetEventRequest {
             topic: self.topic.clone(),
             message_id: self.id.clone(),
-            partition_key: self.partition_key.clone(),
+            partition_key: self.partition_key.clone().unwrap_or_default(),
         }
     }
 }
@@ -229,13 +235,29 @@ impl State {
             Self::Scheduled => "SCHEDULED",
             Self::Ready => "READY",
             Self::Buffered => "BUFFERED",
-            Self::Processing => "PROCESSING",
-            Self::FailedRetryable => "FAILED_RETRYABLE",
+            Self::Open => "PROCESSING",
+            Self::Resting => "FAILED_RETRYABLE",
             Self::Dead => "DEAD",
             Self::Processed => "PROCESSED",
+            Self::Skipped => "SKIPPED",
+            Self::Filtered => "FILTERED",
+            Self::Discarded => "DISCARDED",
+            Self::Dropped => "DROPPED",
+            Self::Expired => "EXPIRED",
         }
     }
 }
 
+const NEED_A_GROUP: [&str; 9] = [
+    "buffered",
+    "open",
+    "processing",
+    "resting",
+    "failed-retryable",
+    "failed_retryable",
+    "dead",
+    "failed-terminal",
+    "failed_terminal",
+];
 /// What a stream ends with when its gateway is gone.
 const LOST: [Code; 4] = [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled];

@@ -6,6 +6,7 @@ mod dlq;
 pub(super) mod effect;
 mod endpoint;
 mod event;
+mod fate;
 mod hint;
 mod letters;
 mod progress;

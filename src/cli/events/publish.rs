@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{ServerArgs, block_on, connect, recurring, time};
 use crate::cli::Answer;
 use crate::cli::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
-use crate::client::events::{Due, NewEvent, draw_name};
+use crate::client::events::{Due, EventId, Events, NewEvent, draw_name};
 
 /// Publish an event: now, after a while, or at a time.
 #[derive(Args, Debug)]
@@ -47,6 +47,9 @@ pub(in crate::cli) struct PublishArgs {
     /// Its name, or that of its schedule, by which it is accepted once; drawn when there is none.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
+    /// Replace the scheduled event with this --id, or use the id of a cancelled event again.
+    #[arg(long, requires = "id", conflicts_with_all = ["cron", "every"])]
+    replace: bool,
     /// What is not to overtake what, for consumer groups that keep order.
     #[arg(long, default_value = "")]
     key: String,
@@ -73,20 +76,50 @@ pub(in crate::cli) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
     }
     let due = args.zone.due(args.after, args.at.as_ref(), now)?;
     let event = with_ttl(event.due(due), args.ttl.map(|ttl| ttl_from(due, ttl, now)).transpose()?)?;
-    let published = block_on(async { Ok(connect(&args.server).await?.publish(event).await?) })?;
-    let (partition, offset) = (published.partition, published.offset);
-    let is_duplicate = published.is_duplicate;
-    let text = if is_duplicate {
-        format!("{message_id} was accepted before: partition {partition}, offset {offset}")
+    block_on(async { publish_one(&connect(&args.server).await?, event, &message_id, args).await })
+}
+
+async fn publish_one(
+    events: &Events,
+    event: NewEvent,
+    id: &str,
+    args: &PublishArgs,
+) -> anyhow::Result<Answer> {
+    let (published, replaced) = if args.replace {
+        events.replace(event).await.map(|done| (done.published, done.cancelled))?
     } else {
-        let due = time(published.due_ms.unwrap_or_default());
-        format!("{message_id} is accepted: partition {partition}, offset {offset}, due {due}")
+        (events.publish(event).await?, 0)
     };
-    let json = json!({
-        "id": message_id, "status": if is_duplicate { "duplicate" } else { "accepted" },
-        "partition": partition, "offset": offset, "due": published.due_ms.unwrap_or_default(),
+    let (partition, offset, due_ms) =
+        (published.partition, published.offset, published.due_ms.unwrap_or_default());
+    let mut json = json!({
+        "id": id, "status": if published.is_duplicate { "duplicate" } else { "accepted" },
+        "partition": partition, "offset": offset, "due": due_ms, "replaced": replaced,
     });
-    Ok(Answer::line(text, json))
+    if !published.is_duplicate {
+        let note = match replaced {
+            0 => String::new(),
+            1 => "; it replaces the scheduled event".to_owned(),
+            _ => format!("; it replaces {replaced} scheduled events"),
+        };
+        let text =
+            format!("{id} is accepted: partition {partition}, offset {offset}, due {}{note}", time(due_ms));
+        return Ok(Answer::line(text, json));
+    }
+    let key = args.meta.iter().rfind(|(key, _)| key == "partition_key").map_or("", |(_, value)| value);
+    let described = events.describe(&args.topic, EventId::from(id).with_partition_key(key)).await?;
+    let status =
+        described.and_then(|described| described.events.into_iter().next()).map(|event| event.status);
+    let note = match status.as_deref() {
+        Some("cancelled") => {
+            "; it was cancelled, so nothing will be delivered: add --replace to schedule it again"
+        }
+        Some("scheduled") if !args.replace => "; it stays as it was scheduled: add --replace to change it",
+        _ if args.replace => "; it is already due, so it was not replaced",
+        _ => "",
+    };
+    json["existing"] = json!(status);
+    Ok(Answer::line(format!("{id} was accepted before: partition {partition}, offset {offset}{note}"), json))
 }
 
 fn read_payload() -> anyhow::Result<Vec<u8>> {

@@ -59,7 +59,10 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
         RecurringVerb::Recurring { topic } => {
             let request = ext::ListRecurringRequest { topic: topic.clone() };
             let list = |channel, request| async move {
-                ScheduleServiceClient::new(channel).list_recurring(request).await
+                ScheduleServiceClient::new(channel)
+                    .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+                    .list_recurring(request)
+                    .await
             };
             let schedules = events.call(request, list).await?.schedules;
             let text = schedules.iter().map(line).collect::<Vec<String>>().join("\n");

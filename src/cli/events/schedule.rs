@@ -37,7 +37,7 @@ enum ScheduleVerb {
     },
     /// An event that is not due yet, with its meta and payload.
     Show(NameArgs),
-    /// Take an event back.
+    /// Cancel every scheduled event of an id.
     Cancel(NameArgs),
     /// Have an event be due at another time.
     Reschedule {
@@ -71,17 +71,20 @@ pub(in crate::cli) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
             }
             ScheduleVerb::Show(name) => show(&events, name).await,
             ScheduleVerb::Cancel(name) => {
+                let before = name.unambiguous(&events).await?;
                 let changed = events.cancel(&name.topic, name.event()).await?;
-                Ok(answer(format!("{} is cancelled", name.id), changed))
+                Ok(answer(format!("{} is cancelled", name.id), changed, &before))
             }
             ScheduleVerb::Reschedule { name, after, at, zone } => {
                 let due = zone.due(*after, at.as_ref(), SystemTime::now())?;
+                let before = name.unambiguous(&events).await?;
                 let changed = events.reschedule(&name.topic, name.event(), due).await?;
-                Ok(answer(format!("{} is due {}", name.id, time(changed.due_ms)), changed))
+                Ok(answer(format!("{} is due {}", name.id, time(changed.due_ms)), changed, &before))
             }
             ScheduleVerb::RunNow(name) => {
+                let before = name.unambiguous(&events).await?;
                 let changed = events.run_now(&name.topic, name.event()).await?;
-                Ok(answer(format!("{} is due now", name.id), changed))
+                Ok(answer(format!("{} is due now", name.id), changed, &before))
             }
             ScheduleVerb::Recurring(verb) => recurring::run(&args.server, verb).await,
         }
@@ -119,6 +122,18 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
     })
 }
 
-fn answer(text: String, changed: Changed) -> Answer {
+/// Adds to the text how many events of the id the change applied to, if that is not simply one.
+fn answer(mut text: String, changed: Changed, before: &ext::IdDescription) -> Answer {
+    let count = |status: &str| before.events.iter().filter(|event| event.status == status).count();
+    let (scheduled, ready) = (count("scheduled"), count("ready"));
+    if scheduled > 1 {
+        text.push_str(&format!(
+            ": {}{scheduled} events with this id",
+            if before.more { "at least " } else { "" }
+        ));
+    }
+    if ready > 0 {
+        text.push_str(&format!("; {ready} more with this id fell due earlier and will still be delivered"));
+    }
     Answer::line(text, json!({ "offset": changed.offset, "due": changed.due_ms }))
 }

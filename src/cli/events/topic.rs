@@ -154,7 +154,10 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 let request = ext::ListTopicsRequest {};
                 let listed = events
                     .call(request, |channel, request| async move {
-                        TopicServiceClient::new(channel).list_topics(request).await
+                        TopicServiceClient::new(channel)
+                            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+                            .list_topics(request)
+                            .await
                     })
                     .await?;
                 Ok(Answer { text: rows(&listed.topics), json: json!(listed.topics) })
@@ -169,7 +172,10 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 let request = pb::ListConsumerGroupsRequest { topic: topic.clone() };
                 let groups = events
                     .call(request, |channel, request| async move {
-                        ConsumerGroupServiceClient::new(channel).list_consumer_groups(request).await
+                        ConsumerGroupServiceClient::new(channel)
+                            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
+                            .list_consumer_groups(request)
+                            .await
                     })
                     .await?
                     .groups;

@@ -23,6 +23,7 @@ mod error;
 mod event;
 mod exchange;
 mod gateway;
+mod ids;
 mod publisher;
 mod subscription;
 
@@ -40,6 +41,7 @@ use crate::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
 use connection::Gateways;
 pub use error::EventsError;
 pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
+pub use ids::Replaced;
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Delivered, Subscribe, Subscription};
 

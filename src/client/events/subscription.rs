@@ -98,7 +98,7 @@ impl Subscribe {
     /// A delivery that is not settled for so long has failed: a group that was made otherwise refuses.
     #[must_use]
     pub fn ack_timeout(mut self, timeout: Duration) -> Self {
-        self.0.ack_timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+        self.0.ack_timeout_ms = u32::try_from(super::event::millis(timeout)).unwrap_or(u32::MAX);
         self
     }
 }

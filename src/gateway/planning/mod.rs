@@ -126,10 +126,6 @@ fn instant_of(name: &EventName) -> Option<i64> {
     label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }
 
-fn now_ms() -> i64 {
-    Timestamp::now().as_millisecond()
-}
-
 /// Instants of one plan.
 const AT_ONCE: usize = 16;
 const PAUSE: Duration = Duration::from_millis(200);

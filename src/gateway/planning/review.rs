@@ -4,19 +4,20 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chronon_core::codec;
 use chronon_core::events::{
-    EventState, EventView, EventsAnswer, EventsCommand, EventsQuery, EventsView, RecurringView, Rule,
+    EventState, EventView, EventsAnswer, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand,
+    RecurringView, Rule,
 };
-use chronon_core::kernel::commands;
 use chronon_core::types::{GroupId, Op};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::drift::{self, Exception, Verdict};
-use super::{AT_ONCE, Planning, instant_of, now_ms};
+use super::{AT_ONCE, Planning, instant_of};
+use crate::gateway::fate_tracking::unexpected;
 use crate::gateway::recurrence;
-use crate::gateway::topics::{Partition, Refused, refused};
+use crate::gateway::timestamps::now_ms;
+use crate::gateway::topics::{Partition, Refused};
 
 /// Schedules that need no further review, by topic and name, with the revision and the zone table
 /// for which that holds. This keeps the leader from replacing a plan again and again when the
@@ -109,7 +110,7 @@ impl Planning {
         let event = self.payloads.get(group, seen.made).await?;
         let Inspected { offsets, exceptions } = self.inspect(&partition, seen).await?;
         let question = EventsQuery::Recurring { topic: topic.clone() };
-        let (as_of, view) = self.topics.view_as_of(&partition, question).await?;
+        let view = self.topics.view(&partition, question).await?;
         let is_unchanged = matches!(view, EventsView::Recurring(rows) if rows.contains(seen));
         if !is_unchanged
             || offsets.is_empty()
@@ -119,20 +120,18 @@ impl Planning {
             return Ok(None);
         }
 
-        let (schedule, rule) = (name.clone(), seen.rule.clone());
-        let recur = EventsCommand::Recur { topic: topic.clone(), schedule, rule, event: event.clone() };
-        let (_, EventsAnswer::Recurs { revision, until_ms, withdrawn }) =
-            self.topics.command(&partition, &recur).await?
-        else {
-            return Err(Refused::Unavailable("the partition gave an unexpected answer".to_owned()));
-        };
-        // `Recur` is unconditional. If the plan was gone already, a user's command came first.
-        if !withdrawn.iter().any(|offset| offsets.contains(offset)) {
-            for command in self.overwritten(group, seen, (as_of, revision), &recur).await? {
-                self.topics.command(&partition, &command).await?;
+        // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
+        let (schedule, rule, revision) = (name.clone(), seen.rule.clone(), Some(seen.revision));
+        let recur =
+            ExtendedCommand::Recur { topic: topic.clone(), schedule, rule, event: event.clone(), revision };
+        let (revision, until_ms) = match self.topics.extended(&partition, &recur).await? {
+            Some(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. })) => {
+                (revision, until_ms)
             }
-            return Ok(None);
-        }
+            Some(other) => return Err(unexpected(&other)),
+            // The next review after the activation of schema 2 replaces the plan.
+            None => return Ok(None),
+        };
 
         let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
         let instants = recurrence::instants(&seen.rule, until_ms, count).map_err(Refused::Invalid)?;
@@ -166,30 +165,6 @@ impl Planning {
         }
         Ok(found)
     }
-
-    /// Reads from the log the users' commands for a schedule after op `after`, up to op `last`.
-    async fn overwritten(
-        &self,
-        group: GroupId,
-        schedule: &RecurringView,
-        (mut after, last): (Op, Op),
-        own: &EventsCommand,
-    ) -> Result<Vec<EventsCommand>, Refused> {
-        let mut found = Vec::new();
-        while after < last {
-            after = after.next();
-            let entries = self.topics.cluster.look_up(group, after, 0).await;
-            for entry in
-                entries.map_err(|failure| refused(&failure))?.iter().filter(|entry| entry.op() == after)
-            {
-                // Entries of the consensus protocol hold no commands, and sessions have empty ones.
-                let bodies = commands(entry.payload()).map_while(Result::ok).map(|command| command.body);
-                let decoded = bodies.filter_map(|body| codec::decode::<EventsCommand>(body.as_slice()).ok());
-                found.extend(decoded.filter(|command| changes(command, schedule) && command != own));
-            }
-        }
-        Ok(found)
-    }
 }
 
 fn verdict(schedule: &RecurringView) -> Result<Verdict, String> {
@@ -201,16 +176,6 @@ fn planned(schedule: &RecurringView) -> Vec<i64> {
     let mut instants: Vec<i64> = schedule.planned.iter().filter_map(instant_of).collect();
     instants.sort_unstable();
     instants
-}
-
-fn changes(command: &EventsCommand, known: &RecurringView) -> bool {
-    matches!(
-        command,
-        EventsCommand::Recur { topic, schedule, .. }
-        | EventsCommand::Pause { topic, schedule, .. }
-        | EventsCommand::Forget { topic, schedule }
-            if *topic == known.topic && *schedule == known.name
-    )
 }
 
 const REVIEW_EVERY: Duration = Duration::from_secs(30);

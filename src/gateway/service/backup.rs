@@ -8,19 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec;
 use chronon_core::events::{
-    Ending, EventName, EventState, EventsCommand, EventsQuery, EventsView, Expires, GroupView, KeptView,
-    Rule, Stored,
+    EventName, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand, FateQuery, FateView,
+    GroupView, KeptView, Rule, Stored,
 };
 use chronon_core::kernel::commands;
 use chronon_core::types::{GroupId, Op};
 use tokio::sync::mpsc;
 
+use super::backup_statuses::{write_ending, write_name};
 use super::convert::{self, millis, signed};
 use super::effects::told as told_endpoint;
 use super::groups::group_mode;
+use super::ids::is_scheduled;
 use super::topics::limits;
 use super::{Api, status};
-use crate::gateway::proto::cronos_db::CreateConsumerGroupRequest;
+use crate::gateway::proto::cronos_db::{CreateConsumerGroupRequest, Event};
 use crate::gateway::proto::ext::backup_record::What;
 use crate::gateway::proto::ext::{
     BackedUpEnding, BackedUpEvent, BackedUpNames, BackupEnd, BackupRecord, GroupRequest, PauseTopicRequest,
@@ -186,7 +188,7 @@ impl Api {
             let Some(last) = rows.last() else { break };
             after = Some((last.due_ms, last.offset));
             for row in rows {
-                self.tell_event(&mut reading, (row.offset, row.due_ms, row.stored), Vec::new(), tape).await?;
+                self.tell_event(&mut reading, (row.offset, row.due_ms, row.stored), None, tape).await?;
             }
         }
         self.tell_ready(&mut reading, next, tape).await?;
@@ -203,10 +205,16 @@ impl Api {
         let mut next = from;
         loop {
             let question = EventsQuery::Endings { topic: reading.partition.topic.name.clone(), from: next };
-            let view = self.0.topics.view(reading.partition, question).await?;
-            let EventsView::Endings { rows, is_end } = view else { return Ok(next) };
-            for (KeptView { seq, offset, due_ms, stored, .. }, endings) in rows {
-                self.tell_event(reading, (offset, due_ms, stored), endings, tape).await?;
+            let view = self.0.topics.fates(reading.partition, &FateQuery::Rows(question)).await?;
+            let FateView::Rows(EventsView::Endings { rows, is_end }, statuses) = view else {
+                return Ok(next);
+            };
+            for ((KeptView { seq, offset, due_ms, stored, at, .. }, endings), statuses) in
+                rows.into_iter().zip(statuses)
+            {
+                let endings = endings.into_iter().zip(statuses.deliveries);
+                let endings = endings.map(|(ending, status)| write_ending(ending, status)).collect();
+                self.tell_event(reading, (offset, due_ms, stored), Some((millis(at), endings)), tape).await?;
                 next = seq + 1;
             }
             if is_end {
@@ -226,12 +234,14 @@ impl Api {
         let question = EventsQuery::Partition { topic: topic.clone() };
         let (until, _) = self.0.topics.view_as_of(reading.partition, question).await?;
         for event in self.put_off(group, topic, since, until).await? {
-            let question = EventsQuery::Event { topic: topic.clone(), event };
-            if let EventsView::Event(Some(known)) = self.0.topics.view(reading.partition, question).await?
-                && known.state == EventState::Scheduled
-                && let Some((due_ms, stored)) = known.open
-            {
-                self.tell_event(reading, (known.offset, due_ms, stored), Vec::new(), tape).await?;
+            let question = FateQuery::Named { topic: topic.clone(), event };
+            let FateView::Named(named) = self.0.topics.fates(reading.partition, &question).await? else {
+                continue;
+            };
+            for report in named.events.iter().filter(|report| is_scheduled(report)) {
+                if let Some((due_ms, stored)) = report.view.open {
+                    self.tell_event(reading, (report.view.offset, due_ms, stored), None, tape).await?;
+                }
             }
         }
         Ok(())
@@ -257,6 +267,15 @@ impl Api {
                         }
                         _ => {}
                     }
+                    match ExtendedCommand::read(command.body.as_slice()) {
+                        Some(Ok(ExtendedCommand::Reschedule { topic: of, event, .. })) if of == topic => {
+                            names.insert(event);
+                        }
+                        Some(Ok(ExtendedCommand::Replace { topic: of, event })) if of == topic => {
+                            names.insert(event.name);
+                        }
+                        _ => {}
+                    }
                 }
             }
         }
@@ -269,41 +288,40 @@ impl Api {
         let mut after = None;
         loop {
             let question = EventsQuery::Past { topic: topic.clone(), after };
-            let EventsView::Past(rows) = self.0.topics.view(partition, question).await? else {
-                return Ok(());
-            };
+            let view = self.0.topics.fates(partition, &FateQuery::Rows(question)).await?;
+            let FateView::Rows(EventsView::Past(rows), statuses) = view else { return Ok(()) };
             let Some((last, _)) = rows.last() else { return Ok(()) };
             after = Some(*last);
-            let names = rows.into_iter().map(|(_, past)| convert::past_name(&past)).collect();
+            let names = rows
+                .iter()
+                .zip(statuses)
+                .map(|((_, past), statuses)| write_name(past, statuses.event))
+                .collect();
             let told = BackedUpNames { topic: topic.clone(), partition_id: partition.id, names };
             tape.tell(What::Names(told)).await?;
         }
     }
 
+    /// Writes one event. `ready` is the time at which it became ready and its endings, unless it is scheduled.
     async fn tell_event(
         &self,
         reading: &mut Reading<'_>,
         (offset, due_ms, stored): (u64, i64, Stored),
-        endings: Vec<Ending>,
+        ready: Option<(i64, Vec<BackedUpEnding>)>,
         tape: &mut Tape,
     ) -> Result<(), Refused> {
         let (_, event) = self.0.payloads.next(reading.partition.group, stored).await?;
         let allow_duplicate = event.allow_duplicate;
         let planned_by = reading.planned.get(&event.name).cloned().unwrap_or_default();
-        let event = Some(convert::event(reading.partition, offset, due_ms, event));
-        let ending = |Ending { group, dead }| {
-            let known = BackedUpEnding { consumer_group: group, ..BackedUpEnding::default() };
-            match dead {
-                None => known,
-                Some(letter) => BackedUpEnding {
-                    attempts: letter.attempts,
-                    died_ts: millis(letter.at),
-                    why: letter.why,
-                    ..known
-                },
-            }
+        // A scheduled event keeps its time to live, which moves with it after a restore too.
+        let ttl_ms = match (event.expires, &ready) {
+            (Some(Expires::After(ttl_ms)), None) => signed(ttl_ms),
+            _ => 0,
         };
-        let endings = endings.into_iter().map(ending).collect();
+        let (start_ms, endings) = ready.unwrap_or((due_ms, Vec::new()));
+        let expires_ts = convert::expires_ts(event.expires, start_ms);
+        let event =
+            Some(Event { expires_ts, ttl_ms, ..convert::event(reading.partition, offset, due_ms, event) });
         tape.tell(What::Event(BackedUpEvent { event, allow_duplicate, planned_by, endings })).await
     }
 }

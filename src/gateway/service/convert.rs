@@ -129,17 +129,25 @@ pub(super) fn event(partition: &Partition, offset: u64, due_ms: i64, event: NewE
         offset: signed(offset),
         partition_id: partition.shown_id,
         ordering_key: event.ordering_key,
-        expires_ts: match event.expires {
-            Some(Expires::At(at)) => at,
-            Some(Expires::After(useful)) => due_ms.saturating_add(signed(useful)),
-            None => 0,
-        },
+        expires_ts: expires_ts(event.expires, due_ms),
         ..Event::default()
     }
 }
 
+/// The expiry time of an event, or 0. A time to live counts from `start_ms`: the due time, or the
+/// time of acceptance if the event was due before that.
+pub(super) fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
+    match expires {
+        Some(Expires::At(at)) => at,
+        Some(Expires::After(ttl_ms)) => start_ms.saturating_add(signed(ttl_ms)),
+        None => 0,
+    }
+}
+
 pub(super) fn delivery(delivered: Delivered) -> Delivery {
-    let Delivered { partition, membership, delivery, ack_timeout, event: published, .. } = delivered;
+    let Delivered { partition, membership, delivery, ack_timeout, accepted, event: published, .. } =
+        delivered;
+    let expires_ts = expires_ts(published.expires, delivery.due_ms.max(millis(accepted)));
     Delivery {
         delivery_id: delivery_id(&membership, delivery.grant, delivery.attempt),
         attempt: i32::try_from(delivery.attempt).unwrap_or(i32::MAX),
@@ -148,7 +156,7 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
         fencing_token: delivery.grant.op.get(),
         lease_expires_ts: millis(delivery.until),
         ready_seq: signed(delivery.grant.seq),
-        event: Some(event(&partition, delivery.offset, delivery.due_ms, published)),
+        event: Some(Event { expires_ts, ..event(&partition, delivery.offset, delivery.due_ms, published) }),
     }
 }
 

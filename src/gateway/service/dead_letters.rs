@@ -8,6 +8,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, millis, signed};
+use super::page::PageBudget;
 use super::{Api, status};
 use crate::gateway::proto::ext::dead_letter_service_server::DeadLetterService;
 use crate::gateway::proto::ext::{
@@ -56,7 +57,7 @@ impl Api {
         let begins = read_page(&page)?;
         let known = self.0.topics.existing(&topic).await?;
         let is_before = |partition: &Partition| begins.is_some_and(|(of, _)| of != partition.id);
-        let (mut letters, mut is_there) = (Vec::new(), false);
+        let (mut letters, mut budget, mut is_there) = (Vec::new(), PageBudget::default(), false);
         for partition in self.0.topics.partitions(&known).into_iter().skip_while(is_before) {
             let mut from = begins.filter(|(of, _)| *of == partition.id).map_or(0, |(_, seq)| seq);
             while let Some(dead) = self.dead(&partition, &group, from).await? {
@@ -64,11 +65,16 @@ impl Api {
                 let Some(last) = dead.last() else { break };
                 from = last.seq + 1;
                 for row in dead {
-                    if letters.len() == limit {
-                        let next_page = format!("{}:{}", partition.id, row.seq);
-                        return Ok(ListDeadResponse { letters, next_page });
-                    }
-                    letters.push(self.letter(&partition, row).await?);
+                    let seq = row.seq;
+                    let letter =
+                        if letters.len() < limit { Some(self.letter(&partition, row).await?) } else { None };
+                    let Some(letter) = letter.filter(|letter| budget.admits(letter)) else {
+                        return Ok(ListDeadResponse {
+                            letters,
+                            next_page: format!("{}:{seq}", partition.id),
+                        });
+                    };
+                    letters.push(letter);
                 }
             }
         }

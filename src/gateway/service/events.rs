@@ -59,7 +59,9 @@ impl Api {
         if let Some(traced) = traced {
             traced.published(&partition, &published);
         }
-        Ok(convert::response(&partition, &published))
+        let mut response = convert::response(&partition, &published);
+        self.name_cancellations(&partition, std::iter::once(&mut response)).await;
+        Ok(response)
     }
 
     /// Publishes each event that is valid; those of one partition by one entry, if one holds them.
@@ -97,12 +99,15 @@ impl Api {
             let (partition, places, traced, published) = published.await.map_err(stops)?;
             match published {
                 Ok(published) => {
-                    for ((place, published), traced) in places.into_iter().zip(published).zip(traced) {
+                    let mut responses = Vec::with_capacity(published.len());
+                    for (published, traced) in published.iter().zip(traced) {
                         if let Some(traced) = traced {
-                            traced.published(&partition, &published);
+                            traced.published(&partition, published);
                         }
-                        results[place] = convert::response(&partition, &published);
+                        responses.push(convert::response(&partition, published));
                     }
+                    self.name_cancellations(&partition, responses.iter_mut()).await;
+                    places.into_iter().zip(responses).for_each(|(place, response)| results[place] = response);
                 }
                 Err(Refused::Invalid(why)) => {
                     places.into_iter().for_each(|place| results[place] = convert::invalid(why.clone()));
@@ -114,7 +119,7 @@ impl Api {
     }
 
     /// The event as its partition takes it, and which that is.
-    async fn placed(
+    pub(super) async fn placed(
         &self,
         mut event: pb::Event,
         allow_duplicate: bool,
@@ -291,7 +296,7 @@ fn fitted(mut answer: pb::PublishBatchResponse) -> pb::PublishBatchResponse {
     answer
 }
 
-fn status_word(status: pb::PublishStatus) -> &'static str {
+pub(super) fn status_word(status: pb::PublishStatus) -> &'static str {
     match status {
         pb::PublishStatus::Accepted => "accepted",
         pb::PublishStatus::Duplicate => "duplicate",

@@ -1,28 +1,16 @@
 //! Events of a topic by where they stand, a page at a time.
 
-use chronon_core::events::{DeadView, DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, Stored};
+use chronon_core::events::{
+    DeadView, DeliveryState, EventStatus, EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView,
+    Statuses, Stored,
+};
 
 use super::Api;
 use super::convert::{self, signed};
-use super::lifecycle::delivery_fate;
+use super::fates::{delivery_fate, read_status};
+use super::page::PageBudget;
 use crate::gateway::proto::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 use crate::gateway::topics::{Partition, Refused};
-
-/// What is listed.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum State {
-    Scheduled,
-    /// Ready, and not settled by every consumer group.
-    Ready,
-    Buffered,
-    Processing,
-    FailedRetryable,
-    Dead,
-    /// Settled by the consumer group, or by all of them.
-    Processed,
-    /// Not settled by the consumer group while it was of use.
-    Expired,
-}
 
 /// A row that is listed, once it was read.
 struct Row {
@@ -31,7 +19,7 @@ struct Row {
     offset: u64,
     due_ms: i64,
     stored: Stored,
-    delivery: Option<DeliveryState>,
+    delivery: Option<(DeliveryState, EventStatus)>,
 }
 
 /// Where a row stands in its partition: by its place in the ready sequence, or when it is due and by its offset.
@@ -54,11 +42,11 @@ impl Api {
         wanted: ListByStateRequest,
     ) -> Result<ListByStateResponse, Refused> {
         let ListByStateRequest { topic, state, consumer_group, limit, page } = wanted;
-        let state = State::read(&state, !consumer_group.is_empty())?;
+        let state = read_state(&state, !consumer_group.is_empty())?;
         let limit = if limit == 0 { ROWS } else { limit as usize }.min(ROWS_MAX);
         let mut page = Page::read(&page)?;
         let partitions = self.0.topics.partitions(&self.0.topics.existing(&topic).await?);
-        let (mut events, mut bytes) = (Vec::new(), 0);
+        let (mut events, mut budget) = (Vec::new(), PageBudget::default());
         for _ in 0..READS_MAX {
             let Some(partition) = partitions.get(page.place) else {
                 return Ok(ListByStateResponse { events, next_page: String::new() });
@@ -70,20 +58,24 @@ impl Api {
             };
             let mut is_cut = false;
             for row in rows {
-                if events.len() == limit || bytes >= BYTES {
+                let mark = row.mark;
+                let listed = if events.len() < limit {
+                    Some(self.listed(partition, &consumer_group, row).await?)
+                } else {
+                    None
+                };
+                let Some(listed) = listed.filter(|listed| budget.admits(listed)) else {
                     is_cut = true;
                     break;
-                }
-                page.last = Some(row.mark);
-                let listed = self.listed(partition, &consumer_group, row).await?;
-                bytes += listed.event.as_ref().map_or(0, |event| event.payload.len());
+                };
+                page.last = Some(mark);
                 events.push(listed);
             }
             if is_cut {
                 break;
             }
             page.last = Some(behind);
-            if events.len() == limit || bytes >= BYTES {
+            if events.len() == limit {
                 break;
             }
         }
@@ -94,26 +86,32 @@ impl Api {
     async fn read_rows(
         &self,
         partition: &Partition,
-        state: State,
+        state: EventStatus,
         group: &str,
         last: Option<Mark>,
     ) -> Result<Option<(Vec<Row>, Mark)>, Refused> {
         let (topic, group) = (partition.topic.name.clone(), group.to_owned());
         let unknown = || Refused::NotFound(format!("no such consumer group: {group}"));
         let from = last.map_or(0, |mark| mark.number + 1);
-        let question = match state {
-            State::Scheduled => {
-                EventsQuery::Scheduled { topic, after: last.map(|mark| (mark.due_ms, mark.number)) }
+        let topics = &self.0.topics;
+        let (view, statuses) = match state {
+            EventStatus::Scheduled => {
+                let after = last.map(|mark| (mark.due_ms, mark.number));
+                (topics.view(partition, EventsQuery::Scheduled { topic, after }).await?, Vec::new())
             }
-            State::Dead => EventsQuery::Dead { topic, group: group.clone(), from },
-            State::Ready
-            | State::Buffered
-            | State::Processing
-            | State::FailedRetryable
-            | State::Processed
-            | State::Expired => EventsQuery::Kept { topic, group: group.clone(), from: KeptFrom::Seq(from) },
+            EventStatus::Dead => (
+                topics.view(partition, EventsQuery::Dead { topic, group: group.clone(), from }).await?,
+                Vec::new(),
+            ),
+            _ => {
+                let kept = EventsQuery::Kept { topic, group: group.clone(), from: KeptFrom::Seq(from) };
+                match topics.fates(partition, &FateQuery::Rows(kept)).await? {
+                    FateView::Rows(view, statuses) => (view, statuses),
+                    _ => (EventsView::Unknown, Vec::new()),
+                }
+            }
         };
-        let (rows, behind) = match self.0.topics.view(partition, question).await? {
+        let (rows, behind) = match view {
             EventsView::Scheduled(rows) => {
                 let rows = rows.into_iter().map(|row| Row {
                     mark: Mark { due_ms: row.due_ms, number: row.offset },
@@ -134,7 +132,8 @@ impl Api {
             }
             EventsView::Kept { rows, .. } => {
                 let behind = rows.last().map(|row| Mark { due_ms: 0, number: row.seq });
-                let rows = rows.into_iter().filter(|row| state.is_of(row));
+                let rows =
+                    rows.into_iter().zip(statuses).filter(|(row, statuses)| is_in(state, row, statuses));
                 (rows.map(ready_row).collect(), behind)
             }
             // Nobody has used the partition yet, or it has met no member of the group.
@@ -152,7 +151,7 @@ impl Api {
         Ok(ListedEvent {
             event: Some(convert::event(partition, row.offset, row.due_ms, event)),
             ready_seq: row.seq.map(signed).unwrap_or_default(),
-            delivery: row.delivery.map(|state| delivery_fate(group, &state)),
+            delivery: row.delivery.map(|(state, status)| delivery_fate(group, &state, status)),
         })
     }
 }
@@ -164,64 +163,44 @@ fn dead_row(row: DeadView) -> Row {
         offset: row.offset,
         due_ms: 0,
         stored: row.stored,
-        delivery: Some(DeliveryState::FailedTerminal(row.letter)),
+        delivery: Some((DeliveryState::FailedTerminal(row.letter), EventStatus::Dead)),
     }
 }
 
-fn ready_row(row: KeptView) -> Row {
+fn ready_row((row, statuses): (KeptView, Statuses)) -> Row {
     Row {
         mark: Mark { due_ms: 0, number: row.seq },
         seq: Some(row.seq),
         offset: row.offset,
         due_ms: row.due_ms,
         stored: row.stored,
-        delivery: row.delivery,
+        delivery: row.delivery.zip(statuses.deliveries.first().copied()),
     }
 }
 
-impl State {
-    fn read(text: &str, of_group: bool) -> Result<Self, Refused> {
-        let state = match text {
-            "SCHEDULED" => Self::Scheduled,
-            "READY" => Self::Ready,
-            "BUFFERED" => Self::Buffered,
-            "PROCESSING" => Self::Processing,
-            "FAILED_RETRYABLE" => Self::FailedRetryable,
-            "DEAD" | "FAILED_TERMINAL" => Self::Dead,
-            "PROCESSED" => Self::Processed,
-            "EXPIRED" => Self::Expired,
-            other => {
-                return Err(Refused::Invalid(format!(
-                    "state is {other:?}: it is SCHEDULED, READY, BUFFERED, PROCESSING, FAILED_RETRYABLE, DEAD, PROCESSED or EXPIRED"
-                )));
-            }
-        };
-        let asks_all = matches!(state, Self::Scheduled | Self::Ready | Self::Processed);
-        if !of_group && !asks_all {
-            return Err(Refused::Invalid(format!("consumer_group is required: it tells what is {text}")));
-        }
-        Ok(state)
+/// Reads the state that a request asks for.
+fn read_state(text: &str, has_group: bool) -> Result<EventStatus, Refused> {
+    let listable = || EventStatus::ALL.iter().copied().filter(|status| *status != EventStatus::Cancelled);
+    let Some(state) = read_status(text).filter(|state| listable().any(|status| status == *state)) else {
+        let words: Vec<&str> = listable().map(EventStatus::word).collect();
+        return Err(Refused::Invalid(format!(
+            "state is {text:?}: it is one of {}",
+            words.join(", ").to_uppercase()
+        )));
+    };
+    let needs_group =
+        matches!(state, EventStatus::Buffered | EventStatus::Open | EventStatus::Resting | EventStatus::Dead);
+    if needs_group && !has_group {
+        return Err(Refused::Invalid(format!("consumer_group is required: it tells what is {text}")));
     }
+    Ok(state)
+}
 
-    fn is_of(self, row: &KeptView) -> bool {
-        match (self, &row.delivery) {
-            (Self::Ready, _) => !row.ended,
-            (Self::Processed, None) => row.ended,
-            (Self::Processed, Some(state)) => *state == DeliveryState::Processed,
-            (Self::Buffered, Some(state)) => *state == DeliveryState::Buffered,
-            (Self::Processing, Some(state)) => matches!(state, DeliveryState::Processing { .. }),
-            (Self::Expired, Some(state)) => *state == DeliveryState::Expired,
-            (Self::FailedRetryable, Some(state)) => matches!(state, DeliveryState::FailedRetryable { .. }),
-            (
-                Self::Scheduled
-                | Self::Dead
-                | Self::Buffered
-                | Self::Processing
-                | Self::FailedRetryable
-                | Self::Expired,
-                _,
-            ) => false,
-        }
+/// Returns true if a retained event is in a state: in the group that was named, or else over all groups.
+fn is_in(state: EventStatus, row: &KeptView, statuses: &Statuses) -> bool {
+    match state {
+        EventStatus::Ready => !row.ended,
+        _ => *statuses.deliveries.first().unwrap_or(&statuses.event) == state,
     }
 }
 
@@ -256,14 +235,12 @@ impl Page {
 /// Events of a page.
 const ROWS: usize = 100;
 const ROWS_MAX: usize = 1000;
-/// Bytes of their payloads, from which on a page has no further one: what clients take in one message is less than that and one more.
-const BYTES: usize = 1 << 20;
 /// Looks into partitions that one page takes: it ends with what was found by then.
 const READS_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {
-    use super::{Mark, Page, State};
+    use super::{EventStatus, Mark, Page, read_state};
 
     #[test]
     fn a_page_is_read_back_and_nonsense_is_named() {
@@ -280,9 +257,9 @@ mod tests {
 
     #[test]
     fn what_only_a_consumer_group_tells_takes_one() {
-        assert_eq!(State::read("READY", false).ok(), Some(State::Ready));
-        assert_eq!(State::read("DEAD", true).ok(), Some(State::Dead));
-        assert!(State::read("DEAD", false).expect_err("no group").to_string().contains("consumer_group"));
-        assert!(State::read("ready", true).expect_err("no state").to_string().contains("SCHEDULED, READY"));
+        assert_eq!(read_state("READY", false).ok(), Some(EventStatus::Ready));
+        assert_eq!(read_state("DEAD", true).ok(), Some(EventStatus::Dead));
+        assert!(read_state("DEAD", false).expect_err("no group").to_string().contains("consumer_group"));
+        assert!(read_state("due", true).expect_err("no state").to_string().contains("SCHEDULED, READY"));
     }
 }

@@ -2,6 +2,7 @@
 
 mod acks;
 mod backup;
+mod backup_statuses;
 mod cluster;
 mod consensus;
 mod consumers;
@@ -9,10 +10,13 @@ mod convert;
 mod dead_letters;
 mod effects;
 mod events;
+mod fates;
 mod groups;
+mod ids;
 mod lifecycle;
 mod listing;
 mod membership;
+mod page;
 mod partitions;
 mod pull;
 mod recurring;
@@ -40,6 +44,7 @@ use super::proto::cronos_db::transaction_service_server::TransactionServiceServe
 use super::proto::ext::cluster_service_server::ClusterServiceServer;
 use super::proto::ext::dead_letter_service_server::DeadLetterServiceServer;
 use super::proto::ext::effect_service_server::EffectServiceServer;
+use super::proto::ext::event_id_service_server::EventIdServiceServer;
 use super::proto::ext::event_stream_server::EventStreamServer;
 use super::proto::ext::group_service_server::GroupServiceServer;
 use super::proto::ext::lifecycle_service_server::LifecycleServiceServer;
@@ -65,6 +70,7 @@ pub(super) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(EffectServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(GroupServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(LifecycleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(EventIdServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(ScheduleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(DeadLetterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))

@@ -7,6 +7,7 @@ use tonic::Response;
 
 use super::Api;
 use super::convert::{self, Wanted};
+use super::fates::read_status;
 use crate::gateway::consuming::Delivered;
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::ext::{
@@ -100,7 +101,7 @@ fn states(state: &str) -> Result<&'static [&'static str], Refused> {
     if state.is_empty() {
         return Ok(&UNENDED);
     }
-    let place = UNENDED.iter().position(|known| *known == state);
+    let place = UNENDED.iter().position(|known| read_status(known) == read_status(state));
     let unknown =
         || Refused::Invalid(format!("state is {state:?}: it is {}, or empty for all", UNENDED.join(", ")));
     place.map(|place| &UNENDED[place..=place]).ok_or_else(unknown)

@@ -1,10 +1,7 @@
 //! Recurring schedules.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use chronon_core::events::{
-    Due, EventsCommand, EventsQuery, EventsView, NewEvent, Published, RecurringView, Rule,
+    Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, NewEvent, Published, RecurringView, Rule,
 };
 
 use super::Api;
@@ -14,7 +11,8 @@ use crate::gateway::proto::cronos_db::{Event, PublishResponse};
 use crate::gateway::proto::ext::{BackfillRequest, BackfillResponse, Recurring, SetRecurringRequest};
 use crate::gateway::publishing::WhenFull;
 use crate::gateway::recurrence;
-use crate::gateway::topics::{Partition, Refused, Topics};
+use crate::gateway::timestamps::now_ms;
+use crate::gateway::topics::{Partition, Refused};
 
 impl Api {
     /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.
@@ -53,13 +51,26 @@ impl Api {
         {
             return Ok(told(known));
         }
-        let recur = EventsCommand::Recur { topic: topic.name.clone(), schedule: name.clone(), rule, event };
-        if known.is_some_and(|known| known.is_paused) {
-            // A task of its own goes on when the client hangs up between the two commands.
-            let change = change_paused(Arc::clone(&self.0.topics), partition, name.clone(), recur);
-            tokio::spawn(change).await.map_err(|error| Refused::Unavailable(error.to_string()))??;
-        } else {
+        let (of, schedule) = (topic.name.clone(), name.clone());
+        let recur = ExtendedCommand::Recur {
+            topic: of.clone(),
+            schedule: schedule.clone(),
+            rule: rule.clone(),
+            event: event.clone(),
+            revision: None,
+        };
+        if self.0.topics.extended(&partition, &recur).await?.is_none() {
+            // The command of schema 1 ends a pause.
+            let recur = EventsCommand::Recur { topic: of.clone(), schedule, rule, event };
             self.0.topics.command(&partition, &recur).await?;
+            if known.is_some_and(|known| known.is_paused) {
+                let lost = |error| {
+                    Refused::Invalid(format!(
+                        "schedule {name} is changed, but may no longer be paused; pause it again: {error}"
+                    ))
+                };
+                return self.pause_schedule(&of, &name, true).await.map_err(lost);
+            }
         }
         self.schedule(&topic.name, &name).await.map(|(_, view)| told(&view))
     }
@@ -176,36 +187,6 @@ fn declaration(wanted: SetRecurringRequest) -> Result<(String, Rule, Event), Ref
     Ok((name, recurrence::rule(&cron, &zone, every_ms).map_err(Refused::Invalid)?, event))
 }
 
-/// Changes a paused schedule. `Recur` ends a pause, so `Pause` follows it, even if the outcome of
-/// `Recur` is unknown.
-async fn change_paused(
-    topics: Arc<Topics>,
-    partition: Partition,
-    name: String,
-    recur: EventsCommand,
-) -> Result<(), Refused> {
-    let changed = topics.command(&partition, &recur).await;
-    let topic = &partition.topic.name;
-    let pause = EventsCommand::Pause { topic: topic.clone(), schedule: name.clone(), pauses: true };
-    let mut paused = topics.command(&partition, &pause).await;
-    for _ in 1..PAUSE_ATTEMPTS {
-        if matches!(paused, Err(Refused::Unavailable(_) | Refused::Overloaded(_))) {
-            tokio::time::sleep(PAUSE_RETRY).await;
-            paused = topics.command(&partition, &pause).await;
-        }
-    }
-    if let Err(error) = &paused {
-        tracing::warn!(%error, ?topic, schedule = ?name, "a changed schedule may have lost its pause");
-    }
-    changed?;
-    // Clients retry `Unavailable` silently, and a retry would find a schedule that is not paused.
-    paused.map(|_| ()).map_err(|error| {
-        Refused::Invalid(format!(
-            "schedule {name} is changed, but may no longer be paused; pause it again: {error}"
-        ))
-    })
-}
-
 fn told(view: &RecurringView) -> Recurring {
     let (cron, zone, every_ms) = match &view.rule {
         Rule::Cron { expression, zone } => (expression.clone(), zone.clone(), 0),
@@ -216,14 +197,7 @@ fn told(view: &RecurringView) -> Recurring {
     Recurring { topic, name, cron, zone, every_ms, paused, next_ts: next.unwrap_or_default() }
 }
 
-pub(super) fn now_ms() -> i64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH);
-    i64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
-}
-
 /// Instants to come that are told of a schedule.
 const NEXT: usize = 3;
 const BACKFILLED_AT_ONCE: usize = 64;
 const BACKFILLED_MAX: i32 = 10_000;
-const PAUSE_ATTEMPTS: u32 = 5;
-const PAUSE_RETRY: Duration = Duration::from_secs(1);

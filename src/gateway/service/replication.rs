@@ -9,6 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, signed};
+use super::page::PageBudget;
 use super::{Api, status};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::replication_service_server::ReplicationService;
@@ -73,17 +74,18 @@ impl Api {
                 // Nobody has used the partition yet.
                 _ => Vec::new(),
             };
-            let (mut events, mut bytes) = (Vec::new(), 0);
+            let (mut events, mut bytes, mut budget) = (Vec::new(), 0, PageBudget::default());
             let mut has_more = false;
             for row in &rows {
                 let (_, event) = self.0.payloads.next(partition.group, row.stored).await?;
                 let next = bytes + event.payload.as_slice().len();
-                if !events.is_empty() && next > PAGE_BYTES.min(room) {
+                let event = convert::event(partition, row.offset, row.due_ms, event);
+                if !budget.admits(&event) || !events.is_empty() && next > PAGE_BYTES.min(room) {
                     has_more = true;
                     break;
                 }
                 bytes = next;
-                events.push(convert::event(partition, row.offset, row.due_ms, event));
+                events.push(event);
                 from = row.seq + 1;
             }
             room = room.saturating_sub(bytes);

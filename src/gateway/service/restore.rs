@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::catalog::PARTITIONS_MAX;
 use chronon_core::events::{
-    DeadLetter, Ending, EventsAnswer, EventsCommand, Published, Refusal, RestoredEvent, TopicConfig,
+    EventStatus, EventsAnswer, EventsCommand, ExtendedCommand, Published, Refusal, RestoredEvent, TopicConfig,
 };
 use tonic::{Request, Status, Streaming};
 
-use super::convert::{self, at_ms};
-use super::recurring::now_ms;
+use super::backup_statuses::{read_ending, read_name};
+use super::convert;
 use super::{Api, status};
 use crate::gateway::numbering::KeyHash;
 use crate::gateway::proto::ext::backup_record::What;
@@ -20,7 +20,8 @@ use crate::gateway::proto::ext::{
     BackedUpEnding, BackedUpEvent, BackedUpNames, BackupEnd, BackupRecord, CreateTopicRequest,
     RestoreResponse,
 };
-use crate::gateway::publishing::routing_key;
+use crate::gateway::publishing::{routing_key, size};
+use crate::gateway::timestamps::now_ms;
 use crate::gateway::topics::{Partition, Refused};
 
 /// A restoration that goes on.
@@ -30,8 +31,21 @@ struct Restoration {
     /// Topics that have other partitions than they had.
     repartitioned: BTreeSet<String>,
     /// Events that wait for being accepted together, by partition.
-    waiting: BTreeMap<i32, (Partition, Vec<RestoredEvent>)>,
+    waiting: BTreeMap<i32, (Partition, Vec<Waiting>)>,
+    /// The origin of each restored event, by its new partition and offset.
+    origins: BTreeMap<i32, BTreeMap<u64, Origin>>,
     bytes: usize,
+}
+
+/// An event's partition and offset in the cluster that was backed up.
+type Origin = (i32, i64);
+
+#[derive(Clone)]
+struct Waiting {
+    origin: Origin,
+    event: RestoredEvent,
+    /// The status of each of its endings.
+    statuses: Vec<EventStatus>,
 }
 
 impl Api {
@@ -44,6 +58,7 @@ impl Api {
             restored: RestoreResponse::default(),
             repartitioned: BTreeSet::new(),
             waiting: BTreeMap::new(),
+            origins: BTreeMap::new(),
             bytes: 0,
         };
         let mut count = 0;
@@ -111,29 +126,36 @@ impl Restoration {
 
     async fn event(&mut self, told: BackedUpEvent) -> Result<(), Status> {
         let BackedUpEvent { event, allow_duplicate, planned_by, endings } = told;
-        let event = event.ok_or_else(|| Status::invalid_argument("event is required"))?;
+        let mut event = event.ok_or_else(|| Status::invalid_argument("event is required"))?;
         if !planned_by.is_empty() && event.schedule_ts > now_ms() {
             return Ok(());
         }
-        let (topic, id) = (event.topic.clone(), event.partition_id);
+        // An event that fell due since the backup gets no new time to live.
+        if event.expires_ts != 0 && event.schedule_ts <= now_ms() {
+            event.ttl_ms = 0;
+        }
+        let (topic, id, origin) =
+            (event.topic.clone(), event.partition_id, (event.partition_id, event.offset));
         let event = convert::stored_event(event, allow_duplicate).map_err(|error| status(&error))?;
         let key = if planned_by.is_empty() { routing_key(&event) } else { &planned_by };
         let partition = self.partition_of(&topic, id, key).await.map_err(|error| status(&error))?;
-        let bytes = event.payload.as_slice().len() + EVENT_BYTES;
+        let ending_bytes =
+            |ending: &BackedUpEnding| ending.consumer_group.len() + ending.why.len() + ENDING_BYTES;
+        let bytes = size(&event) + endings.iter().map(ending_bytes).sum::<usize>() + EVENT_BYTES;
         if self.bytes + bytes > BYTES_MAX {
             self.accept().await?;
         }
         self.bytes += bytes;
-        let endings = endings.into_iter().map(ending).collect();
+        let (endings, statuses) = endings.into_iter().map(read_ending).unzip();
         let (_, events) = self.waiting.entry(partition.id).or_insert_with(|| (partition, Vec::new()));
-        events.push(RestoredEvent { event, endings });
+        events.push(Waiting { origin, event: RestoredEvent { event, endings }, statuses });
         Ok(())
     }
 
     /// Takes the names where they were. Which partition a name belongs to by now its hash does not tell: all of them take it then.
     async fn names(&mut self, told: &BackedUpNames) -> Result<(), Refused> {
         let topics = &self.api.0.topics;
-        let names = told.names.iter().map(convert::told_name).collect::<Result<Vec<_>, _>>()?;
+        let names = told.names.iter().map(read_name).collect::<Result<Vec<_>, _>>()?;
         let partitions = if self.repartitioned.contains(&told.topic) {
             topics.partitions(&topics.get(&told.topic).await?)
         } else {
@@ -141,8 +163,13 @@ impl Restoration {
         };
         let mut most = 0;
         for partition in partitions {
-            let remember = EventsCommand::Remember { topic: told.topic.clone(), names: names.clone() };
-            let (_, EventsAnswer::Remembered(taken)) = topics.command(&partition, &remember).await? else {
+            let remember = ExtendedCommand::Remember { topic: told.topic.clone(), names: names.clone() };
+            let plain = || EventsCommand::Remember {
+                topic: told.topic.clone(),
+                names: names.iter().map(|(past, _)| *past).collect(),
+            };
+            let EventsAnswer::Remembered(taken) = topics.extended_or(&partition, &remember, plain).await?
+            else {
                 return Err(Refused::Unavailable(
                     "names of a backup were answered with something else".to_owned(),
                 ));
@@ -168,33 +195,58 @@ impl Restoration {
     /// Has everything accepted that waits.
     async fn accept(&mut self) -> Result<(), Status> {
         self.bytes = 0;
-        for (partition, events) in std::mem::take(&mut self.waiting).into_values() {
-            let restore = EventsCommand::Restore { topic: partition.topic.name.clone(), events };
-            let answer = self.api.0.topics.command(&partition, &restore).await;
-            let (_, EventsAnswer::Published(results)) = answer.map_err(|error| status(&error))? else {
-                return Err(Status::internal("events of a backup were answered with something else"));
-            };
-            for result in results {
-                match result {
-                    Published::Accepted { .. } => self.restored.events += 1,
-                    // It was told twice.
-                    Published::Duplicate { .. } => {}
-                    Published::Refused(Refusal::ExpiresTooEarly) => self.restored.expired += 1,
-                    Published::Refused(why) => return Err(Status::invalid_argument(why.to_string())),
-                }
+        for (partition, mut events) in std::mem::take(&mut self.waiting).into_values() {
+            while !events.is_empty() {
+                events = self.accept_in(&partition, events).await?;
             }
         }
         Ok(())
     }
-}
 
-fn ending(told: BackedUpEnding) -> Ending {
-    let BackedUpEnding { consumer_group, attempts, died_ts, why } = told;
-    let dead = (attempts > 0).then(|| DeadLetter { attempts, at: at_ms(died_ts), why });
-    Ending { group: consumer_group, dead }
+    /// Restores events into a partition. Returns those whose id another restored event has taken,
+    /// marked as allowed duplicates: both existed, so both are restored.
+    async fn accept_in(
+        &mut self,
+        partition: &Partition,
+        waiting: Vec<Waiting>,
+    ) -> Result<Vec<Waiting>, Status> {
+        let topic = &partition.topic.name;
+        let events = waiting.iter().map(|one| (one.event.clone(), one.statuses.clone())).collect();
+        let restore = ExtendedCommand::Restore { topic: topic.clone(), events };
+        let plain = || EventsCommand::Restore {
+            topic: topic.clone(),
+            events: waiting.iter().map(|one| one.event.clone()).collect(),
+        };
+        let answer = self.api.0.topics.extended_or(partition, &restore, plain).await;
+        let EventsAnswer::Published(results) = answer.map_err(|error| status(&error))? else {
+            return Err(Status::internal("events of a backup were answered with something else"));
+        };
+        let (origins, mut again) = (self.origins.entry(partition.id).or_default(), Vec::new());
+        for (mut one, result) in waiting.into_iter().zip(results) {
+            match result {
+                Published::Accepted { offset, .. } => {
+                    origins.insert(offset, one.origin);
+                    self.restored.events += 1;
+                }
+                Published::Duplicate { offset }
+                    if origins.get(&offset).is_some_and(|origin| *origin != one.origin) =>
+                {
+                    one.event.event.allow_duplicate = true;
+                    again.push(one);
+                }
+                // The backup lists it twice, or its recurring schedule has planned it again.
+                Published::Duplicate { .. } => {}
+                Published::Refused(Refusal::ExpiresTooEarly) => self.restored.expired += 1,
+                Published::Refused(why) => return Err(Status::invalid_argument(why.to_string())),
+            }
+        }
+        Ok(again)
+    }
 }
 
 /// Of one entry, beside an event that is longer; events are so long that they are no more than one command may have.
 const BYTES_MAX: usize = 1 << 20;
 /// What an event takes beside its payload, at least.
 const EVENT_BYTES: usize = 256;
+/// The bytes of an ending beside its texts.
+const ENDING_BYTES: usize = 48;

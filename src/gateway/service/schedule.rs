@@ -2,12 +2,12 @@
 
 use std::cmp::Ordering;
 
-use chronon_core::events::{
-    Due, EventName, EventState, EventsAnswer, EventsCommand, EventsQuery, EventsView,
-};
+use chronon_core::events::{Due, EventName, EventsQuery, EventsView};
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, signed};
+use super::ids::is_scheduled;
+use super::page::PageBudget;
 use super::{Api, status};
 use crate::gateway::proto::cronos_db::{Event, PublishResponse};
 use crate::gateway::proto::ext::schedule_service_server::ScheduleService;
@@ -40,16 +40,20 @@ impl ScheduleService for Api {
                 }
             }
             rows.sort_by_key(|(due_ms, partition, row)| (*due_ms, partition.id, row.offset));
-            // A partition tells no more at once than fit here: after a full page there may be others.
-            let last = rows.get(limit - 1);
-            let next_page =
-                last.map(|(due_ms, partition, row)| format!("{due_ms}:{}:{}", partition.id, row.offset));
-            let mut events = Vec::new();
+            // A partition lists at most `ROWS` at once, so more may follow a full page.
+            let mut has_more = rows.len() >= limit;
+            let (mut events, mut budget, mut last) = (Vec::new(), PageBudget::default(), String::new());
             for (due_ms, partition, row) in rows.into_iter().take(limit) {
                 let event = self.0.payloads.get(partition.group, row.stored).await?;
-                events.push(convert::event(&partition, row.offset, due_ms, event));
+                let event = convert::event(&partition, row.offset, due_ms, event);
+                if !budget.admits(&event) {
+                    has_more = true;
+                    break;
+                }
+                events.push(event);
+                last = format!("{due_ms}:{}:{}", partition.id, row.offset);
             }
-            Ok(ListScheduledResponse { events, next_page: next_page.unwrap_or_default() })
+            Ok(ListScheduledResponse { events, next_page: if has_more { last } else { String::new() } })
         };
         listed.await.map(Response::new).map_err(|error: Refused| status(&error))
     }
@@ -58,15 +62,15 @@ impl ScheduleService for Api {
         let GetEventRequest { topic, message_id, partition_key } = request.into_inner();
         let name = EventName { partition_key, message_id };
         let found = async {
-            let (partition, view) = self.find_event(&topic, &name).await?.ok_or_else(|| unknown(&name))?;
-            let (EventState::Scheduled, Some((due_ms, stored))) = (view.state, view.open) else {
+            let (partition, report) = self.known_events(&topic, &name).await?.events.swap_remove(0);
+            let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(&report)) else {
                 return Err(Refused::NotFound(format!(
                     "event {} is not scheduled any more; `chronon event show` tells its fate",
                     name.message_id
                 )));
             };
             let event = self.0.payloads.get(partition.group, stored).await?;
-            Ok(convert::event(&partition, view.offset, due_ms, event))
+            Ok(convert::event(&partition, report.view.offset, due_ms, event))
         };
         found.await.map(Response::new).map_err(|error| status(&error))
     }
@@ -138,9 +142,7 @@ impl ScheduleService for Api {
     async fn cancel(&self, request: Request<CancelRequest>) -> Result<Response<ChangeResponse>, Status> {
         let CancelRequest { topic, message_id, partition_key } = request.into_inner();
         let event = EventName { partition_key, message_id };
-        let of_event = event.clone();
-        let cancel = |topic: String| EventsCommand::Cancel { topic, event: of_event };
-        self.change(topic, event, cancel).await
+        change(self.cancel_events(&topic, &event).await.map(|offset| (offset, 0)))
     }
 
     async fn reschedule(
@@ -150,58 +152,37 @@ impl ScheduleService for Api {
         let wanted = request.into_inner();
         let due = match u64::try_from(wanted.delay_ms) {
             Ok(delay) if delay > 0 => Due::In(delay),
-            _ => Due::At(wanted.schedule_ts),
+            Ok(_) => Due::At(wanted.schedule_ts),
+            Err(_) => return change(Err(Refused::Invalid("delay_ms must not be negative".to_owned()))),
         };
         if let Due::At(at) = due {
             check_millis("schedule_ts", at, now_ms()).map_err(Status::invalid_argument)?;
         }
         let event = EventName { partition_key: wanted.partition_key, message_id: wanted.message_id };
-        let of_event = event.clone();
-        let reschedule = |topic: String| EventsCommand::Reschedule { topic, event: of_event, due };
-        self.change(wanted.topic, event, reschedule).await
+        change(self.reschedule_events(&wanted.topic, &event, due).await)
     }
 
     async fn run_now(&self, request: Request<GetEventRequest>) -> Result<Response<ChangeResponse>, Status> {
         let GetEventRequest { topic, message_id, partition_key } = request.into_inner();
         let event = EventName { partition_key, message_id };
-        let of_event = event.clone();
-        let run = |topic: String| EventsCommand::Reschedule { topic, event: of_event, due: Due::In(0) };
-        self.change(topic, event, run).await
+        change(self.reschedule_events(&topic, &event, Due::In(0)).await)
     }
 }
 
-impl Api {
-    async fn change(
-        &self,
-        topic: String,
-        event: EventName,
-        command: impl FnOnce(String) -> EventsCommand,
-    ) -> Result<Response<ChangeResponse>, Status> {
-        let changed = async {
-            let (partition, _) = self.find_event(&topic, &event).await?.ok_or_else(|| unknown(&event))?;
-            match self.0.topics.command(&partition, &command(topic.clone())).await? {
-                (_, EventsAnswer::Cancelled { offset }) => Ok((offset, 0)),
-                (_, EventsAnswer::Rescheduled { offset, due_ms }) => Ok((offset, due_ms)),
-                (_, other) => Err(Refused::Unavailable(format!("a change was answered with {other:?}"))),
-            }
-        };
-        match changed.await {
-            Ok((offset, schedule_ts)) => Ok(Response::new(ChangeResponse {
-                success: true,
-                error: String::new(),
-                offset: signed(offset),
-                schedule_ts,
-            })),
-            Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
-                Ok(Response::new(ChangeResponse { error, ..ChangeResponse::default() }))
-            }
-            Err(other) => Err(status(&other)),
+/// The answer to a change, from the event's offset and new due time.
+fn change(changed: Result<(u64, i64), Refused>) -> Result<Response<ChangeResponse>, Status> {
+    match changed {
+        Ok((offset, schedule_ts)) => Ok(Response::new(ChangeResponse {
+            success: true,
+            error: String::new(),
+            offset: signed(offset),
+            schedule_ts,
+        })),
+        Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
+            Ok(Response::new(ChangeResponse { error, ..ChangeResponse::default() }))
         }
+        Err(other) => Err(status(&other)),
     }
-}
-
-fn unknown(event: &EventName) -> Refused {
-    Refused::NotFound(format!("no such event is remembered: {}", event.message_id))
 }
 
 /// The last event of the page before: when it is due, its partition, and its offset there.

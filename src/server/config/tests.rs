@@ -41,7 +41,9 @@ fn a_file_says_all_and_defaults_fill_in() {
 fn how_far_clocks_may_be_off_is_bounded() {
     let config = resolve(Settings::new(), &format!("{WHOLE}clock_tolerance_ms = 2000")).unwrap();
     assert_eq!(config.clock_tolerance, Nanos::from_millis(2000));
-    for wrong in ["0", "60001", "-1", "\"1s\""] {
+    let config = resolve(Settings::new(), &format!("{WHOLE}clock_tolerance_ms = \"1s\"")).unwrap();
+    assert_eq!(config.clock_tolerance, Nanos::from_millis(1000));
+    for wrong in ["0", "60001", "-1", "\"2m\""] {
         let error = error(&format!("{WHOLE}clock_tolerance_ms = {wrong}"));
         assert!(error.contains("`clock_tolerance_ms`") && error.contains("from 1 to 60000"), "{error}");
     }

@@ -7,8 +7,11 @@ use super::EventStatus;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
 use crate::events::answer::{EventsAnswer, Published};
-use crate::events::command::{Due, GrantPlace, MemberId, NewEvent, PastName, RestoredEvent, Settlement};
+use crate::events::command::{
+    Due, GrantPlace, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
+};
 use crate::events::name::EventName;
+use crate::types::Op;
 
 /// A command of schema 2. Its log form is [`ExtendedCommand::body`].
 ///
@@ -62,6 +65,19 @@ pub enum ExtendedCommand {
         /// The new event. Its `allow_duplicate` is not consulted.
         event: NewEvent,
     },
+    /// Creates or changes a recurring schedule. A paused schedule stays paused.
+    Recur {
+        /// The topic.
+        topic: String,
+        /// The schedule's name.
+        schedule: String,
+        /// The instants that it means.
+        rule: Rule,
+        /// The event that is published at each.
+        event: NewEvent,
+        /// If set, the command is refused unless the schedule exists with this revision.
+        revision: Option<Op>,
+    },
     /// Accepts events from a backup.
     Restore {
         /// The topic.
@@ -113,7 +129,7 @@ impl ExtendedCommand {
     /// Returns the events that the command carries, in the order of their `Stored::item`.
     pub fn into_events(self) -> Vec<NewEvent> {
         match self {
-            Self::Replace { event, .. } => alloc::vec![event],
+            Self::Replace { event, .. } | Self::Recur { event, .. } => alloc::vec![event],
             Self::Restore { events, .. } => events.into_iter().map(|(restored, _)| restored.event).collect(),
             Self::Settle { .. } | Self::Cancel { .. } | Self::Reschedule { .. } | Self::Remember { .. } => {
                 Vec::new()

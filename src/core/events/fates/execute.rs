@@ -60,6 +60,23 @@ impl EventsState {
                 partition.grant(None, moment, agenda);
                 Ok(ExtendedAnswer::Replaced { published, cancelled })
             }
+            ExtendedCommand::Recur { topic, schedule, rule, event, revision } => {
+                let (partition, agenda) = self.partition(&topic)?;
+                let known = partition
+                    .schedule_named(&schedule)
+                    .ok()
+                    .and_then(|number| partition.recurring.get(&number));
+                if revision.is_some() && revision != known.map(|known| known.revision) {
+                    return Err(EventsError::StalePlan(schedule));
+                }
+                let was_paused = known.is_some_and(|known| known.is_paused);
+                let made = Stored { op: moment.op, index, item: 0 };
+                let answer = partition.recur(schedule.clone(), rule, (&event, made), moment, agenda)?;
+                if was_paused {
+                    partition.pause(&schedule, true, moment, agenda)?;
+                }
+                Ok(ExtendedAnswer::Base(answer))
+            }
             ExtendedCommand::Restore { topic, events } => {
                 let statuses = events.iter().flat_map(|(_, statuses)| statuses);
                 check_final(statuses.copied())?;

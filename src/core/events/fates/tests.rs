@@ -12,8 +12,8 @@ use super::{EventStatus, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, N
 use crate::codec;
 use crate::events::tests::{Lone, event, name, options, settlement};
 use crate::events::{
-    Disposition, Due, EventName, EventsCommand, EventsError, Expires, GroupOptions, MemberId, Mode, NewEvent,
-    Published, Settlement, Start, TopicConfig, snapshot,
+    Disposition, Due, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, Expires,
+    GroupOptions, MemberId, Mode, NewEvent, Published, Rule, Settlement, Start, TopicConfig, snapshot,
 };
 use crate::types::{Blob, Nanos};
 
@@ -253,6 +253,24 @@ fn a_scheduled_event_with_a_partition_key_is_found_by_its_bare_id() {
     assert_eq!(lone.named(keyed).under_other_keys, []);
     lone.pass(2000);
     assert_eq!(lone.named(name("a")).under_other_keys, []);
+}
+
+#[test]
+fn a_changed_schedule_stays_paused_and_a_stale_change_is_refused() {
+    let mut lone = tracking(10, TopicConfig::default());
+    let recur = |revision| {
+        let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: 1000 });
+        ExtendedCommand::Recur { topic, schedule, rule, event: event("s", "", Due::In(0)), revision }
+    };
+    let Ok(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, .. })) = lone.extended(recur(None)) else {
+        panic!("no schedule")
+    };
+    let pause = EventsCommand::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses: true };
+    lone.ask(pause).expect("a schedule");
+    assert_eq!(lone.extended(recur(Some(revision))), Err(EventsError::StalePlan("s".to_string())));
+    lone.extended(recur(None)).expect("a schedule");
+    let seen = lone.state.view(&EventsQuery::Recurring { topic: "t".to_string() });
+    assert!(matches!(&seen, EventsView::Recurring(rows) if rows[0].is_paused), "{seen:?}");
 }
 
 #[test]

@@ -1,0 +1,102 @@
+//! The fate of an event as text and JSON.
+
+use chronon_text::escape_line;
+use serde_json::{Value, json};
+
+use super::time;
+use crate::cli::Answer;
+use crate::gateway::proto::ext;
+
+/// Shows every event of an id. The JSON is that of the first, with the rest under `others`.
+pub(super) fn of_id(description: &ext::IdDescription) -> Answer {
+    let answers: Vec<Answer> = description.events.iter().map(described).collect();
+    let mut text = answers.first().map(|first| first.text.clone()).unwrap_or_default();
+    for (answer, event) in answers.iter().zip(&description.events).skip(1) {
+        let ext::EventFate { partition_id, offset, .. } = event.fate.clone().unwrap_or_default();
+        text.push_str(&format!(
+            "\n\nanother event with this id, partition {partition_id}, offset {offset}:\n{}",
+            answer.text
+        ));
+    }
+    if description.more {
+        text.push_str("\n\nmore events have this id");
+    }
+    let keys = &description.other_partition_keys;
+    if !keys.is_empty() {
+        text.push_str(&format!("\n\nthis id is also scheduled under {}", key_flags(keys)));
+    }
+    let mut rows = answers.into_iter().map(|answer| answer.json);
+    let mut json = rows.next().unwrap_or_default();
+    json["others"] = rows.collect();
+    json["other_partition_keys"] = json!(keys);
+    Answer { text, json }
+}
+
+pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
+    let word = if fate.deliveries.iter().any(|delivery| word_of(delivery) == Some("dead"))
+        && fate.state == "FAILED_TERMINAL"
+    {
+        " (dead)"
+    } else {
+        ""
+    };
+    let mut text = format!("{}: {}{word}", fate.state, escape_line(&fate.why));
+    if fate.schedule_ts > 0 {
+        text.push_str(&format!("\ndue {}", time(fate.schedule_ts)));
+    }
+    for delivery in &fate.deliveries {
+        text.push_str(&format!("\n{}: {}", escape_line(&delivery.consumer_group), delivery.state));
+        if delivery.attempts > 0 {
+            text.push_str(&format!(", attempt {}", delivery.attempts));
+        }
+        if !delivery.why.is_empty() {
+            text.push_str(&format!(", {}", escape_line(&delivery.why)));
+        }
+        text.push_str(&word_suffix(delivery));
+    }
+    let json = json!({
+        "state": fate.state, "why": fate.why, "offset": fate.offset, "partition": fate.partition_id,
+        "accepted": fate.accepted_ts, "due": fate.schedule_ts,
+        "deliveries": fate.deliveries.iter().map(delivery).collect::<Vec<Value>>(),
+    });
+    Answer { text, json }
+}
+
+pub(super) fn delivery(delivery: &ext::DeliveryFate) -> Value {
+    json!({
+        "group": delivery.consumer_group, "state": delivery.state, "attempts": delivery.attempts,
+        "until": delivery.until_ts, "why": delivery.why,
+    })
+}
+
+/// The status word in parentheses, where the protocol's `state` is another word. It ends the line,
+/// so the columns that scripts read stay in place.
+pub(super) fn word_suffix(delivery: &ext::DeliveryFate) -> String {
+    word_of(delivery).map(|word| format!(" ({word})")).unwrap_or_default()
+}
+
+/// The flags that select each of these partition keys.
+pub(super) fn key_flags(keys: &[String]) -> String {
+    keys.iter().map(|key| format!("--partition-key {key:?}")).collect::<Vec<_>>().join(", ")
+}
+
+fn described(event: &ext::DescribedEvent) -> Answer {
+    let mut answer = of_event(&event.fate.clone().unwrap_or_default());
+    answer.json["status"] = event.status.as_str().into();
+    for (place, status) in event.delivery_statuses.iter().enumerate() {
+        if let Some(delivery) = answer.json["deliveries"].get_mut(place) {
+            delivery["status"] = status.as_str().into();
+        }
+    }
+    answer
+}
+
+/// A discarded or dropped dead letter has no attempts, and its `why` names its status.
+fn word_of(delivery: &ext::DeliveryFate) -> Option<&'static str> {
+    match delivery.state.as_str() {
+        "PROCESSING" => Some("open"),
+        "FAILED_RETRYABLE" => Some("resting"),
+        "FAILED_TERMINAL" if delivery.attempts > 0 => Some("dead"),
+        _ => None,
+    }
+}

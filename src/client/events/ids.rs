@@ -1,0 +1,54 @@
+//! Calls about all events of one id.
+
+use tonic::{Code, Response};
+
+use super::{EventId, Events, EventsError, NewEvent, Published};
+use crate::gateway::proto::ext;
+use crate::gateway::proto::ext::event_id_service_client::EventIdServiceClient;
+
+/// The result of [`Events::replace`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Replaced {
+    /// The new event. It is a duplicate if the id's last event has already become due.
+    pub published: Published,
+    /// The number of scheduled events that were cancelled.
+    pub cancelled: u32,
+}
+
+impl Events {
+    /// Publishes an event, and cancels the scheduled events of its id.
+    ///
+    /// # Errors
+    /// [`EventsError::Refused`] if the event cannot be accepted. Nothing is cancelled then.
+    pub async fn replace(&self, event: NewEvent) -> Result<Replaced, EventsError> {
+        let request = ext::ReplaceRequest { event: Some(event.into_message()?) };
+        let ask = |channel, request| async move { EventIdServiceClient::new(channel).replace(request).await };
+        let answer = self.call(request, ask).await?;
+        Ok(Replaced {
+            published: Published::of(answer.result.unwrap_or_default())?,
+            cancelled: answer.replaced,
+        })
+    }
+
+    /// Lists the events of an id with their exact statuses. Returns `None` if the node runs a
+    /// release without this call; [`Events::fate`] works there.
+    ///
+    /// # Errors
+    /// [`EventsError::NotFound`] if there is no such topic.
+    pub async fn describe(
+        &self,
+        topic: &str,
+        event: impl Into<EventId>,
+    ) -> Result<Option<ext::IdDescription>, EventsError> {
+        let EventId { message_id, partition_key } = event.into();
+        let request = ext::GetEventRequest { topic: topic.to_owned(), message_id, partition_key };
+        let ask = |channel, request| async move {
+            match EventIdServiceClient::new(channel).describe(request).await {
+                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+                answer => answer.map(|response| response.map(Some)),
+            }
+        };
+        self.call(request, ask).await
+    }
+}

@@ -1,0 +1,125 @@
+//! Access to schema 2 of the events application, which tracks fates, and its activation.
+//!
+//! A group starts with schema 1. Its primary accepts the activation once every member runs a build
+//! that knows schema 2, so gateways simply ask until it does. Until then they fall back to the
+//! commands of schema 1.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::codec;
+use chronon_core::events::{
+    EventsAnswer, EventsCommand, EventsError, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery,
+    FateView,
+};
+use chronon_core::node::{Answer, Deed, Freshness, Order};
+use chronon_core::types::{Blob, GroupId, Op};
+use tokio::time::sleep;
+
+use super::cluster::{Failure, encoded};
+use super::operating::order;
+use super::topics::{Partition, Refused, Topics, refused};
+use crate::server::status::StatusCell;
+
+/// Activates schema 2 in a group whenever this node leads it. Ends once the schema is active.
+pub(super) async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell) {
+    loop {
+        sleep(RETRY_EVERY).await;
+        if status.leads(group) && topics.ensure_fate_tracking(group).await {
+            return;
+        }
+    }
+}
+
+impl Topics {
+    /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema 1.
+    pub(super) async fn extended(
+        &self,
+        partition: &Partition,
+        command: &ExtendedCommand,
+    ) -> Result<Option<ExtendedAnswer>, Refused> {
+        match self.execute(partition, || Blob::from(command.body())).await {
+            Ok((_, answer)) => Ok(Some(answer)),
+            Err(Refused::Invalid(why)) if why == EventsError::Malformed.to_string() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Executes a command of schema 2, or its counterpart if the group is still at schema 1.
+    pub(super) async fn extended_or(
+        &self,
+        partition: &Partition,
+        command: &ExtendedCommand,
+        fallback: impl FnOnce() -> EventsCommand,
+    ) -> Result<EventsAnswer, Refused> {
+        match self.extended(partition, command).await? {
+            Some(ExtendedAnswer::Base(answer)) => Ok(answer),
+            Some(other) => Err(unexpected(&other)),
+            None => self.command(partition, &fallback()).await.map(|(_, answer)| answer),
+        }
+    }
+
+    /// Asks a partition about fates. The answer reflects every acknowledged command.
+    pub(super) async fn fates(&self, partition: &Partition, query: &FateQuery) -> Result<FateView, Refused> {
+        let asked = encoded(&BuiltinQuery::fates(query));
+        fate_view(self.cluster.query(partition.group, asked, Freshness::Linearizable).await)
+    }
+
+    /// Asks a partition about fates with a long poll.
+    pub(super) async fn fate_news(
+        &self,
+        partition: &Partition,
+        query: &FateQuery,
+    ) -> Result<FateView, Refused> {
+        fate_view(self.cluster.await_news(partition.group, encoded(&BuiltinQuery::fates(query))).await)
+    }
+
+    /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
+    pub(super) async fn ensure_fate_tracking(&self, group: GroupId) -> bool {
+        let asked = encoded(&BuiltinQuery::fates(&FateQuery::IsTracking));
+        let activated = match fate_view(self.cluster.query(group, asked, Freshness::Stale).await) {
+            Ok(FateView::IsTracking(false)) => self.activate(group).await,
+            Ok(_) => return true,
+            Err(error) => Err(error.to_string()),
+        };
+        match &activated {
+            Ok(op) => {
+                tracing::info!(%group, %op, "activated schema {FATES_SCHEMA}, which tracks the fates of events")
+            }
+            Err(reason) => tracing::debug!(%group, reason, "schema {FATES_SCHEMA} is not active yet"),
+        }
+        activated.is_ok()
+    }
+
+    async fn activate(&self, group: GroupId) -> Result<Op, String> {
+        let ask = async |node| {
+            let address =
+                self.cluster.address(node).ok_or_else(|| format!("node {node} has no known address"))?;
+            let activation = Order { group, deed: Deed::Activate(FATES_SCHEMA) };
+            order(address, activation).await.map_err(|error| format!("node {node}: {error}"))
+        };
+        let answer = match ask(self.cluster.local()).await? {
+            Answer::NotPrimary { primary, .. } => ask(primary).await?,
+            answer => answer,
+        };
+        match answer {
+            Answer::Committed { op, .. } => Ok(op),
+            Answer::Declined { why } => Err(why),
+            other => Err(format!("the primary answered {other:?}")),
+        }
+    }
+}
+
+/// The error for an answer of the wrong kind.
+pub(super) fn unexpected(answer: &impl std::fmt::Debug) -> Refused {
+    Refused::Unavailable(format!("a partition gave an unexpected answer: {answer:?}"))
+}
+
+fn fate_view(answer: Result<(Op, Blob), Failure>) -> Result<FateView, Refused> {
+    let (_, body) = answer.map_err(|failure| refused(&failure))?;
+    let view = codec::decode::<BuiltinView>(body.as_slice());
+    view.as_ref().ok().and_then(BuiltinView::fates).ok_or_else(|| unexpected(&view))
+}
+
+const RETRY_EVERY: Duration = Duration::from_millis(500);

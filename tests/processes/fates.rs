@@ -1,0 +1,253 @@
+//! The fate that users are told is what happened, also for ids that name several events.
+
+use std::path::Path;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use chronon::cli::local_cluster::LocalCluster;
+use chronon::gateway::proto::cronos_db as pb;
+use chronon::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon::gateway::proto::ext;
+use chronon::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+use chronon::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
+use chronon::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
+use serde_json::Value;
+
+use crate::folder::{CHRONON, Folder};
+use crate::support::wait_until;
+
+/// One node with the topic `t`.
+struct Node {
+    cluster: LocalCluster,
+    folder: Folder,
+}
+
+impl Node {
+    fn start(name: &str, partitions: u32) -> Self {
+        let folder = Folder::new(name);
+        let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
+        cluster.format_all().unwrap();
+        cluster.start_all().unwrap();
+        cluster.wait_ready(Duration::from_secs(60)).unwrap();
+        let node = Self { cluster, folder };
+        node.text(&format!("topic create t --partitions {partitions}"));
+        node
+    }
+
+    fn server(&self) -> String {
+        format!("http://{}", self.cluster.grpc_address(0))
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut command = Command::new(CHRONON);
+        command.args(line.split(' ')).current_dir(self.folder.path());
+        command.env("CHRONON_SERVER", self.server()).env("CHRONON_WAIT", "1m").output().unwrap()
+    }
+
+    fn text(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn error(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(self.text(&format!("-o json {line}")).lines().next().unwrap()).unwrap()
+    }
+
+    fn status(&self, id: &str) -> String {
+        self.json(&format!("event show t {id}"))["status"].as_str().unwrap().to_owned()
+    }
+
+    fn scheduled(&self) -> usize {
+        self.json("schedule list t").as_array().unwrap().len()
+    }
+
+    /// Claims one delivery of group `g`, and returns its id.
+    fn claim(&self) -> String {
+        let claimed = self.json("effect claim t g --worker w --within 20s");
+        claimed.get(0).unwrap_or(&claimed)["delivery"].as_str().unwrap().to_owned()
+    }
+
+    fn back_up_and_restore(&self) {
+        self.text("cluster backup backup");
+        self.text("topic delete t --confirm t");
+        self.text("cluster restore backup");
+    }
+
+    async fn publish(
+        &self,
+        id: &str,
+        bytes: usize,
+        delay_ms: i64,
+        allow_duplicate: bool,
+    ) -> pb::PublishResponse {
+        let (topic, message_id, payload) = ("t".to_owned(), id.to_owned(), vec![b'x'; bytes].into());
+        let event =
+            Some(pb::Event { topic, message_id, payload, delay_ms: Some(delay_ms), ..Default::default() });
+        let mut client = EventServiceClient::connect(self.server()).await.unwrap();
+        client.publish(pb::PublishRequest { event, allow_duplicate }).await.unwrap().into_inner()
+    }
+}
+
+#[test]
+fn only_an_acknowledged_event_is_processed_even_after_eviction_and_restore() {
+    let node = Node::start("fates-true", 1);
+    node.text("topic alter t --dead 1");
+    node.text("consumers create t g --filter region=eu");
+    node.text("publish t x --id filtered --meta region=us");
+    for id in ["processed", "dropped", "discarded"] {
+        node.text(&format!("publish t x --id {id} --meta region=eu"));
+    }
+    node.text(&format!("effect complete {}", node.claim()));
+    node.text(&format!("effect fail {} broken --give-up", node.claim()));
+    assert!(node.text("event show t dropped").contains("(dead)"));
+    let delivery = node.claim();
+    assert_eq!(node.json("event list t --state open --group g")[0]["id"], "discarded");
+    node.text(&format!("effect fail {delivery} broken --give-up"));
+    node.text(&format!("dlq discard t g {}", node.json("dlq list t g")[0]["letter"].as_str().unwrap()));
+
+    let statuses = ["filtered", "processed", "dropped", "discarded"];
+    let check = |when: &str| {
+        for status in statuses {
+            assert_eq!(node.status(status), status, "{when}");
+            let text = node.text(&format!("event show t {status}"));
+            assert_eq!(text.starts_with("PROCESSED"), status == "processed", "{when}: {text}");
+            assert!(text.to_lowercase().contains(status), "{when}: {text}");
+        }
+    };
+    for when in ["retained", "restored"] {
+        check(when);
+        for status in statuses {
+            let listed = node.json(&format!("event list t --state {status}"));
+            assert_eq!(listed.as_array().unwrap().iter().map(|row| &row["id"]).collect::<Vec<_>>(), [status]);
+        }
+        node.back_up_and_restore();
+    }
+    node.text("topic alter t --kept 0");
+    wait_until("the events are evicted", || {
+        node.json("event show t dropped")["deliveries"] == serde_json::json!([])
+    });
+    check("evicted");
+    node.back_up_and_restore();
+    check("evicted and restored");
+}
+
+#[test]
+fn an_event_from_before_its_only_group_is_skipped() {
+    let node = Node::start("fates-skipped", 1);
+    node.text("publish t x --id early");
+    node.text("endpoint set t copy topic:other");
+    assert_eq!(node.status("early"), "skipped");
+}
+
+#[test]
+fn a_cancelled_id_says_so_and_can_be_replaced() {
+    let node = Node::start("fates-replace", 0);
+    node.text("publish t old --id a --in 1h");
+    assert_eq!(node.json("publish t newer --id a --in 2h --key other --replace")["replaced"], 1);
+    assert_eq!((node.scheduled(), node.json("schedule show t a")["payload"].clone()), (1, "newer".into()));
+    node.text("schedule cancel t a");
+    assert!(node.text("publish t again --id a --key other").contains("it was cancelled"));
+    assert_eq!(node.json("publish t again --id a --key other --replace")["status"], "accepted");
+    assert_eq!(node.json("subscribe t --group g --count 1")["payload"], "again");
+    assert_eq!(node.json("publish t late --id a --key other --replace")["status"], "duplicate");
+}
+
+#[tokio::test]
+async fn every_event_of_an_id_is_shown_moved_restored_and_cancelled() {
+    let node = Node::start("fates-shared-id", 0);
+    node.publish("same", 1, 7_200_000, false).await;
+    assert!(node.publish("same", 1, 3_600_000, true).await.success);
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        node.text(&format!("publish t x --id same --key {key} --in 1h"));
+    }
+    let count = node.scheduled();
+    assert!(count > 2, "no key chose another partition");
+    node.back_up_and_restore();
+    assert_eq!(node.json("event show t same")["others"].as_array().unwrap().len(), count - 1);
+    node.text("schedule reschedule t same --at 2099-01-01T00:00:00Z");
+    assert_eq!(node.text("schedule list t").matches("2099-01-01").count(), count);
+    assert!(node.text("schedule cancel t same").contains(&format!("{count} events")));
+    assert_eq!((node.scheduled(), node.status("same").as_str()), (0, "cancelled"));
+    assert_eq!(node.publish("same", 1, 0, false).await.error, "duplicate message_id: it was cancelled");
+    assert!(node.publish("same", 1, 3_600_000, true).await.success);
+    assert_eq!(node.status("same"), "scheduled");
+}
+
+#[test]
+fn a_missing_partition_key_is_named() {
+    let node = Node::start("fates-partition-key", 0);
+    node.text("publish t x --id k --meta partition_key=u --in 1h");
+    assert!(node.error("event show t k").contains("--partition-key \"u\""));
+    node.text("publish t x --id k --in 1h");
+    assert!(node.error("schedule cancel t k").contains("--partition-key \"u\""));
+    assert_eq!(node.scheduled(), 2);
+    node.text("schedule cancel t k --partition-key u");
+    node.text("schedule cancel t k");
+    assert_eq!(node.scheduled(), 0);
+}
+
+#[test]
+fn a_time_to_live_moves_with_its_event_after_a_restore_too() {
+    let node = Node::start("fates-ttl", 1);
+    node.text("publish t x --id a --in 1h --ttl 200ms");
+    node.text("publish t x --id past --at 2020-01-01T00:00:00Z --ttl 1h");
+    node.back_up_and_restore();
+    assert_eq!(node.status("past"), "ready");
+    node.text("schedule reschedule t a --in 2h");
+    node.text("schedule run-now t a");
+    wait_until("it expires 200 ms after its new due time", || node.status("a") == "expired");
+}
+
+#[tokio::test]
+async fn pages_of_large_events_fit_a_default_client_and_miss_nothing() {
+    let node = Node::start("fates-pages", 0);
+    node.text("consumers create t g");
+    for number in 0..4 {
+        assert!(node.publish(&format!("later-{number}"), 1_500_000, 3_600_000, false).await.success);
+        assert!(node.publish(&format!("dead-{number}"), 1_500_000, 0, false).await.success);
+        node.text(&format!("effect fail {} broken --give-up", node.claim()));
+    }
+    let channel = tonic::transport::Endpoint::new(node.server()).unwrap().connect().await.unwrap();
+    let (topic, group) = (|| "t".to_owned(), || "g".to_owned());
+    let scheduled = async |page| {
+        let request = ext::ListScheduledRequest { topic: topic(), limit: 0, page };
+        let answer =
+            ScheduleServiceClient::new(channel.clone()).list_scheduled(request).await.unwrap().into_inner();
+        (answer.events.len(), answer.next_page)
+    };
+    let dead = async |page| {
+        let request = ext::ListDeadRequest { topic: topic(), consumer_group: group(), limit: 0, page };
+        let answer = DeadLetterServiceClient::new(channel.clone()).list(request).await.unwrap().into_inner();
+        (answer.letters.len(), answer.next_page)
+    };
+    let by_state = async |page| {
+        let request = ext::ListByStateRequest {
+            topic: topic(),
+            state: "dead".to_owned(),
+            consumer_group: group(),
+            limit: 0,
+            page,
+        };
+        let answer =
+            LifecycleServiceClient::new(channel.clone()).list_by_state(request).await.unwrap().into_inner();
+        (answer.events.len(), answer.next_page)
+    };
+    assert_eq!([rows(scheduled).await, rows(dead).await, rows(by_state).await], [4, 4, 4]);
+}
+
+/// Counts the rows of all pages.
+async fn rows(ask: impl AsyncFn(String) -> (usize, String)) -> usize {
+    let (mut count, mut page) = ask(String::new()).await;
+    while !page.is_empty() {
+        let (more, next) = ask(page).await;
+        (count, page) = (count + more, next);
+    }
+    count
+}
