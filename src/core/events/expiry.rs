@@ -1,10 +1,10 @@
 //! Events that are of no use from some time on. From then on none is delivered: whoever has not settled it never will.
 
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::fates::EventStatus;
 use crate::events::group::Place;
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
+use crate::events::status::EventStatus;
 
 impl Partition {
     /// An event that is ready is of no use any more. Its alarm has been taken.

@@ -4,17 +4,22 @@
 //! A name is remembered while its event is open, and for a window of time after it was accepted. What is kept of it is 128 bits of
 //! a hash over partition key and message id.
 
+mod duplicates;
+mod keyed;
+
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use self::duplicates::Duplicates;
+use self::keyed::KeyedEvents;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{PersistentMap, RadixMap};
 use crate::events::command::{PastEnd, PastName};
 use crate::events::error::EventsError;
-use crate::events::fates::{Duplicates, EventStatus, KeyedEvents};
 use crate::events::name::{EventName, NameHash, NameTag};
 use crate::events::schedule::Slot;
+use crate::events::status::EventStatus;
 use crate::events::topic::TopicConfig;
 use crate::types::{Nanos, Timestamp, u64_of};
 

@@ -42,6 +42,7 @@ mod references;
 mod retention;
 mod schedule;
 mod snapshot;
+mod status;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -83,8 +84,7 @@ pub use command::{
 };
 pub use error::{EventsError, Refusal, check_name};
 pub use fates::{
-    EventStatus, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, NamedEvents,
-    Statuses,
+    ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, NamedEvents, Statuses,
 };
 use group::Moment;
 pub use ids::EventState;
@@ -95,6 +95,7 @@ pub use name::{EventName, NameHash};
 use partition::Partition;
 use recurring::Plan;
 pub use recurring::RECURRING_PAYLOAD_BYTES_MAX;
+pub use status::EventStatus;
 pub use timers::Timers;
 pub use topic::{
     KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig, WHY_BYTES_MAX,

@@ -14,7 +14,6 @@ use crate::events::command::{
     Due, Ending, Expires, GroupOptions, MemberId, PastName, RestoredEvent, Start, Stored,
 };
 use crate::events::error::{EventsError, Refusal, check_name};
-use crate::events::fates::EventStatus;
 use crate::events::group::{Candidate, Group, Moment, Place};
 use crate::events::ids::{FORESEEN_MAX, Fate, Ids, Named};
 use crate::events::in_place::EventInPlace;
@@ -22,6 +21,7 @@ use crate::events::name::{EventName, NameHash};
 use crate::events::recurring::Recurring;
 use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
+use crate::events::status::EventStatus;
 use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
 use crate::types::{Hash, Nanos, Timestamp, u64_of};
 

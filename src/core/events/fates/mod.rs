@@ -12,9 +12,7 @@
 //! * Every scheduled event can be found, moved and cancelled by its name.
 
 mod commands;
-mod duplicates;
 mod execute;
-mod keyed;
 mod queries;
 mod report;
 mod status;
@@ -22,11 +20,9 @@ mod status;
 mod tests;
 
 pub use commands::{ExtendedAnswer, ExtendedCommand};
-pub(super) use duplicates::Duplicates;
-pub(super) use keyed::KeyedEvents;
 pub use queries::{FateQuery, FateReport, FateView, NamedEvents, Statuses};
-pub use status::EventStatus;
 
+use crate::events::status::EventStatus;
 use crate::kernel::Schema;
 
 /// The first schema that records fates and accepts [`ExtendedCommand`].

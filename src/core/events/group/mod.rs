@@ -32,7 +32,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::command::{DeadLetter, GrantPlace, GroupOptions, MemberId};
 use crate::events::error::EventsError;
-use crate::events::fates::EventStatus;
+use crate::events::status::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
 /// When something happens.

@@ -4,7 +4,7 @@
 //! one. An outcome tells them apart. It lasts until the event is granted again or leaves the backlog.
 
 use super::{Group, Leaves};
-use crate::events::fates::EventStatus;
+use crate::events::status::EventStatus;
 
 impl Group {
     pub(in crate::events) fn outcome(&self, seq: u64) -> Option<EventStatus> {

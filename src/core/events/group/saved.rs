@@ -7,7 +7,7 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::command::MemberId;
-use crate::events::fates::EventStatus;
+use crate::events::status::EventStatus;
 
 /// A row, and with it its place.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
