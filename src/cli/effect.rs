@@ -76,7 +76,11 @@ enum EffectVerb {
     },
 }
 
-pub(super) fn run(args: &EffectArgs) -> anyhow::Result<Answer> {
+pub(super) fn run(mut args: EffectArgs, matches: &clap::ArgMatches) -> anyhow::Result<Answer> {
+    if let EffectVerb::Endpoint(endpoint) = &mut args.verb {
+        endpoint.forget_inherited_timeout(matches);
+    }
+    let args = &args;
     match &args.verb {
         EffectVerb::Claim(claim) => effect::claim(claim, &args.server),
         EffectVerb::Renew(delivery) => effect::renew(delivery, &args.server),

@@ -64,7 +64,7 @@ enum Format {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Make the first data directory of a node of a new cluster; nothing else ever makes one.
+    /// Create the data directory of a node of a new cluster.
     Format(format::FormatArgs),
     /// Run a node.
     Serve(serve::ServeArgs),
@@ -209,7 +209,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> 
         Verb::Kv(args) => kv::run(&args)?,
         Verb::Bank(args) => bank::run(&args)?,
         Verb::Post(args) => post::run(&args)?,
-        Verb::Effect(args) => effect::run(&args)?,
+        Verb::Effect(args) => effect::run(args, &matches)?,
         Verb::Status(args) => {
             let (answer, is_reached) = status::run(&args)?;
             print(cli.output, &answer);

@@ -23,6 +23,11 @@ impl ZoneArgs {
     pub(super) fn find(&self, is_needed: bool) -> anyhow::Result<Option<TimeZone>> {
         let Some(name) = &self.zone else { return Ok(None) };
         let zone = chronon_text::zone(name)?;
+        if ["EST", "MST", "HST"].iter().any(|fixed| name.trim().eq_ignore_ascii_case(fixed)) {
+            warn(format_args!(
+                "--zone {name} is a fixed offset without daylight saving time; a place, such as America/New_York, follows clock changes"
+            ));
+        }
         if !is_needed {
             warn(format_args!(
                 "--zone {name} has no effect here: it applies to times without an offset, to days and longer units in --in, and to --cron"
@@ -93,6 +98,22 @@ pub(super) fn since_1970(at: SystemTime) -> anyhow::Result<Duration> {
     at.duration_since(SystemTime::UNIX_EPOCH).ok().with_context(|| {
         format!("{} is before 1970; the earliest time is 1970-01-01T00:00:00Z", format_time_seconds(at))
     })
+}
+
+/// Refuses an offset that reads as a Unix time from 2017 to 2036, unless it starts with `+`.
+pub(super) fn refuse_unix_time(offset: &str) -> Result<(), String> {
+    let offset = offset.trim();
+    let is_time = |number: u64| {
+        [1, 1_000, 1_000_000, 1_000_000_000]
+            .iter()
+            .any(|unit| (1_500_000_000..2_100_000_000).contains(&(number / unit)))
+    };
+    if !offset.starts_with('+') && offset.parse().is_ok_and(is_time) {
+        return Err(format!(
+            "{offset} looks like a Unix time, but a number is an offset; write a time as 2026-12-24T18:00:00Z, or the offset as +{offset}"
+        ));
+    }
+    Ok(())
 }
 
 /// Parses a flag whose span has a fixed length.

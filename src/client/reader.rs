@@ -1,7 +1,7 @@
 //! Many questions over one connection to one node.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::node::Query;
@@ -16,6 +16,9 @@ pub struct Reader {
     address: SocketAddr,
     link: Link,
     questions: Packer,
+    timeout: Duration,
+    /// When the connection was made, until the first question.
+    unused_since: Option<Instant>,
 }
 
 impl Reader {
@@ -25,15 +28,23 @@ impl Reader {
     /// [`ClientError::Unreachable`] when that takes longer than `timeout`, or cannot be done.
     pub fn connect(address: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let link = Link::connect(address, timeout).map_err(|error| unreachable(address, &error))?;
-        Ok(Self { address, link, questions: Packer::new(CLIENTS, QUERIES) })
+        Ok(Self {
+            address,
+            link,
+            questions: Packer::new(CLIENTS, QUERIES),
+            timeout,
+            unused_since: Some(Instant::now()),
+        })
     }
 
     /// Queues a question for the next [`Reader::poll`].
     ///
     /// # Errors
-    /// [`ClientError::TooLong`].
+    /// [`ClientError::TooLong`], or [`ClientError::Unreachable`] if a long unused connection cannot be renewed.
     pub fn ask(&mut self, query: &Query) -> Result<(), ClientError> {
         check_length(&query.body)?;
+        self.renew_if_unused()?;
+        self.unused_since = None;
         self.link.pack(&mut self.questions, query);
         Ok(())
     }
@@ -44,7 +55,8 @@ impl Reader {
     /// # Errors
     /// [`ClientError::Unreachable`] when the connection is of no more use.
     pub fn poll(&mut self) -> Result<Vec<Answered>, ClientError> {
-        let Self { address, link, questions } = self;
+        self.renew_if_unused()?;
+        let Self { address, link, questions, .. } = self;
         link.send(questions).map_err(|error| unreachable(*address, &error))?;
         let mut answers = Vec::new();
         for frame in link.receive().map_err(|error| unreachable(*address, &error))? {
@@ -60,7 +72,17 @@ impl Reader {
         }
         Ok(answers)
     }
+
+    fn renew_if_unused(&mut self) -> Result<(), ClientError> {
+        if self.unused_since.is_some_and(|since| since.elapsed() > UNUSED_MAX) {
+            *self = Self::connect(self.address, self.timeout)?;
+        }
+        Ok(())
+    }
 }
+
+/// Half the time after which a node closes a connection that has sent no request.
+const UNUSED_MAX: Duration = Duration::from_secs(10);
 
 fn unreachable(address: SocketAddr, error: &dyn std::fmt::Display) -> ClientError {
     ClientError::Unreachable { address, what: error.to_string() }

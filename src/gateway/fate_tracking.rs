@@ -4,14 +4,13 @@
 //! that knows schema 2, so gateways simply ask until it does. Until then they fall back to the
 //! commands of schema 1.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::events::{
-    EventsAnswer, EventsCommand, EventsError, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery,
-    FateView,
+    EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateView,
 };
 use chronon_core::node::{Answer, Deed, Freshness, Order};
 use chronon_core::types::{Blob, GroupId, Op};
@@ -26,8 +25,12 @@ use crate::server::status::StatusCell;
 pub(super) async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell) {
     loop {
         sleep(RETRY_EVERY).await;
-        if status.leads(group) && topics.ensure_fate_tracking(group).await {
-            return;
+        if status.leads(group) {
+            match topics.ensure_fate_tracking(group).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::debug!(%error, %group, "cannot tell which schema is active"),
+            }
         }
     }
 }
@@ -39,11 +42,15 @@ impl Topics {
         partition: &Partition,
         command: &ExtendedCommand,
     ) -> Result<Option<ExtendedAnswer>, Refused> {
-        match self.execute(partition, || Blob::from(command.body())).await {
-            Ok((_, answer)) => Ok(Some(answer)),
-            Err(Refused::Invalid(why)) if why == EventsError::Malformed.to_string() => Ok(None),
-            Err(error) => Err(error),
+        // Settlements are too frequent to attempt the activation for each.
+        let is_active = match command {
+            ExtendedCommand::Settle { .. } => self.tracks_fates(partition.group, Freshness::Stale).await?,
+            _ => self.ensure_fate_tracking(partition.group).await?,
+        };
+        if !is_active {
+            return Ok(None);
         }
+        self.execute(partition, || Blob::from(command.body())).await.map(|(_, answer)| Some(answer))
     }
 
     /// Executes a command of schema 2, or its counterpart if the group is still at schema 1.
@@ -76,20 +83,32 @@ impl Topics {
     }
 
     /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
-    pub(super) async fn ensure_fate_tracking(&self, group: GroupId) -> bool {
-        let asked = encoded(&BuiltinQuery::fates(&FateQuery::IsTracking));
-        let activated = match fate_view(self.cluster.query(group, asked, Freshness::Stale).await) {
-            Ok(FateView::IsTracking(false)) => self.activate(group).await,
-            Ok(_) => return true,
-            Err(error) => Err(error.to_string()),
-        };
-        match &activated {
-            Ok(op) => {
-                tracing::info!(%group, %op, "activated schema {FATES_SCHEMA}, which tracks the fates of events")
-            }
-            Err(reason) => tracing::debug!(%group, reason, "schema {FATES_SCHEMA} is not active yet"),
+    pub(super) async fn ensure_fate_tracking(&self, group: GroupId) -> Result<bool, Refused> {
+        if self.tracks_fates(group, Freshness::Stale).await? {
+            return Ok(true);
         }
-        activated.is_ok()
+        match self.activate(group).await {
+            Ok(op) => {
+                tracing::info!(%group, %op, "activated schema {FATES_SCHEMA}, which tracks the fates of events");
+            }
+            Err(reason) => tracing::debug!(%group, reason, "schema {FATES_SCHEMA} was not activated"),
+        }
+        // Another gateway may have activated it first.
+        self.tracks_fates(group, Freshness::Linearizable).await
+    }
+
+    async fn tracks_fates(&self, group: GroupId, freshness: Freshness) -> Result<bool, Refused> {
+        let known = || self.tracking_fates.lock().unwrap_or_else(PoisonError::into_inner);
+        if known().contains(&group) {
+            return Ok(true);
+        }
+        let asked = encoded(&BuiltinQuery::fates(&FateQuery::IsTracking));
+        let view = fate_view(self.cluster.query(group, asked, freshness).await)?;
+        let FateView::IsTracking(is_tracking) = view else { return Err(unexpected(&view)) };
+        if is_tracking {
+            known().insert(group);
+        }
+        Ok(is_tracking)
     }
 
     async fn activate(&self, group: GroupId) -> Result<Op, String> {

@@ -1,6 +1,6 @@
 //! Topics and their partitions, as the catalog tells them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
@@ -21,6 +21,8 @@ use super::numbering::TopicPolicy;
 pub(super) struct Topics {
     pub cluster: Cluster,
     known: Mutex<BTreeMap<String, Arc<KnownTopic>>>,
+    /// The groups in which schema 2 is known to be active.
+    pub tracking_fates: Mutex<BTreeSet<GroupId>>,
     pub policy: TopicPolicy,
     catalog: GroupId,
     shares: Vec<GroupId>,
@@ -87,7 +89,14 @@ impl Topics {
     pub(super) fn new(cluster: Cluster, policy: TopicPolicy) -> Option<Self> {
         let catalog = *cluster.groups_of("catalog").first()?;
         let shares = cluster.groups_of("events");
-        (!shares.is_empty()).then(|| Self { cluster, known: Mutex::default(), policy, catalog, shares })
+        (!shares.is_empty()).then(|| Self {
+            cluster,
+            known: Mutex::default(),
+            tracking_fates: Mutex::default(),
+            policy,
+            catalog,
+            shares,
+        })
     }
 
     /// A topic by its name; made if that is allowed.
@@ -355,7 +364,9 @@ impl Topics {
         let opened = self.cluster.command(partition.group, encoded(&open)).await;
         opened.map_err(|failure| refused(&failure))?;
         // In a new cluster, this tracks fates from the first event on.
-        self.ensure_fate_tracking(partition.group).await;
+        if let Err(error) = self.ensure_fate_tracking(partition.group).await {
+            tracing::debug!(%error, group = %partition.group, "the activation of schema 2 is left to the leader");
+        }
         Ok(())
     }
 

@@ -512,9 +512,12 @@ pub struct StatusCell {
     report: Arc<Mutex<StatusReport>>,
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
     pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
-    /// Each [`ArchiveHold`] owns a clone of the inner `Arc`.
-    holds: Arc<Arc<()>>,
+    holds: Arc<HoldCount>,
 }
+
+/// Each [`ArchiveHold`] owns a clone of this `Arc`, so its strong count tells how many exist.
+#[derive(Debug, Default)]
+struct HoldCount(Arc<()>);
 
 /// Keeps this node from dropping unreferenced chunks while it exists, unless the disk is full.
 #[derive(Debug)]
@@ -570,11 +573,11 @@ impl StatusCell {
 
     /// Holds the archives for a reader that uses log positions long after it has learned them.
     pub(crate) fn hold_archives(&self) -> ArchiveHold {
-        ArchiveHold { _count: Arc::clone(&*self.holds) }
+        ArchiveHold { _count: Arc::clone(&self.holds.0) }
     }
 
     pub(super) fn are_archives_held(&self) -> bool {
-        Arc::strong_count(&*self.holds) > 1
+        Arc::strong_count(&self.holds.0) > 1
     }
 
     /// The latest report.

@@ -185,12 +185,38 @@ fn a_missing_partition_key_is_named() {
     let node = Node::start("fates-partition-key", 0);
     node.text("publish t x --id k --meta partition_key=u --in 1h");
     assert!(node.error("event show t k").contains("--partition-key \"u\""));
+    assert!(node.error("publish t x --id k --in 1h --replace").contains("partition key \"u\""));
     node.text("publish t x --id k --in 1h");
     assert!(node.error("schedule cancel t k").contains("--partition-key \"u\""));
     assert_eq!(node.scheduled(), 2);
     node.text("schedule cancel t k --partition-key u");
     node.text("schedule cancel t k");
     assert_eq!(node.scheduled(), 0);
+}
+
+#[test]
+fn a_schedule_loses_no_occurrence_to_the_limits_of_its_topic() {
+    let node = Node::start("fates-plan", 1);
+    node.text("topic alter t --pending 2 --payload-bytes 4");
+    assert!(node.error("publish t large --id s --every 1h").contains("payload"));
+    node.text("publish t x --id s --every 100ms");
+    let delivered = node.text("-o json subscribe t --group g --count 8");
+    let due = |line| serde_json::from_str::<Value>(line).unwrap()["due"].as_i64();
+    let dues: Vec<i64> = delivered.lines().filter_map(due).collect();
+    assert_eq!(dues, (0..8).map(|step| dues[0] + step * 100).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_flag_that_would_be_lost_or_misread_is_reported() {
+    let node = Node::start("fates-flags", 1);
+    let warning = |line| String::from_utf8(node.run(line).stderr).unwrap();
+    assert!(node.error("consumers create t g --filter a=1 --filter a=2").contains("several values"));
+    assert!(warning("publish t x --meta a=1 --meta a=2").contains("the last one counts"));
+    assert!(warning("topic create t --pending 5").contains("--pending has no effect"));
+    assert!(warning("replay t --from 1798300800").contains("looks like a Unix time"));
+    assert!(node.json("publish t x --in 0s")["due"].as_i64().unwrap() > 1_700_000_000_000);
+    node.text("effect endpoint set t e topic:u --timeout 3s");
+    assert_eq!(node.json("effect endpoint set t e topic:u")["timeout_ms"], 3000);
 }
 
 #[test]

@@ -168,11 +168,12 @@ fn a_backup_moves_between_clusters_that_hash_keys_differently() {
     let node = Node::start(&folder, &format!("{DEV} --chronosdb --data-dir first"));
     for id in 0..8 {
         node.ask(&format!("publish t x --id {id} --in 1h"));
+        node.ask(&format!("publish u x --id {id} --in 1h"));
     }
     node.ask("cluster backup saved");
     drop(node);
     let node = Node::start(&folder, &format!("{DEV} --data-dir second"));
-    node.ask("cluster restore saved");
+    assert_eq!(node.ask("cluster restore saved")[0]["events"], 16);
     for id in 0..8 {
         assert_eq!(node.ask(&format!("publish t x --id {id} --in 1h"))[0]["status"], "duplicate");
     }

@@ -8,10 +8,10 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
-use super::publish::pair;
+use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect};
 use crate::cli::Answer;
-use crate::cli::times::{ZoneArgs, fixed_span, span_ms, span_ms_or_unset};
+use crate::cli::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
 use crate::client::events::Events;
 use crate::gateway::proto::cronos_db::{self as pb, GroupMode};
 use crate::gateway::proto::ext;
@@ -156,7 +156,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                     start_offset: if *latest { -1 } else { 0 },
                     max_deliver: *max_deliver,
                     ack_timeout_ms: span_ms_or_unset("--ack-timeout", *ack_timeout)?,
-                    filter: filters.iter().cloned().collect(),
+                    filter: pairs::filter(filters)?,
                     ..pb::CreateConsumerGroupRequest::default()
                 };
                 warn_of_new_group(&events, &of.topic, &of.group).await;
@@ -238,7 +238,9 @@ fn target(text: &str) -> Result<Target, String> {
     match text.trim() {
         "beginning" => Ok(Target::Place(To::Beginning(true))),
         "end" => Ok(Target::Place(To::End(true))),
-        text if let Ok(place) = text.parse::<u32>() => Ok(Target::Place(To::ReadySeq(i64::from(place)))),
+        text if let Ok(place) = text.parse::<u32>() => {
+            refuse_unix_time(text).map(|()| Target::Place(To::ReadySeq(i64::from(place))))
+        }
         text => text
             .parse()
             .map(Target::Time)

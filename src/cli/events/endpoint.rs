@@ -5,7 +5,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chronon_text::format_span;
-use clap::{Args, Subcommand};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Subcommand};
 use comfy_table::Table;
 use serde_json::{Value, json};
 
@@ -73,6 +74,18 @@ enum EndpointVerb {
     List { topic: Option<String> },
     /// Print a new random secret for `endpoint set --secret`. It needs no node.
     Secret,
+}
+
+impl EndpointArgs {
+    /// Forgets a `--timeout` that clap copied from a parent command's default or variable.
+    pub(in crate::cli) fn forget_inherited_timeout(&mut self, matches: &ArgMatches) {
+        let set = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1)).last();
+        if let EndpointVerb::Set { timeout, .. } = &mut self.verb
+            && set.and_then(|set| set.value_source("timeout")) != Some(ValueSource::CommandLine)
+        {
+            *timeout = None;
+        }
+    }
 }
 
 pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {

@@ -9,6 +9,7 @@ mod event;
 mod fate;
 mod hint;
 mod letters;
+mod pairs;
 mod progress;
 mod publish;
 mod recurring;

@@ -9,6 +9,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
+use super::pairs::{pair, warn_of_overridden_meta};
 use super::{ServerArgs, block_on, connect, recurring, time};
 use crate::cli::Answer;
 use crate::cli::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
@@ -64,6 +65,7 @@ pub(in crate::cli) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
     let payload = if args.payload == "-" { read_payload()? } else { args.payload.clone().into_bytes() };
     let message_id = args.id.clone().map_or_else(draw_name, Ok)?;
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);
+    warn_of_overridden_meta(&args.meta);
     let event = args.meta.iter().fold(event, |event, (key, value)| event.meta(key, value));
     let now = SystemTime::now();
     if args.cron.is_some() || args.every.is_some() {
@@ -163,11 +165,6 @@ fn ttl_from(due: Due, ttl: Span, now: SystemTime) -> anyhow::Result<Duration> {
 fn with_ttl(event: NewEvent, ttl: Option<Duration>) -> anyhow::Result<NewEvent> {
     let ms: i64 = span_ms_or_unset("--ttl", ttl)?;
     Ok(event.ttl(Duration::from_millis(ms.unsigned_abs())))
-}
-
-pub(super) fn pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("a pair is KEY=VALUE")?;
-    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// No node accepts a longer payload.

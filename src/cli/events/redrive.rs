@@ -5,8 +5,8 @@ use clap::Args;
 use serde_json::json;
 
 use super::letters::{check_found, letter_name};
+use super::pairs::{self, pair};
 use super::progress::Progress;
-use super::publish::pair;
 use crate::cli::Answer;
 use crate::cli::times::ZoneArgs;
 use crate::client::events::Events;
@@ -87,7 +87,7 @@ impl RedriveArgs {
             topic: self.topic.clone(),
             consumer_group: self.group.clone(),
             letters: self.letters.iter().map(|letter| letter_name(letter)).collect::<anyhow::Result<_>>()?,
-            filter: self.filters.iter().cloned().collect(),
+            filter: pairs::filter(&self.filters)?,
             why_contains: self.why.clone().unwrap_or_default(),
             died_from_ts,
             died_before_ts,

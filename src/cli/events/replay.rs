@@ -101,7 +101,7 @@ fn shown(replayed: &pb::ReplayEvent) -> Answer {
 
 fn from(text: &str) -> Result<From, String> {
     if let Ok(offset) = text.trim().parse() {
-        return Ok(From::Offset(offset));
+        return crate::cli::times::refuse_unix_time(text).map(|()| From::Offset(offset));
     }
     let time = text.parse::<Time>();
     time.map(From::Time).map_err(|error| format!("neither an offset nor a time: {error}"))

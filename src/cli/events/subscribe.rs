@@ -7,7 +7,7 @@ use chronon_text::escape_line;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use super::publish::pair;
+use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect, put_payload, text, time};
 use crate::cli::output::{hanging, note};
 use crate::cli::{Answer, Format, print};
@@ -61,7 +61,8 @@ pub(in crate::cli) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow:
         let wanted = if args.ordered { wanted.ordered(true) } else { wanted };
         let wanted = if args.latest { wanted.latest() } else { wanted };
         let wanted = if args.max_deliver > 0 { wanted.max_deliver(args.max_deliver) } else { wanted };
-        let wanted = args.filters.iter().fold(wanted, |wanted, (key, value)| wanted.filter(key, value));
+        let filter: Vec<_> = pairs::filter(&args.filters)?;
+        let wanted = filter.iter().fold(wanted, |wanted, (key, value)| wanted.filter(key, value));
         let wanted = wanted.at_most(args.count.unwrap_or_default());
         let mut deliveries = connect(&args.server).await?.subscribe(wanted)?;
         if std::io::stderr().is_terminal() && output == Format::Text {

@@ -12,6 +12,7 @@ use super::hint::with_endpoint_hint;
 use super::{ServerArgs, block_on, connect};
 use crate::cli::Answer;
 use crate::cli::output::rows;
+use crate::cli::output::warn;
 use crate::cli::times::{fixed_span, span_ms, span_ms_or_unset};
 use crate::gateway::proto::cronos_db as pb;
 use crate::gateway::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
@@ -111,6 +112,27 @@ enum TopicVerb {
     },
 }
 
+/// Warns of the flags of `topic create` that an existing topic does not match.
+fn warn_of_unapplied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) {
+    fn differs<T: Copy + Default + PartialEq>(wanted: T, actual: T) -> bool {
+        wanted != T::default() && wanted != actual
+    }
+    let flags = [
+        ("--dedup-window", differs(wanted.dedup_window_ms, topic.dedup_window_ms)),
+        ("--dedup-ids", differs(wanted.dedup_ids_max, topic.dedup_ids_max)),
+        ("--strict", differs(wanted.strict, topic.strict)),
+        ("--pending", differs(wanted.pending_max, topic.pending_max)),
+        ("--retain-age", differs(wanted.retain_age_ms, topic.retain_age_ms)),
+        ("--retain-bytes", differs(wanted.retain_bytes, topic.retain_bytes)),
+        ("--expire-unsettled", differs(wanted.expires_unsettled, topic.expires_unsettled)),
+    ];
+    for (flag, _) in flags.into_iter().filter(|(_, differs)| *differs) {
+        warn(format_args!(
+            "{flag} has no effect, because the topic exists already; use `chronon topic alter`"
+        ));
+    }
+}
+
 pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
     let named = if let TopicVerb::Lag(of) = &args.verb { Some(of.names()) } else { None };
     with_endpoint_hint(&args.server, named, run(args))
@@ -144,10 +166,11 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                     expires_unsettled: *expire_unsettled,
                 };
                 let made = events
-                    .call(request, |channel, request| async move {
+                    .call(request.clone(), |channel, request| async move {
                         TopicServiceClient::new(channel).create_topic(request).await
                     })
                     .await?;
+                warn_of_unapplied(&request, &made);
                 Ok(Answer::line(format!("topic {} is there", made.topic), json!({ "topic": made.topic })))
             }
             TopicVerb::List => {

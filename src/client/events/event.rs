@@ -102,6 +102,8 @@ impl NewEvent {
     #[must_use]
     pub fn due(mut self, due: Due) -> Self {
         let (schedule_ts, delay_ms) = due.millis();
+        // Beside a time, a delay of zero would count as not set.
+        let schedule_ts = if due == Due::In(Duration::ZERO) { 0 } else { schedule_ts };
         (self.0.schedule_ts, self.0.delay_ms) = (schedule_ts, Some(delay_ms));
         self
     }

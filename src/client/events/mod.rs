@@ -137,6 +137,9 @@ impl Events {
         event: impl Into<EventId>,
         due: Due,
     ) -> Result<Changed, EventsError> {
+        if due == Due::In(Duration::ZERO) {
+            return self.run_now(topic, event).await;
+        }
         let EventId { message_id, partition_key } = event.into();
         let (schedule_ts, delay_ms) = due.millis();
         let topic = topic.to_owned();

@@ -10,7 +10,9 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{Due, EventName, EventsCommand, EventsQuery, EventsView, NewEvent, RecurringView};
+use chronon_core::events::{
+    Due, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, NewEvent, Published, RecurringView,
+};
 use chronon_core::types::GroupId;
 use chronon_text::ZoneTable;
 use futures_util::future::join;
@@ -20,6 +22,7 @@ use tokio::time::sleep;
 
 use super::payloads::Payloads;
 use super::recurrence;
+use super::timestamps::now_ms;
 use super::topics::{Partition, Refused, Topics};
 use crate::server::status::StatusCell;
 
@@ -66,8 +69,19 @@ impl Planning {
         let topic = self.topics.existing(&schedule.topic).await?;
         let partition = self.topics.partition_of(&topic, &schedule.name);
         let template = self.payloads.get(group, schedule.made).await?;
-        let instants =
+        let mut instants =
             recurrence::instants(&schedule.rule, schedule.until_ms, AT_ONCE).map_err(Refused::Invalid)?;
+        // A refused occurrence is never planned again. One that is due needs no room.
+        let question = EventsQuery::Partition { topic: schedule.topic.clone() };
+        if let EventsView::Partition(view) = self.topics.view(&partition, question).await? {
+            let room = view.config.pending_max.saturating_sub(view.scheduled);
+            let due = instants.partition_point(|at| *at <= now_ms());
+            let fitting = due.saturating_add(usize::try_from(room).unwrap_or(usize::MAX));
+            if fitting == 0 {
+                return Ok(());
+            }
+            instants.truncate(fitting);
+        }
         let dues = instants.iter().map(|at| (*at, *at));
         self.send_plan(&partition, schedule, &template, dues, instants.last().copied()).await
     }
@@ -92,7 +106,17 @@ impl Planning {
             until_ms: until_ms.unwrap_or(i64::MAX),
             events,
         };
-        self.topics.command(partition, &occur).await.map(|_| ())
+        if let (_, EventsAnswer::Occurred { published, .. }) = self.topics.command(partition, &occur).await? {
+            let mut refusals = published.iter().filter_map(|result| match result {
+                Published::Refused(why) => Some(why),
+                _ => None,
+            });
+            if let Some(why) = refusals.next() {
+                let (topic, name, count) = (&schedule.topic, &schedule.name, refusals.count() + 1);
+                tracing::warn!(?topic, schedule = ?name, count, "occurrences were refused and will not fire: {why}");
+            }
+        }
+        Ok(())
     }
 }
 

@@ -79,8 +79,9 @@ fn plain(words: &[&str]) -> Result<Fields, String> {
     }
     let unix = Fields::read(all, Numbering::SundayIsZero)?;
     // Quartz accepts weekdays only after a `?` for the day. Spring accepts the same text.
+    // Schedulers that take a year follow Quartz's numbering, some without the `?`.
     let [_, _, _, day, _, weekday, _] = all;
-    if day == "?"
+    if (day == "?" || words.len() == 7)
         && let Ok(quartz) = Fields::read(all, Numbering::SundayIsOne)
         && quartz.weekdays() != unix.weekdays()
     {
@@ -137,6 +138,11 @@ fn hint(words: &[&str]) -> Option<String> {
 }
 
 fn remove_command(rest: &[&str]) -> String {
+    if let [zone] = rest
+        && chronon_text::zone(zone).is_ok()
+    {
+        return format!("pass the time zone separately (--zone {zone}), or start with CRON_TZ={zone}");
+    }
     format!(
         "if {:?} is the command or comment of a crontab line, remove it: a schedule only publishes events",
         rest.join(" ")

@@ -21,6 +21,8 @@ use jiff::tz::TimeZone;
 use self::calendar::Calendar;
 pub(super) use self::timetable::Timetable;
 
+const DAY_MS: u64 = 86_400_000;
+
 /// Builds the rule that a request asks for. An empty `cron` or `zone`, or a zero `every_ms`, counts
 /// as not given. The caller checks the fields of a cron rule with [`check`].
 ///
@@ -48,6 +50,12 @@ pub(super) fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String
     match (cron.is_empty(), every_ms) {
         (true, 1..) => Ok(Rule::Every { ms: every_ms }),
         (false, 0) => match dialect::interval_ms(expression).map_err(|why| unreadable(cron, &why))? {
+            Some(ms) if ms > 0 && ms.is_multiple_of(DAY_MS) && !zone.eq_ignore_ascii_case("UTC") => {
+                Err(format!(
+                    "{expression:?} is a fixed interval that starts at midnight UTC, so it cannot follow the time zone \
+                 {zone:?}; use fields, as in 0 9 * * *, or leave the zone out"
+                ))
+            }
             Some(ms) => Ok(Rule::Every { ms }),
             None => Ok(Rule::Cron { expression: expression.to_owned(), zone: zone.to_owned() }),
         },

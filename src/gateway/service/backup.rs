@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec;
 use chronon_core::events::{
-    EventName, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand, FateQuery, FateView,
-    GroupView, KeptView, Rule, Stored,
+    EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand, FateQuery,
+    FateView, GroupView, KeptView, Rule, Stored,
 };
 use chronon_core::kernel::commands;
 use chronon_core::types::{GroupId, Op};
@@ -223,7 +223,7 @@ impl Api {
         }
     }
 
-    /// Those that were put off since this op, and still wait.
+    /// Writes the events again that were moved, replaced or cancelled since this op.
     async fn tell_put_off(
         &self,
         reading: &mut Reading<'_>,
@@ -234,13 +234,15 @@ impl Api {
         let question = EventsQuery::Partition { topic: topic.clone() };
         let (until, _) = self.0.topics.view_as_of(reading.partition, question).await?;
         for event in self.put_off(group, topic, since, until).await? {
-            let question = FateQuery::Named { topic: topic.clone(), event };
+            let question = FateQuery::Named { topic: topic.clone(), event: event.clone() };
             let FateView::Named(named) = self.0.topics.fates(reading.partition, &question).await? else {
                 continue;
             };
-            for report in named.events.iter().filter(|report| is_scheduled(report)) {
-                if let Some((due_ms, stored)) = report.view.open {
+            for report in &named.events {
+                if let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(report)) {
                     self.tell_event(reading, (report.view.offset, due_ms, stored), None, tape).await?;
+                } else if report.statuses.event == EventStatus::Cancelled {
+                    tape.tell(What::Event(tombstone(reading.partition, &event, report.view.offset))).await?;
                 }
             }
         }
@@ -268,7 +270,10 @@ impl Api {
                         _ => {}
                     }
                     match ExtendedCommand::read(command.body.as_slice()) {
-                        Some(Ok(ExtendedCommand::Reschedule { topic: of, event, .. })) if of == topic => {
+                        Some(Ok(
+                            ExtendedCommand::Reschedule { topic: of, event, .. }
+                            | ExtendedCommand::Cancel { topic: of, event },
+                        )) if of == topic => {
                             names.insert(event);
                         }
                         Some(Ok(ExtendedCommand::Replace { topic: of, event })) if of == topic => {
@@ -320,10 +325,28 @@ impl Api {
         };
         let (start_ms, endings) = ready.unwrap_or((due_ms, Vec::new()));
         let expires_ts = convert::expires_ts(event.expires, start_ms);
-        let event =
-            Some(Event { expires_ts, ttl_ms, ..convert::event(reading.partition, offset, due_ms, event) });
+        // A restore tells events apart by partition and offset, so the id must be unique across topics.
+        let partition_id = reading.partition.id;
+        let event = convert::event(reading.partition, offset, due_ms, event);
+        let event = Some(Event { partition_id, expires_ts, ttl_ms, ..event });
         tape.tell(What::Event(BackedUpEvent { event, allow_duplicate, planned_by, endings })).await
     }
+}
+
+/// Supersedes the record of an event that was cancelled or replaced during the backup. It has
+/// expired, so a restore drops it.
+fn tombstone(partition: &Partition, name: &EventName, offset: u64) -> BackedUpEvent {
+    let event = Event {
+        topic: partition.topic.name.clone(),
+        message_id: name.message_id.clone(),
+        partition_id: partition.id,
+        offset: signed(offset),
+        payload: bytes::Bytes::from_static(b"cancelled"),
+        schedule_ts: 1,
+        expires_ts: 2,
+        ..Event::default()
+    };
+    BackedUpEvent { event: Some(event), allow_duplicate: true, ..BackedUpEvent::default() }
 }
 
 impl Tape {

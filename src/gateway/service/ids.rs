@@ -179,6 +179,15 @@ impl Api {
         let (topic, name) = (partition.topic.name.clone(), event.name.clone());
         let _room = self.0.publishing.room_for(size(&event), WhenFull::Refuse).await?;
         let found = self.find_events(&topic, &name).await?;
+        if name.partition_key.is_empty()
+            && found.partitions_with_scheduled().is_empty()
+            && let Some(key) = self.other_keys(&found).await?.first()
+        {
+            return Err(Refused::Invalid(format!(
+                "the id is scheduled under partition key {key:?}; to replace that event, give the new one the same \
+                 meta partition_key"
+            )));
+        }
         let (published, mut replaced) =
             match self.0.topics.extended(&partition, &ExtendedCommand::Replace { topic, event }).await? {
                 Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),

@@ -1,7 +1,8 @@
 //! Recurring schedules.
 
 use chronon_core::events::{
-    Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, NewEvent, Published, RecurringView, Rule,
+    Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, META_BYTES_MAX, NewEvent, Published,
+    RecurringView, Refusal, Rule,
 };
 
 use super::Api;
@@ -28,7 +29,24 @@ impl Api {
                 Err(error) => return Err(error),
             }
         }
+        self.check_fits(&event).await?;
         self.declare(name, rule, event).await
+    }
+
+    /// Refuses an event whose occurrences the topic would refuse.
+    async fn check_fits(&self, event: &Event) -> Result<(), Refused> {
+        self.0.topics.get(&event.topic).await?;
+        // The cached topic may have older limits.
+        let max = self.0.topics.existing(&event.topic).await?.topic.config.payload_bytes_max;
+        let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let refusal = if event.payload.len() > max as usize {
+            Refusal::PayloadTooLong { max }
+        } else if meta > META_BYTES_MAX as usize {
+            Refusal::MetaTooLong { max: META_BYTES_MAX }
+        } else {
+            return Ok(());
+        };
+        Err(Refused::Invalid(refusal.to_string()))
     }
 
     /// Creates a schedule from a backup, whose rule may be one that is refused for new schedules.
@@ -119,7 +137,7 @@ impl Api {
         let BackfillRequest { topic, name, from_ts, to_ts } = wanted;
         if from_ts < 1 || to_ts < from_ts || to_ts > now_ms() {
             return Err(Refused::Invalid(format!(
-                "from_ts {from_ts} and to_ts {to_ts} are no time that is over: 1 <= from_ts <= to_ts <= now"
+                "from_ts {from_ts} and to_ts {to_ts} must name a period in the past: 1 <= from_ts <= to_ts <= now"
             )));
         }
         let (partition, schedule) = self.schedule(&topic, &name).await?;

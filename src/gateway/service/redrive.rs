@@ -51,7 +51,7 @@ impl Api {
             && from >= before
         {
             return Err(Refused::Invalid(format!(
-                "died_from_ts is {from}: it is less than died_before_ts, {before}"
+                "died_from_ts is {from}: it must be less than died_before_ts, {before}"
             )));
         }
         let named: BTreeSet<(i32, i64)> =

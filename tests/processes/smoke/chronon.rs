@@ -107,8 +107,8 @@ const WITH_A_NODE: &[Step] = &[
     run("cluster status", "/0/members/0", ""),
     run("cluster transfer 1 1", "/primary", "1"),
     run("log entry --group 1 --op 1", "/hash", ""),
-    // The built-in applications have one schema only.
-    refused("group activate --group 1 --schema 2", 1, "schema 1"),
+    // No build knows schema 3.
+    refused("group activate --group 1 --schema 3", 1, "at most"),
 ];
 
 const CLAIM: Step = set("delivery", "effect claim jobs crew --within 1s --lease 1h", "/0/delivery");

@@ -47,10 +47,9 @@ fn each_dialect_keeps_its_own_meaning() {
         ("0 0 9 ? * FridayL", "01-29 09:00"),
         ("0 0 13 * FRI", "01-08 00:00, 01-13 00:00"),
         ("0 0 13 * +FRI", "08-13 00:00"),
-        // Quartz accepts none of these four, so the numbers are those of Unix.
+        // Quartz accepts none of these three, so the numbers are those of Unix.
         ("0 9 ? * 1", "01-04 09:00"),
         ("0 0 9 * * 1", "01-04 09:00"),
-        ("0 0 9 * * 1 *", "01-04 09:00"),
         ("0 0 9 ? * 0,1", "01-03 09:00, 01-04 09:00"),
         // Both numberings agree on these.
         ("0 0 9 ? * */2", "01-02 09:00, 01-03 09:00, 01-05 09:00"),
@@ -101,6 +100,9 @@ fn a_refusal_names_the_cause() {
         ("at(2027-01-05T09:00:00)", "", "a single time"),
         ("rate(5 weeks)", "", "rate(5 minutes)"),
         ("@every soon", "", "soon"),
+        ("rate(1 day)", "Europe/Berlin", "cannot follow the time zone"),
+        ("0 0 9 * * 1 *", "", "ambiguous"),
+        ("0 9 * * * Europe/Berlin", "", "CRON_TZ=Europe/Berlin"),
         ("0 0 30 2 *", "", "never fires"),
         ("0 0 0 1 1 ? 2020", "", "never fires"),
         ("CRON_TZ=Asia/Tokyo 0 9 * * *", "UTC", "give the zone once"),

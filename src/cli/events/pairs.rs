@@ -1,0 +1,33 @@
+//! Repeatable `KEY=VALUE` flags.
+
+use std::collections::BTreeMap;
+
+use crate::cli::output::warn;
+
+pub(super) fn pair(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or("a pair is KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+/// Collects `--filter` flags. Two values for one key are refused, since no event has both.
+pub(super) fn filter<T: FromIterator<(String, String)>>(pairs: &[(String, String)]) -> anyhow::Result<T> {
+    if let Some(key) = contradicted(pairs) {
+        anyhow::bail!(
+            "--filter has several values for {key:?}, but an event must match every filter; give each key once"
+        );
+    }
+    Ok(pairs.iter().cloned().collect())
+}
+
+/// Warns if a `--meta` flag overrides an earlier one.
+pub(super) fn warn_of_overridden_meta(pairs: &[(String, String)]) {
+    if let Some(key) = contradicted(pairs) {
+        warn(format_args!("--meta has several values for {key:?}; the last one counts"));
+    }
+}
+
+fn contradicted(pairs: &[(String, String)]) -> Option<&str> {
+    let mut values = BTreeMap::new();
+    let found = pairs.iter().find(|(key, value)| values.insert(key, value).is_some_and(|old| old != value));
+    found.map(|(key, _)| key.as_str())
+}
