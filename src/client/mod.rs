@@ -328,6 +328,8 @@ pub fn order(config: &ClientConfig, order: Order) -> Result<Op, ClientError> {
                     what: "an order was answered like a command".to_owned(),
                 });
             }
+            // The deadline cut this attempt short, so the previous reason is the real one.
+            Err(_) if last.is_some() && start.elapsed() >= config.request_timeout => break,
             Err(error) => error.to_string(),
         };
         last = Some(why);
