@@ -223,6 +223,8 @@ fn query_about<A: Decode<()>>(
             Ok(Some(QueryAnswer::Halted(halt))) => {
                 format!("group {group} {} at {address}", stands_still(&halt))
             }
+            // The deadline cut this attempt short, so the previous reason is the real one.
+            Ok(None) | Err(_) if last.is_some() && start.elapsed() >= config.request_timeout => break,
             Ok(None) => format!("{address} did not answer"),
             Err(error) => error.to_string(),
         };
