@@ -295,8 +295,13 @@ impl<A: ChrApplication> Process<A> {
     }
 
     /// Takes the node's status anew after an input that concerned one group alone, or any of them, and appends the
-    /// replicas that changed.
-    pub(super) fn refresh(&mut self, concerned: Option<GroupId>, changed: &mut Vec<GroupStatus>) {
+    /// replicas that changed. `found_no_space` says that the input was a failed allocation.
+    pub(super) fn refresh(
+        &mut self,
+        concerned: Option<GroupId>,
+        found_no_space: bool,
+        changed: &mut Vec<GroupStatus>,
+    ) {
         if let Some(group) = concerned
             && self.status.phase == Phase::Running
         {
@@ -309,6 +314,7 @@ impl<A: ChrApplication> Process<A> {
             return;
         }
         let all_are_known = self.status.phase == Phase::Running
+            && !(found_no_space || self.status.full)
             && self.status.waiting.is_empty()
             && self.status.amnesia.as_ref() == self.node.amnesia();
         if all_are_known && self.refresh_replicas(changed) {

@@ -100,6 +100,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.trace.input(self.now, index, &input);
         self.judges.see(self.now, &Observed::Input { node, boot, now, input: &input });
         let concerned = machine::concerned(&input);
+        let found_no_space = matches!(&input, Input::Disk(done) if done.outcome == DiskOutcome::Full);
         let mut effects = std::mem::take(&mut self.effects);
         process.node.step(now, input, &mut effects);
         let entered = process.entered_epochs(concerned);
@@ -109,7 +110,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.failure.get_or_insert(Failure::Spins { node });
         }
         self.changed.clear();
-        process.refresh(concerned, &mut self.changed);
+        process.refresh(concerned, found_no_space, &mut self.changed);
         entered.into_iter().for_each(|before| self.note_epoch(index, before.group, Some(before)));
         if starts {
             // Its disk may tell of an epoch that nobody has shown.

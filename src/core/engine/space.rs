@@ -25,6 +25,8 @@ pub(in crate::engine) struct Space {
     /// Nothing is cut until the next try either: not even that found space.
     cuts_wait: bool,
     tried_at: Option<Monotonic>,
+    /// The current try has not allocated the reserve yet.
+    reserve_is_due: bool,
     on_its_way: Option<(DiskOpId, Sizing)>,
     /// Files that hold nothing any more, and are to take no space.
     unused: Vec<FileId>,
@@ -103,7 +105,18 @@ impl Space {
         self.tried_at = Some(now);
         self.waits = false;
         self.cuts_wait = false;
+        self.reserve_is_due = true;
         true
+    }
+
+    /// Returns true if the disk is full and the current try has not allocated the reserve yet.
+    pub(in crate::engine) fn owes_reserve(&self) -> bool {
+        self.is_full && self.reserve_is_due
+    }
+
+    /// Returns true if `file` waits to be cut.
+    pub(in crate::engine) fn will_cut(&self, file: FileId) -> bool {
+        self.unused.contains(&file)
     }
 
     /// `file` holds nothing any more.
@@ -135,6 +148,7 @@ impl Space {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
+        self.reserve_is_due = false;
         self.size(FileId::Reserve, bytes, Sizing::Reserve(bytes), ids(), out);
     }
 

@@ -225,7 +225,7 @@ impl Running {
         if self.space.tries(now) {
             self.try_for_space(ids, out);
         }
-        self.space.shrink(ids, out);
+        self.resize_next(ids, out);
         self.keep_house(ids, out)
     }
 
@@ -238,9 +238,24 @@ impl Running {
         } else {
             self.release_spare_files();
         }
+        self.try_for_reserve(ids, out);
+    }
+
+    /// Starts the next change of a file's length. On a full disk the reserve goes first, once per
+    /// try: only it ends that state, and a busy node always has a cut or a snapshot to do.
+    fn resize_next(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+        if self.space.owes_reserve() {
+            self.try_for_reserve(ids, out);
+        }
+        self.space.shrink(ids, out);
+    }
+
+    fn try_for_reserve(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+        let held = self.manifest.body().reserve;
+        let is_changing = self.pending.reserve.is_some() || self.installing.reserve.is_some();
         let wanted = self.reserve_wanted();
         let is_wrong = held < wanted || (held > wanted && self.calm.is_on());
-        let is_wanted = is_wrong && !is_changing && self.pending.reserve.is_none();
+        let is_wanted = is_wrong && !is_changing && !self.space.will_cut(FileId::Reserve);
         let may_be_made = !self.journal.wants_spare() && !self.is_saving() && self.space.may_allocate();
         if is_wanted && may_be_made {
             self.space.make_reserve(wanted, ids, out);
@@ -285,7 +300,7 @@ impl Running {
             ManifestEvent::Step => return Ok(None),
             ManifestEvent::Installed => {
                 let event = self.installed(out.marks);
-                self.space.shrink(ids, out);
+                self.resize_next(ids, out);
                 return Ok(event);
             }
             ManifestEvent::NotMine => {}
@@ -297,7 +312,7 @@ impl Running {
         match self.space.on_done(done, out.marks) {
             SpaceEvent::NotMine => {}
             SpaceEvent::Step => {
-                self.space.shrink(ids, out);
+                self.resize_next(ids, out);
                 return Ok(None);
             }
             SpaceEvent::ReserveMade(bytes) => {
