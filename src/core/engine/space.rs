@@ -114,6 +114,11 @@ impl Space {
         self.is_full && self.reserve_is_due
     }
 
+    /// The reserve is being given back. Its space serves other files until the next try.
+    pub(in crate::engine) fn postpone_reserve(&mut self) {
+        self.reserve_is_due = false;
+    }
+
     /// Returns true if `file` waits to be cut.
     pub(in crate::engine) fn will_cut(&self, file: FileId) -> bool {
         self.unused.contains(&file)

@@ -235,6 +235,7 @@ impl Running {
         let is_changing = self.pending.reserve.is_some() || self.installing.reserve.is_some();
         if self.space.is_full() && held > 0 && !is_changing {
             self.pending.reserve = Some(0);
+            self.space.postpone_reserve();
         } else {
             self.release_spare_files();
         }
