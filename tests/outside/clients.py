@@ -597,7 +597,7 @@ def endpoints(client):
     effects.RemoveEndpoint(ext.RemoveEndpointRequest(topic="posted", name="fine"), timeout=WAIT_S)
     time.sleep(1.2)
     assert client.publish("e2", topic="posted").success
-    until("the others go on", lambda: len(sink.to("flaky")) == 3)
+    until("the others go on", lambda: len(sink.to("flaky")) == 3 and len(sink.to("never")) == 4)
     assert len(sink.to("fine")) == 1 and not [path for path, *_ in sink.told if path.startswith("/out/")]
     for path in ("flaky", "never"):
         keys = [headers["Idempotency-Key"] for headers, _ in sink.to(path)]

@@ -341,7 +341,8 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
     let folder = Folder::new("limits-idle");
     // Room for 66 connections over gRPC, and fewer on the other ports.
     let cluster = start(&program_after(&folder, "ulimit -n 500"), &folder, 1);
-    cluster.wait_ready(PATIENCE).unwrap();
+    // The HTTP port learns of readiness a moment after the request port.
+    wait_until("HTTP is ready", || get(cluster.http_address(0), "/readyz").starts_with("HTTP/1.1 200"));
     let server = format!("http://{}", cluster.grpc_address(0));
     assert!(
         Command::new(CHRONON)
