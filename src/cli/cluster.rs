@@ -104,7 +104,7 @@ pub(super) struct ReplaceArgs {
 
 #[derive(Args, Clone, Copy, Debug)]
 struct PatienceArgs {
-    /// How long a node may take to learn the log of a group, as in 10m; a bare number is seconds.
+    /// The time that a node may take to learn the log of a group, as in 10m; a bare number is seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     patience: u64,
 }

@@ -35,7 +35,7 @@ struct Event {
     restored: BTreeMap<String, Option<EventStatus>>,
 }
 
-/// What consumers and operators did with one event in one consumer group, across seeks and deletions.
+/// The actions of consumers and operators on one event in one consumer group, across seeks and deletions.
 #[derive(Clone, Debug, Default)]
 struct Delivery {
     acknowledged: bool,

@@ -67,7 +67,7 @@ pub(super) struct ServerArgs {
     /// The private key of that, in PEM.
     #[arg(long, global = true, env = "CHRONON_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// How long to wait for a node to listen, and then for each answer, as in 10s.
+    /// The time to wait for a node to listen, and then for each answer, as in 10s.
     #[arg(long, global = true, env = "CHRONON_WAIT", default_value = "10s", value_parser = fixed_span)]
     wait: Duration,
 }
