@@ -201,7 +201,7 @@ impl Workload<Seats> for Rush {
 
     fn command(&mut self, _group: &GroupInit, asking: Asking, draw: &mut Draw) -> Bytes {
         let (seat, who) = (draw.below(500) as u32, format!("client {}", asking.client));
-        let confirm_to = if draw.below(4) == 0 { chronon_sim::sink::REFUSES } else { "sink" }.to_owned();
+        let confirm_to = if draw.below(4) == 0 { chronon_sim::env::sink::REFUSES } else { "sink" }.to_owned();
         let lasts = Nanos::from_millis(draw.between(1, 20_000));
         Bytes::from(codec::encode(&Reserve { seat, who, lasts, confirm_to }))
     }

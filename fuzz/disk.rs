@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use chronon_core::engine::{
     At, DiskDone, DiskOp, DiskOut, DiskOutcome, Engine, EngineConfig, EngineError, EngineEvent, FileId,
-    Identity, ReadFile, Record, SnapshotBody, Sought, format, inspect,
+    Identity, ReadFile, Record, SnapshotBody, LogLookup, format, inspect,
 };
 use chronon_core::types::{
     Archiving, Blob, ClusterId, Entry, EntryKind, GroupId, GroupInit, Hash, Monotonic, NoMarks, NodeId, Op,
@@ -76,7 +76,7 @@ fn look_up(engine: &mut Engine, files: &mut Files) {
     {
         if engine.archive_reaches(group().group, at) {
             let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
-            engine.look_up(0, group().group, Sought { at, room: 1000 }, out);
+            engine.look_up(0, group().group, LogLookup { at, room: 1000 }, out);
         }
     }
     drive(engine, files, ops).expect("what cannot be read of an archive stops no engine");

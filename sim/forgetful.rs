@@ -6,7 +6,7 @@ use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, Q
 use chronon_core::types::{GroupInit, NodeId};
 
 use crate::config::{Ahead, Asks, Fork, WorldConfig};
-use crate::plan::{Fault, FaultKind};
+use crate::faults::plan::{Fault, FaultKind};
 use crate::random::Draw;
 use crate::run::Simulation;
 use crate::scenario::{nodes_up_to, quiet_config};

@@ -20,41 +20,26 @@
 //! | many runs | [`swarm`], [`futures`], [`exhaust`], [`mutants`] |
 //! | a run that failed | [`trace`], [`shrink`], [`explain`], [`picture`] |
 
-mod archive;
-pub mod changes;
 pub mod checker;
 pub mod cli;
-pub mod client;
-pub mod clock;
 pub mod config;
-pub mod disk;
-pub mod echo;
-pub mod edit;
-pub mod exhaust;
-pub mod explain;
-mod fields;
+pub mod env;
+pub mod faults;
 #[cfg(test)]
 mod forgetful;
-pub mod futures;
-mod journal;
-pub mod lines;
-pub mod marks;
-pub mod mutants;
-pub mod net;
+mod former_paths;
 pub mod oracle;
 pub mod panics;
-pub mod picture;
-pub mod plan;
 pub mod random;
+pub mod record;
+pub mod report;
 pub mod run;
 pub mod scenario;
-pub mod shrink;
-pub mod sink;
+pub mod search;
 pub mod standard;
-pub mod swarm;
-pub mod tally;
 pub mod time;
-pub mod trace;
 pub mod units;
 pub mod workload;
 pub mod world;
+
+pub use former_paths::*;

@@ -28,20 +28,21 @@ use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use tokio::sync::oneshot;
 
-use crate::client::events::{Events, EventsError};
-use crate::gateway::{self, Beside, ClusterMap, Serving};
-use crate::server::address_book::AddressBook;
-use crate::server::allowed::Allowed;
-use crate::server::backend::Backend;
-use crate::server::disk::{DataDirectory, DirectoryError};
-use crate::server::disk_usage::DiskUsage;
-use crate::server::founding::{FoundingError, lone_node};
-use crate::server::metrics::Metrics;
-use crate::server::open_files::Room;
-use crate::server::poster::{Poster, Receivers};
-use crate::server::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
-use crate::server::status::StatusCell;
-use crate::server::stop::Stop;
+use chronon_client::events::{Events, EventsError};
+use chronon_frontend::grpc::{NodeHandle, Serving};
+use chronon_gateway::cluster::ClusterMap;
+use chronon_server::allowed::Allowed;
+use chronon_server::bootstrap::{FoundingError, lone_node};
+use chronon_server::disk::backend::Backend;
+use chronon_server::disk::usage::DiskUsage;
+use chronon_server::disk::{DataDirectory, DirectoryError};
+use chronon_server::metrics::Metrics;
+use chronon_server::net::address_book::AddressBook;
+use chronon_server::open_files::ConnectionLimits;
+use chronon_server::poster::{Poster, Receivers};
+use chronon_server::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
+use chronon_server::status_cell::StatusCell;
+use chronon_server::stop::Stop;
 
 /// Why there is no node.
 #[derive(Debug, thiserror::Error)]
@@ -105,7 +106,7 @@ impl Embedded {
         let poster = Poster::new(identity.cluster, webhooks.clone());
         let (disk, peers) = (Backend::default(), BTreeMap::new());
         let (status, metrics) = (StatusCell::default(), Metrics::default());
-        let room = Room::claim();
+        let room = ConnectionLimits::claim();
         let config = RuntimeConfig { node, disk, peers, nodes, webhooks, clients_max: room.requests };
         // A disk belongs to the thread that made it.
         let (told, started) = oneshot::channel();
@@ -123,8 +124,8 @@ impl Embedded {
         })?;
         let stop = started.await.map_err(io::Error::other)??;
         let node = NodeThread { stop, thread: Some(thread) };
-        let beside = Beside { status, disk: DiskUsage { data_dir }, metrics: metrics.gateway, room };
-        let gateway = gateway::start(grpc, None, map, true, poster, beside)?;
+        let beside = NodeHandle { status, disk: DiskUsage { data_dir }, metrics: metrics.gateway, room };
+        let gateway = chronon_frontend::grpc::start(grpc, None, map, true, poster, beside)?;
         let events = Events::connect([format!("http://{served_at}")], PATIENCE).await?;
         Ok(Self { events, _gateway: gateway, _node: node })
     }
@@ -158,7 +159,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::{Embedded, EmbeddedError};
-    use crate::client::events::{Due, NewEvent, Subscribe};
+    use chronon_client::events::{Due, NewEvent, Subscribe};
 
     #[tokio::test]
     async fn what_was_accepted_goes_on_when_the_directory_is_opened_again() {

@@ -1,8 +1,74 @@
-//! The production driver of Chronon: real disks, sockets and threads around the pure node, the command line, and a
-//! client library.
+//! Chronon is a replicated, timestamp-triggered event database: schedule it, and it happens once.
+//!
+//! This package holds the `chronon` binary and re-exports the crates that it is built from. A program
+//! that only talks to a cluster can depend on `chronon-client` alone.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | [`client`] | Publish and consume events, or send commands to an application |
+//! | [`embedded`] | Run a single node inside your process |
+//! | [`cli`] | Give your own application the `format` and `serve` commands |
+//! | [`server`], [`gateway`] | Assemble a node from its parts |
 
-pub mod cli;
-pub mod client;
 pub mod embedded;
-pub mod gateway;
-pub mod server;
+
+pub use chronon_client as client;
+
+/// The command line, also for programs that serve their own application.
+pub mod cli {
+    pub use chronon_cli::{format_own, print_error, run, serve_own};
+    #[cfg(feature = "lab")]
+    pub use chronon_lab::{local_cluster, loop_disk};
+}
+
+/// The gRPC interface of the event database.
+pub mod gateway {
+    pub use chronon_frontend::grpc::{NodeHandle, Serving, is_wanted, start};
+    pub use chronon_gateway::cluster::ClusterMap;
+    pub use chronon_wire::proto;
+
+    /// The former name of [`NodeHandle`].
+    #[deprecated(note = "renamed to `NodeHandle`")]
+    pub type Beside = NodeHandle;
+
+    /// TLS configuration of servers and clients.
+    pub mod tls {
+        pub use chronon_frontend::tls::ServerTls;
+        pub use chronon_wire::tls::{HTTP_2, TlsError, authorities, client};
+
+        /// The former name of [`ServerTls`].
+        #[deprecated(note = "renamed to `ServerTls`")]
+        pub type Shown = ServerTls;
+    }
+}
+
+/// The runtime that drives a node on real disks and sockets.
+pub mod server {
+    pub use chronon_frontend::http;
+    #[cfg(feature = "lab")]
+    pub use chronon_lab::lone_engine;
+    pub use chronon_server::disk::{backend, io_uring_disk, sync_disk, usage as disk_usage};
+    pub use chronon_server::net::{address_book, peer_resolver};
+    pub use chronon_server::{
+        allowed, bootstrap, config, disk, metrics, open_files, poster, runtime, stop, wake,
+    };
+    pub use chronon_wire::protocol;
+
+    /// The status report of a node.
+    pub mod status {
+        pub use chronon_server::status_cell::StatusCell;
+        pub use chronon_wire::status::*;
+    }
+
+    /// The former name of [`bootstrap`].
+    #[deprecated(note = "renamed to `bootstrap`")]
+    pub mod founding {
+        pub use chronon_server::bootstrap::*;
+    }
+
+    /// The former name of [`peer_resolver`].
+    #[deprecated(note = "renamed to `peer_resolver`")]
+    pub mod whereabouts {
+        pub use chronon_server::net::peer_resolver::*;
+    }
+}

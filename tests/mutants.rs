@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use chronon_sim::mutants::{Mutant, Programs, Tree};
+use chronon_sim::search::mutants::{Mutant, Programs, Tree};
 
 #[test]
 fn every_mutant_can_be_planted() {

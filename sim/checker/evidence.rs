@@ -8,12 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lost::LastUses;
+use super::display::Shown;
 use super::model::{Model, Timed, Wants};
+use super::search::sweep::Effort;
+use super::search::tail::{Tail, since};
+use super::search::unanswered::LastUses;
 use super::search::{Outcome, search};
-use super::shown::Shown;
-use super::sweep::Effort;
-use super::tail::{Tail, since};
 
 /// Why a history is not linearizable.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -5,12 +5,12 @@
 //! [`super::search`] for what each is right about). Whichever speaks first is right: an order that a model tells is
 //! replayed before it counts, and what a model calls a conflict is searched once more.
 
-use super::beam::explains;
-use super::course::Course;
 use super::evidence::{Evidence, of_few, of_search};
 use super::model::{Limit, Limits, Model, Quick, Timed, Work};
+use super::search::beam::explains;
+use super::search::sweep::Effort;
+use super::search::timeline::Course;
 use super::search::{Outcome, search};
-use super::sweep::Effort;
 
 /// A verdict on one object.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -7,55 +7,34 @@
 //! effect at all, except that a `cas` refused for a mismatch is an answer and binds. One that nobody heard of again may
 //! take effect at any later moment, or never. A search that reaches its limits says so: it never passes for a proof.
 
-mod bank;
-mod bank_op;
-mod bank_ways;
-mod beam;
-mod bits;
-mod course;
+mod diagram;
+mod display;
 mod evidence;
-mod frontier;
 pub mod generate;
 mod history;
 mod json;
 mod judge;
-mod log;
-mod log_order;
-mod lost;
 mod model;
-mod movers;
-mod mutex;
+mod models;
 mod named;
-mod operations;
-mod picture;
-mod queue;
-mod queue_order;
-mod register;
-mod register_layout;
-mod register_zones;
 mod search;
-mod shown;
-mod sweep;
-mod tail;
-mod text;
-mod text_sight;
 mod value;
 
-pub use bank::{Bank, Books};
-pub use bank_op::{Account, BankOp};
+pub use diagram::{picture, tell};
+pub use display::Shown;
 pub use evidence::Evidence;
 pub use history::{End, Event, EventKind, History, HistoryError, Operation, ReadError};
 pub use judge::{Judged, judge, proves};
-pub use log::Log;
 pub use model::{Bounds, Limit, Limits, Model, Quick, Timed, Wants, Ways, Work};
-pub use mutex::{Mutex, MutexOp};
+pub use models::bank::{Bank, Books};
+pub use models::bank_op::{Account, BankOp};
+pub use models::log::Log;
+pub use models::mutex::{Mutex, MutexOp};
+pub use models::operations::{LogOp, QueueOp, RegisterOp, TextOp, UNSET};
+pub use models::queue::Queue;
+pub use models::register::Register;
+pub use models::text::Text;
 pub use named::{CheckError, MODELS, Verdict, Violation, check};
-pub use operations::{LogOp, QueueOp, RegisterOp, TextOp, UNSET};
-pub use picture::{picture, tell};
-pub use queue::Queue;
-pub use register::Register;
-pub use shown::Shown;
-pub use text::Text;
 pub use value::Value;
 
 #[cfg(test)]

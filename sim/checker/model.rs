@@ -1,6 +1,6 @@
 //! What a sequential object is to the search: states, operations with their answers, and what their order is worth.
 
-use super::shown::Shown;
+use super::display::Shown;
 
 /// A sequential object. An operation here carries its answer, so that a step is legal or it is not.
 ///

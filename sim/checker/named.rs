@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use super::bank::Bank;
-use super::bank_op::BankOp;
 use super::evidence::Evidence;
 use super::history::{End, History, Operation};
 use super::judge::{Judged, judge};
-use super::log::Log;
 use super::model::{Limit, Limits, Model, Timed};
-use super::mutex::{Mutex, MutexOp};
-use super::operations::{LogOp, QueueOp, RegisterOp, TextOp, UNSET};
-use super::queue::Queue;
-use super::register::Register;
-use super::text::Text;
+use super::models::bank::Bank;
+use super::models::bank_op::BankOp;
+use super::models::log::Log;
+use super::models::mutex::{Mutex, MutexOp};
+use super::models::operations::{LogOp, QueueOp, RegisterOp, TextOp, UNSET};
+use super::models::queue::Queue;
+use super::models::register::Register;
+use super::models::text::Text;
 use super::value::Value;
 
 /// The models that [`check`] knows.

@@ -2,13 +2,13 @@
 
 use chronon_core::types::Prng;
 
-use super::beam::explains;
-use super::course::Course;
 use super::generate::{self, Recipe};
-use super::log_order::SharedLog;
+use super::models::log_order::SharedLog;
+use super::search::beam::explains;
+use super::search::sweep::Effort;
+use super::search::tail::{Tail, since};
+use super::search::timeline::Course;
 use super::search::{Outcome, search};
-use super::sweep::Effort;
-use super::tail::{Tail, since};
 use super::{
     Bank, BankOp, Books, Evidence, History, Judged, Limit, Limits, Log, LogOp, Model, Mutex, MutexOp, Queue,
     QueueOp, Register, RegisterOp, Text, TextOp, Timed, Verdict, check, judge, proves,

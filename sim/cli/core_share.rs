@@ -12,10 +12,10 @@ use chronon_core::node::{Effect, Input, Node};
 use chronon_core::types::{NodeId, Now};
 
 use crate::config::WorldConfig;
-use crate::marks::MarkCounts;
 use crate::oracle::{self, Counts, Observed, Oracle, Violation};
 use crate::panics::GUARD;
 use crate::random::{Purpose, Randomness};
+use crate::record::marks::MarkCounts;
 use crate::standard::{Standard, StandardWorkload};
 use crate::time::WorldTime;
 use crate::world::World;

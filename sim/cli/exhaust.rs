@@ -10,11 +10,11 @@ use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
 use super::{print, tell_record};
-use crate::exhaust::{Crashes, Explored, Scope, explore, little_to_do, run_with};
 use crate::run::{ALL_HELD, NOTHING_COMPARED, Report, Simulation};
 use crate::scenario::Scenario;
-use crate::swarm::Record;
-use crate::swarm::record::program;
+use crate::search::exhaust::{Crashes, Explored, Scope, explore, little_to_do, run_with};
+use crate::search::swarm::Record;
+use crate::search::swarm::record::program;
 use crate::time::WorldTime;
 use crate::units::{parse_span, show_span};
 use crate::workload::Workload;

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::progress::Progress;
 use super::subject::What;
-use crate::explain::{Explanation, Need, NoReturn, explain};
+use crate::report::explain::{Explanation, Need, NoReturn, explain};
 use crate::run::Simulation;
 use crate::workload::Workload;
 

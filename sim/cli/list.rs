@@ -4,9 +4,9 @@ use std::path::Path;
 
 use chronon_core::types::Mark;
 
-use crate::net::MessageKind;
+use crate::env::net::MessageKind;
+use crate::faults::plan::FaultKind;
 use crate::oracle;
-use crate::plan::FaultKind;
 use crate::run::ALL_HELD;
 use crate::scenario::{self, Key, Scenario, Table};
 

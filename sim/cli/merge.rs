@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::swarm::{Known, News, merge};
+use crate::search::swarm::{Known, News, merge};
 
 /// Add up the results of shards: seeds covered, failures by cause.
 ///

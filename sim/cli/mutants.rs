@@ -7,11 +7,11 @@ use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
 use super::progress::Progress;
-use crate::lines::{Results, ResultsError};
-use crate::mutants::{
+use crate::run::ALL_HELD;
+use crate::search::mutants::{
     Budget, Ended, Mutant, MutantsHeader, Outcome, Programs, Score, Shrinking, Tree, Trial, Verdict,
 };
-use crate::run::ALL_HELD;
+use crate::search::results_file::{Results, ResultsError};
 use crate::units::{parse_span, show_span};
 
 /// Plant each known bug and report the seeds and seconds that finding it took.

@@ -14,8 +14,8 @@ use super::subject::What;
 use crate::oracle::promise_of;
 use crate::run::Simulation;
 use crate::scenario;
-use crate::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable, shrink};
-use crate::swarm::record::program;
+use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable, shrink};
+use crate::search::swarm::record::program;
 use crate::units::{as_file, parse_span, quoted};
 use crate::workload::Workload;
 

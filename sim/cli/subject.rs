@@ -9,7 +9,7 @@ use clap::Args;
 use crate::config::{Ahead, WorldConfig};
 use crate::run::{Future, Report, Simulation};
 use crate::scenario::Scenario;
-use crate::swarm::Record;
+use crate::search::swarm::Record;
 use crate::units::parse_seed;
 use crate::workload::Workload;
 

@@ -3,7 +3,7 @@
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId};
 
 use super::WorldConfig;
-use crate::changes::{Change, Wanted};
+use crate::faults::changes::{Change, Wanted};
 
 impl WorldConfig {
     /// The nodes that have a replica of a group, ascending: its voters, and whoever is to join.

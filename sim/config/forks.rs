@@ -1,7 +1,7 @@
 //! Runs that go on as another branch of their seed.
 
 use super::{Fork, WorldConfig};
-use crate::plan::{Fault, PlanShape, draw_plan};
+use crate::faults::plan::{Fault, PlanShape, draw_plan};
 use crate::random::Randomness;
 
 /// What goes wrong from outside after a fork.

@@ -11,19 +11,19 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, Hash};
 
 use bytes::Bytes;
-use chronon_core::bank::{BankAnswer, BankCommand, BankError};
 use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::codec;
+use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};
+use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::Freshness;
-use chronon_core::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupInit, Op};
 
-use super::shadow::Broken;
+use super::storage::shadow::Broken;
 use crate::checker::{
     Bank, BankOp, Judged, Limits, Model, Register, RegisterOp, Timed, UNSET, judge, proves,
 };
-use crate::journal::CommandId;
+use crate::oracle::decode::journal::CommandId;
 
 /// The history of one group.
 #[derive(Clone, Debug)]

@@ -5,41 +5,17 @@
 //! It never calls the code that it judges: it imports the types of the door and of the messages, and reads disks with
 //! decoders of its own. Oracles are part of the world: they are cloned with it.
 
-mod abdication;
-mod acks;
-mod amnesia;
-#[cfg(test)]
-mod amnesia_tests;
-mod archive_durable;
-mod archives;
-mod cluster_time;
-#[cfg(test)]
-mod cluster_time_tests;
-mod courses;
-mod digests;
+mod consensus;
+pub(crate) mod decode;
+mod descriptions;
 mod event_fates;
-mod few;
+mod kernel;
 mod linearizability;
-mod manifests;
-mod promises;
-mod read_fresh;
-mod replication;
-mod replication_claims;
-mod replication_commits;
-#[cfg(test)]
-mod replication_tests;
-#[cfg(test)]
-mod rot_tests;
-mod scrub;
-mod sessions;
-mod shadow;
-mod side_effects;
-#[cfg(test)]
-mod side_effects_tests;
 mod simple;
-mod snapshots;
-mod space;
-mod wishes;
+mod small_map;
+mod storage;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -52,24 +28,24 @@ use chronon_core::node::{Answer, Effect, Freshness, GroupStatus, Input, Limits, 
 use chronon_core::types::{Blob, Entry, GroupId, GroupInit, Membership, NodeId, Now, Op, View};
 use serde::{Deserialize, Serialize};
 
-pub use abdication::AbdicateQuiet;
-pub use amnesia::AmnesiacMute;
-pub use archive_durable::ArchiveDurable;
-pub use archives::Archives;
-pub use cluster_time::ClusterTime;
+pub use consensus::abdication::AbdicateQuiet;
+pub use consensus::cluster_time::ClusterTime;
+pub use consensus::disk_rollback::AmnesiacMute;
+pub use consensus::read_fresh::ReadFresh;
+pub use consensus::replication::Replication;
+pub use descriptions::promise_of;
 pub use event_fates::{EventFate, EventFates};
-pub use manifests::ManifestFresh;
-pub use promises::promise_of;
-pub use read_fresh::ReadFresh;
-pub use replication::Replication;
-pub use scrub::RotRepaired;
-pub use side_effects::SideEffects;
+pub use kernel::side_effects::SideEffects;
 pub use simple::{AckedSurvives, Bounded, FailStop, OnePrimary};
-pub use snapshots::SnapshotAtomic;
+pub use storage::archive_durable::ArchiveDurable;
+pub use storage::archives::Archives;
+pub use storage::manifests::ManifestFresh;
+pub use storage::scrub::RotRepaired;
+pub use storage::snapshots::SnapshotAtomic;
 
-use crate::disk::DiskImage;
-use crate::sink::Verdict;
-use crate::tally::Tally;
+use crate::env::disk::DiskImage;
+use crate::env::sink::Verdict;
+use crate::record::tally::Tally;
 use crate::time::WorldTime;
 
 /// One thing that happened in the world.
@@ -516,7 +492,7 @@ pub fn all() -> Vec<Box<dyn Oracle>> {
         Box::<AmnesiacMute>::default(),
         Box::<Archives>::default(),
         Box::<ArchiveDurable>::default(),
-        Box::<space::SpaceReturned>::default(),
+        Box::<storage::space::SpaceReturned>::default(),
         Box::<SideEffects>::default(),
         Box::<EventFates>::default(),
         Box::<Replication>::default(),

@@ -9,7 +9,7 @@ use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Effect, GroupStatus, HaltReason, Input, Limits, Message, Role};
 use chronon_core::types::{GroupId, NodeId, Op, View};
 
-use super::few::Few;
+use super::small_map::Few;
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 

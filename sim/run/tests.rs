@@ -5,9 +5,9 @@ use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, Q
 use chronon_core::types::GroupInit;
 
 use super::{Cause, Report, Simulation, gravest};
-use crate::explain::explain;
 use crate::oracle::Violation;
 use crate::random::Draw;
+use crate::report::explain::explain;
 use crate::scenario::{nodes_up_to, quiet_config};
 use crate::time::SECOND;
 use crate::workload::{Asking, Workload};

@@ -7,8 +7,8 @@ use super::error::Located;
 use super::extent::Extent;
 use super::value::Ns;
 use super::within;
-use crate::changes::{Change, Wanted};
 use crate::config::GROUPS_MAX;
+use crate::faults::changes::{Change, Wanted};
 
 /// What the operator wants of a group.
 #[derive(Debug, serde::Deserialize)]

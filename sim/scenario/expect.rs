@@ -7,9 +7,9 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::shape::ExpectShape;
+use crate::env::sink::Verdict;
 use crate::oracle::EventFate;
 use crate::run::{Report, Unmet};
-use crate::sink::Verdict;
 
 /// What a scenario expects.
 #[derive(Clone, Debug, Eq, PartialEq)]

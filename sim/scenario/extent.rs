@@ -10,8 +10,8 @@ use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
 use super::value::{EndpointShape, Ns};
 use super::within;
-use crate::net::{DropRule, Endpoint};
-use crate::plan::{Aim, Fault, FaultKind};
+use crate::env::net::{DropRule, Endpoint};
+use crate::faults::plan::{Aim, Fault, FaultKind};
 use crate::time::WorldTime;
 
 /// What the faults of a scenario may refer to.

@@ -4,8 +4,8 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::value::{EndpointShape, Lasting, LinkShape, Ns, Protocol, Share, SpanText, Word};
-use crate::net::MessageKind;
-use crate::plan::{Aim, Damage, Misread};
+use crate::env::net::MessageKind;
+use crate::faults::plan::{Aim, Damage, Misread};
 use crate::units::parse_span;
 
 /// One fault; the words are those of the plan.

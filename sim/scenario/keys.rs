@@ -10,7 +10,7 @@ use super::shape::{
     GroupShape, OperatorShape, SinksShape,
 };
 use super::words::words_for;
-use crate::plan::FaultKind;
+use crate::faults::plan::FaultKind;
 
 /// A table of a file, as it is written there.
 #[derive(Clone, Debug, serde::Serialize)]
@@ -85,7 +85,7 @@ mod tests {
 
     use super::super::words::TABLES;
     use super::{Table, keys};
-    use crate::plan::FaultKind;
+    use crate::faults::plan::FaultKind;
     use crate::scenario::Scenario;
 
     #[test]

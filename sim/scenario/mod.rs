@@ -210,9 +210,9 @@ pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
         ..chronon_core::node::Limits::default()
     };
     config.timeouts = chronon_core::node::Timeouts::default();
-    config.disk = crate::disk::DiskModel::default();
-    config.net = crate::net::NetModel { delay_ns: 200_000, loss_ppm: 0, duplicate_ppm: 0 };
-    config.sinks = crate::sink::SinkModel::default();
+    config.disk = crate::env::disk::DiskModel::default();
+    config.net = crate::env::net::NetModel { delay_ns: 200_000, loss_ppm: 0, duplicate_ppm: 0 };
+    config.sinks = crate::env::sink::SinkModel::default();
     config.operator = crate::config::OperatorModel::default();
     config.events = crate::config::EventsModel::default();
     config.clocks = ClockModel::default();

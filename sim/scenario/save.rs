@@ -7,11 +7,11 @@ use std::fmt::{self, Write};
 use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::quiet_config;
-use crate::changes::{Change, Wanted};
 use crate::config::{Asks, EventsModel, Fork, OperatorModel, WorldConfig};
-use crate::net::{DropRule, Endpoint};
-use crate::plan::{Fault, FaultKind};
-use crate::sink::SinkModel;
+use crate::env::net::{DropRule, Endpoint};
+use crate::env::sink::SinkModel;
+use crate::faults::changes::{Change, Wanted};
+use crate::faults::plan::{Fault, FaultKind};
 use crate::units::show_span;
 
 /// The scenario file of a run.

@@ -13,8 +13,8 @@ use super::value::{
 };
 use super::within;
 use crate::config::{ClientModel, EventsModel, OperatorModel, WorldConfig};
+use crate::env::sink::{SinkModel, Verdict};
 use crate::oracle::EventFate;
-use crate::sink::{SinkModel, Verdict};
 
 /// A whole file.
 #[derive(Debug, serde::Deserialize)]

@@ -1,8 +1,8 @@
 use super::{Scenario, text_of};
 use crate::config::{Ahead, Fork, WorldConfig};
-use crate::explain::explain;
-use crate::net::{Endpoint, MessageKind};
-use crate::plan::FaultKind;
+use crate::env::net::{Endpoint, MessageKind};
+use crate::faults::plan::FaultKind;
+use crate::report::explain::explain;
 use crate::run::NOTHING_COMPARED;
 use crate::standard;
 use crate::time::{SECOND, WorldTime};

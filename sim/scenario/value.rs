@@ -6,10 +6,10 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::Nanos;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
-use crate::net::MessageKind;
+use crate::env::net::MessageKind;
+use crate::env::sink::Verdict;
+use crate::faults::plan::{Aim, Damage, Misread};
 use crate::oracle::EventFate;
-use crate::plan::{Aim, Damage, Misread};
-use crate::sink::Verdict;
 use crate::time::{MILLISECOND, SECOND};
 use crate::units::{parse_span, show_span};
 

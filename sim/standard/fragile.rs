@@ -10,8 +10,8 @@ use chronon_core::kernel::{
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use crate::config::WorldConfig;
+use crate::env::sink::REFUSES;
 use crate::random::{Draw, Purpose, Randomness};
-use crate::sink::REFUSES;
 use crate::time::{MILLISECOND, SECOND};
 
 /// The kind of its groups.

@@ -67,8 +67,12 @@ impl ChrApplication for Standard {
         }
     }
 
-    fn has_news(&self, state: &StandardState, request: &BuiltinQuery) -> bool {
-        state.builtin().is_none_or(|state| Builtin.has_news(state, request))
+    fn is_query_ready(&self, state: &StandardState, request: &BuiltinQuery) -> bool {
+        state.builtin().is_none_or(|state| Builtin.is_query_ready(state, request))
+    }
+
+    fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
+        self.is_query_ready(state, request)
     }
 
     fn snapshot(&self, state: &StandardState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
@@ -98,16 +102,24 @@ impl ChrApplication for Standard {
         }
     }
 
-    fn refers_from(&self, state: &StandardState) -> Option<Op> {
-        Builtin.refers_from(state.builtin()?)
+    fn oldest_referenced_op(&self, state: &StandardState) -> Option<Op> {
+        Builtin.oldest_referenced_op(state.builtin()?)
+    }
+
+    fn refers_from(&self, state: &Self::State) -> Option<Op> {
+        self.oldest_referenced_op(state)
     }
 
     fn keeps_history(&self, state: &StandardState) -> bool {
         state.builtin().is_none_or(|state| Builtin.keeps_history(state))
     }
 
-    fn relieves(&self, state: &StandardState, command: &[u8]) -> bool {
-        state.builtin().is_some_and(|state| Builtin.relieves(state, command))
+    fn allowed_when_disk_full(&self, state: &StandardState, command: &[u8]) -> bool {
+        state.builtin().is_some_and(|state| Builtin.allowed_when_disk_full(state, command))
+    }
+
+    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
+        self.allowed_when_disk_full(state, command)
     }
 
     fn next_wakeup(&self, state: &StandardState) -> Option<Timestamp> {

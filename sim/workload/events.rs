@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use chronon_core::events::{
     Carried, DeadLetter, Disposition, Due, Ending, EventName, EventsAnswer, EventsCommand, EventsQuery,
-    Expires, Forwarded, GrantPlace, GroupChange, GroupOptions, Holder, KeptFrom, MemberId, Mode, NameHash,
+    Expires, Forwarded, GrantId, GroupChange, GroupOptions, Holder, KeptFrom, MemberId, Mode, NameHash,
     NewEvent, PastEnd, PastName, Published, RestoredEvent, Rule, Settled, Settlement, Source, Start,
     TopicConfig,
 };
@@ -31,7 +31,7 @@ pub(super) struct EventClients {
     /// Consumer groups that pause, as far as is known.
     paused: BTreeSet<(GroupId, String, String)>,
     /// Of who forwards events of a topic: how far they were when they last heard.
-    in_hand: BTreeMap<(GroupId, String), GrantPlace>,
+    in_hand: BTreeMap<(GroupId, String), GrantId>,
     /// By topic: when the latest events were due that were accepted, and their offsets.
     accepted: BTreeMap<(GroupId, String), VecDeque<(i64, u64)>>,
     /// By consumer group: what it has given up, by place in the ready sequence.
@@ -120,7 +120,7 @@ impl EventClients {
                 }
                 let member = *draw.pick(&known);
                 let (topic, group) = (topic_of(member), group_of(member));
-                EventsQuery::Deliveries { topic, group, member, after: GrantPlace::default() }
+                EventsQuery::Deliveries { topic, group, member, after: GrantId::default() }
             }
         }
     }
@@ -171,7 +171,7 @@ impl EventClients {
                     let goes_on =
                         settlement.disposition == Disposition::InProgress && *result == Settled::Done;
                     if !goes_on {
-                        known.end(GrantPlace { op: settlement.granted, seq: settlement.seq });
+                        known.end(GrantId { op: settlement.granted, seq: settlement.seq });
                     }
                     let is_given_up = match settlement.disposition {
                         Disposition::Term { .. } => true,
@@ -197,7 +197,7 @@ impl EventClients {
                 let is_theirs = |(of, member): &(GroupId, MemberId)| *of == group && forwards(*member);
                 let came = events.iter().zip(&results);
                 let came = came.filter(|(_, result)| !matches!(result, Some(Published::Refused(_))));
-                let came: Vec<GrantPlace> = came.map(|(forwarded, _)| forwarded.grant).collect();
+                let came: Vec<GrantId> = came.map(|(forwarded, _)| forwarded.grant).collect();
                 for (_, known) in self.members.iter_mut().filter(|(whose, _)| is_theirs(whose)) {
                     known.arrived.extend(came.iter().filter(|grant| known.open.contains_key(grant)));
                 }
@@ -550,7 +550,7 @@ impl EventClients {
         let open = known.open.iter().map(|(grant, (_, attempt))| (*grant, *attempt));
         let (arrived, waiting): (Vec<_>, Vec<_>) = open.partition(|(grant, _)| known.arrived.contains(grant));
         if waiting.is_empty() || !arrived.is_empty() && draw.coin() {
-            let ends = |(GrantPlace { op: granted, seq }, attempt)| {
+            let ends = |(GrantId { op: granted, seq }, attempt)| {
                 let disposition = Disposition::Ack;
                 Settlement { seq, attempt, granted, disposition }
             };

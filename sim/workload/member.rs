@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_core::events::{Deliveries, Disposition, GrantPlace, Settlement};
+use chronon_core::events::{Deliveries, Disposition, GrantId, Settlement};
 use chronon_core::types::Nanos;
 
 use crate::random::Draw;
@@ -11,11 +11,11 @@ use crate::random::Draw;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
     /// By grant: the event's offset, and the attempt.
-    pub(super) open: BTreeMap<GrantPlace, (u64, u32)>,
+    pub(super) open: BTreeMap<GrantId, (u64, u32)>,
     /// Of these, what is known to be where it was forwarded to.
-    pub(super) arrived: BTreeSet<GrantPlace>,
+    pub(super) arrived: BTreeSet<GrantId>,
     /// What was open and is over: some answer it nevertheless, late or once more.
-    over: BTreeMap<GrantPlace, u32>,
+    over: BTreeMap<GrantId, u32>,
     pub(super) is_attached: bool,
 }
 
@@ -57,7 +57,7 @@ impl Known {
     }
 
     /// How far it had come with what is open, if it goes now.
-    pub(super) fn begun(&self, draw: &mut Draw) -> Option<GrantPlace> {
+    pub(super) fn begun(&self, draw: &mut Draw) -> Option<GrantId> {
         let place = draw.below(4) as usize;
         self.open.keys().nth(place).or(self.open.keys().last()).copied()
     }
@@ -71,7 +71,7 @@ impl Known {
     }
 
     /// A delivery is over.
-    pub(super) fn end(&mut self, grant: GrantPlace) {
+    pub(super) fn end(&mut self, grant: GrantId) {
         if let Some((_, attempt)) = self.open.remove(&grant) {
             self.over.insert(grant, attempt);
         }

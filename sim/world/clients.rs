@@ -4,12 +4,12 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Answer, Input, Reply, Request, Route};
 
 use super::{Item, World};
-use crate::client::{Note, Session};
 use crate::config::Asks;
-use crate::net::{Endpoint, Subject};
+use crate::env::net::{Endpoint, Subject};
 use crate::oracle::{Observed, Violation};
-use crate::trace::Entity;
+use crate::record::trace::Entity;
 use crate::workload::Workload;
+use crate::workload::client::{Note, Session};
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn schedule_session(&mut self, index: usize) {

@@ -225,7 +225,7 @@ impl<A: ChrApplication> Execution<A> {
     pub(super) fn needs(&self) -> Option<(Op, Op)> {
         let (Twice(application), state) = (self.executor.application(), &self.executor.state().one);
         let applied = self.executor.applied();
-        let needed = || application.refers_from(state).unwrap_or(applied.next());
+        let needed = || application.oldest_referenced_op(state).unwrap_or(applied.next());
         (!application.keeps_history(state)).then(|| (applied, needed()))
     }
 
@@ -367,7 +367,7 @@ impl<A: ChrApplication> Twice<A> {
         });
         let again = saved(application, &restored);
         let wakeups = [state, &restored].map(|state| application.next_wakeup(state));
-        let refers = [state, &restored].map(|state| application.refers_from(state));
+        let refers = [state, &restored].map(|state| application.oldest_referenced_op(state));
         found.tries_restored = None;
         let differs = if refused.is_some() {
             refused
@@ -514,12 +514,12 @@ impl<A: ChrApplication> ChrApplication for Twice<A> {
         self.0.next_wakeup(&state.one)
     }
 
-    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.0.relieves(&state.one, command)
+    fn allowed_when_disk_full(&self, state: &Self::State, command: &[u8]) -> bool {
+        self.0.allowed_when_disk_full(&state.one, command)
     }
 
-    fn refers_from(&self, state: &Self::State) -> Option<Op> {
-        self.0.refers_from(&state.one)
+    fn oldest_referenced_op(&self, state: &Self::State) -> Option<Op> {
+        self.0.oldest_referenced_op(&state.one)
     }
 }
 

@@ -15,9 +15,9 @@ use chronon_core::kernel::ChrApplication;
 
 use super::{Item, World};
 use crate::config::{Ahead, Fork};
-use crate::plan::Fault;
+use crate::faults::plan::Fault;
 use crate::random::Randomness;
-use crate::trace::Entity;
+use crate::record::trace::Entity;
 use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {

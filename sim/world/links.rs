@@ -9,7 +9,7 @@ use chronon_core::node::{Input, Message};
 use chronon_core::types::NodeId;
 
 use super::{Item, Packet, World};
-use crate::net::{Endpoint, Fate, Subject};
+use crate::env::net::{Endpoint, Fate, Subject};
 use crate::oracle::Violation;
 use crate::workload::Workload;
 

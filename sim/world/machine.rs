@@ -8,13 +8,13 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
 use chronon_core::types::{GroupId, NodeId, Op};
 
-use crate::clock::SimClock;
 use crate::config::WorldConfig;
-use crate::disk::{DiskImage, SimDisk};
-use crate::marks::MarkCounts;
+use crate::env::clock::SimClock;
+use crate::env::disk::{DiskImage, SimDisk};
+use crate::faults::plan::{Aim, Misread};
 use crate::panics::GUARD;
-use crate::plan::{Aim, Misread};
 use crate::random::{Purpose, Randomness};
+use crate::record::marks::MarkCounts;
 use crate::time::{SECOND, WorldTime};
 
 /// One machine.

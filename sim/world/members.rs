@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use chronon_core::node::{ArchiveRot, GroupStatus, Input, Order, Role};
+use chronon_core::node::{AdminRequest, ArchiveRot, GroupStatus, Input, Role};
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId, View};
 
 use super::nodes::OPERATOR;
 use super::{Item, World};
-use crate::changes::{Change, Wanted, is_done};
+use crate::faults::changes::{Change, Wanted, is_done};
 use crate::oracle::{Observed, Stall, Violation};
 use crate::time::MILLISECOND;
 use crate::workload::Workload;
@@ -147,7 +147,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for index in 0..self.machines.len() {
             if self.is_asked(group, index, &change.what) {
                 self.memberships[group].asked = Some(done);
-                let order = Order { group: id, deed: change.what.deed() };
+                let order = AdminRequest { group: id, deed: change.what.deed() };
                 self.step_node(index, Input::Order { route: OPERATOR, order });
             }
         }

@@ -11,23 +11,17 @@
 
 mod agenda;
 mod clients;
-mod crash_points;
 mod execution;
 mod faults;
 mod fork;
 mod links;
-mod loss;
 mod machine;
 mod members;
 mod nodes;
 mod operator;
 mod readers;
-mod rot;
-mod rot_archive;
-mod rot_points;
 mod settle;
 mod sinks;
-mod spared;
 mod workers;
 
 use std::collections::BTreeSet;
@@ -41,34 +35,34 @@ use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, View};
 
 use agenda::Agenda;
-pub use crash_points::Before;
 use execution::Execution;
 #[cfg(test)]
 pub(crate) use execution::RESTORED_EVERY;
-use loss::Losses;
+pub use faults::corruption_points::RotPoint;
+pub use faults::crash_points::Before;
+use faults::disk_loss::Losses;
+pub use faults::skipped::Deviation;
 use machine::Machine;
 pub use members::IdleChange;
 use members::Memberships;
 use operator::Orders;
 use readers::Readers;
-pub use rot_points::RotPoint;
 use settle::Stage;
 use sinks::{Coming, Going};
-pub use spared::Deviation;
 use workers::{WorkerStep, Workers};
 
-use crate::client::{Note, Session};
 use crate::config::{Asks, WorldConfig};
-use crate::echo::Echoes;
-use crate::marks::MarkCounts;
-use crate::net::SimNet;
+use crate::env::net::SimNet;
+use crate::env::sink::Sinks;
+use crate::faults::message_replay::Echoes;
 use crate::oracle::{Counts, Judges, Observed, Oracle, Violation};
 use crate::random::{Purpose, Randomness};
-use crate::sink::Sinks;
-use crate::tally::Tally;
+use crate::record::marks::MarkCounts;
+use crate::record::tally::Tally;
+use crate::record::trace::{Entity, Trace};
 use crate::time::{MILLISECOND, WorldTime};
-use crate::trace::{Entity, Trace};
 use crate::workload::Workload;
+use crate::workload::client::{Note, Session};
 
 /// A whole run, at one moment of it.
 #[derive(Clone)]
@@ -508,11 +502,3 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_activation;
-#[cfg(test)]
-mod tests_execution;
-#[cfg(test)]
-mod tests_keyed;
-#[cfg(test)]
-mod tests_timers;

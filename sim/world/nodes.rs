@@ -5,18 +5,18 @@ use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::{ChrApplication, Halt, Schema};
 use chronon_core::node::{
-    Answer, Deed, Effect, HaltReason, Input, Message, Order, Phase, Reply, Role, Route,
+    AdminOp, AdminRequest, Answer, Effect, HaltReason, Input, Message, Phase, Reply, Role, Route,
 };
 use chronon_core::types::{EntryKind, NodeId};
 
+use super::faults::skipped::Carried;
+use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
-use super::spared::Carried;
 use super::{Failure, Item, World};
-use super::{rot, rot_archive};
-use crate::journal;
+use crate::oracle::decode::journal;
 use crate::oracle::{Observed, Violation};
 use crate::random::Purpose;
-use crate::trace::Entity;
+use crate::record::trace::Entity;
 use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
@@ -27,7 +27,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         }
         machine.boot += 1;
-        rot::cure(&mut machine.disk);
+        corruption::cure(&mut machine.disk);
         let (node, boot) = (machine.node, machine.boot);
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot]).bytes32();
         machine.process = Some(Process::new(&self.config, self.application.clone(), node, entropy));
@@ -57,7 +57,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let op = machine.disk.operation(id);
         let may_grow = matches!(op, Some(DiskOp::Allocate { .. } | DiskOp::Put { .. }));
-        let chunk = op.and_then(rot_archive::chunk_put);
+        let chunk = op.and_then(archive_corruption::chunk_put);
         let Some(done) = machine.complete(id) else { return };
         let (node, brought_about) = (machine.node, machine.brought_about.take());
         if let Some(chunk) = chunk.filter(|_| done.outcome == DiskOutcome::Done) {
@@ -268,7 +268,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.operators[group] = !found.is_empty();
         for (index, place, role) in found {
             if role == Role::Primary {
-                let order = Order { group: id, deed: Deed::Skip(place) };
+                let order = AdminRequest { group: id, deed: AdminOp::Skip(place) };
                 self.step_node(index, Input::Order { route: OPERATOR, order });
             }
         }
@@ -297,7 +297,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let Some(process) = &self.machines[index].process else { continue };
             let wants = process.node.group_status(id).is_some_and(|status| status.schema < A::SCHEMA);
             if wants && self.machines[index].speaks > ProtocolVersion::V1 && self.leads(index, id) {
-                let order = Order { group: id, deed: Deed::Activate(A::SCHEMA) };
+                let order = AdminRequest { group: id, deed: AdminOp::Activate(A::SCHEMA) };
                 self.step_node(index, Input::Order { route: OPERATOR, order });
             }
         }

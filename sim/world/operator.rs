@@ -3,7 +3,7 @@
 
 use chronon_core::codec;
 use chronon_core::kernel::{ChrApplication, DeadPage, DeadView};
-use chronon_core::node::{Deed, Freshness, Input, Order, Role};
+use chronon_core::node::{AdminOp, AdminRequest, Freshness, Input, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
 use super::machine::Machine;
@@ -19,7 +19,7 @@ use crate::workload::Workload;
 #[derive(Clone, Debug)]
 pub(super) struct Orders {
     group: GroupId,
-    deeds: Vec<Deed>,
+    deeds: Vec<AdminOp>,
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
@@ -62,8 +62,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let mut draw = key.draw(&[row.place.op.get(), u64::from(row.place.index)]);
             let (redrives, discards) = (draw.chance(operator.redrive_ppm), draw.chance(operator.discard_ppm));
             let deed = match (redrives, discards) {
-                (true, _) => Deed::Redrive(row.id),
-                (false, true) => Deed::Discard(row.id),
+                (true, _) => AdminOp::Redrive(row.id),
+                (false, true) => AdminOp::Discard(row.id),
                 (false, false) => continue,
             };
             let times = if draw.below(4) == 0 { 2 } else { 1 };
@@ -88,7 +88,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for deed in deeds {
             for index in 0..self.machines.len() {
                 if self.leads(index, group) {
-                    let order = Order { group, deed: deed.clone() };
+                    let order = AdminRequest { group, deed: deed.clone() };
                     self.step_node(index, Input::Order { route: OPERATOR, order });
                 }
             }

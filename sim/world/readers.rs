@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use chronon_core::codec;
-use chronon_core::engine::{At, Found, Sought};
+use chronon_core::engine::{At, LogLookup, LookupResult};
 use chronon_core::kernel::{ChrApplication, DeadQuery};
 use chronon_core::node::{About, Freshness, Input, Phase, Query, QueryAnswer, Route};
 use chronon_core::types::{Blob, GroupId, Nanos, NodeId, Op, Timestamp};
@@ -71,7 +71,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let mut draw = key.draw(&[]);
             let at = self.place(index, applied.get() + 2, &mut draw);
             let room = if draw.coin() { 0 } else { draw.below(ROOM) as u32 };
-            self.step_node(index, Input::LookUp { route, group, sought: Sought { at, room } });
+            self.step_node(index, Input::LookUp { route, group, sought: LogLookup { at, room } });
             let questions = draw.below(QUESTIONS);
             for _ in 0..questions {
                 let route = self.readers.route(node);
@@ -220,11 +220,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// What is not readable yet is asked for again, unless nobody may have it any more.
-    pub(super) fn found(&mut self, node: NodeId, route: Route, found: &Found) {
+    pub(super) fn found(&mut self, node: NodeId, route: Route, found: &LookupResult) {
         let is_over = match found {
-            Found::Unreadable => self.config.beyond_budget,
-            Found::Refused => false,
-            Found::Entries(_) | Found::Later | Found::Gone => true,
+            LookupResult::Unreadable => self.config.beyond_budget,
+            LookupResult::Refused => false,
+            LookupResult::Entries(_) | LookupResult::Later | LookupResult::Gone => true,
         };
         if is_over {
             self.readers.last.remove(&(node, route));

@@ -16,8 +16,8 @@ use super::{Item, World};
 use crate::config::Asks;
 use crate::oracle::{Observed, Stall, Violation};
 use crate::random::Purpose;
+use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
-use crate::trace::Entity;
 use crate::units::in_words;
 use crate::workload::Workload;
 

@@ -5,8 +5,8 @@ use chronon_core::node::Input;
 use chronon_core::types::GroupId;
 
 use super::{Item, World};
+use crate::env::sink::{Fate, Verdict};
 use crate::oracle::{Observed, Violation};
-use crate::sink::{Fate, Verdict};
 use crate::workload::Workload;
 
 /// An attempt as it travels.

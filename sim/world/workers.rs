@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 
 use chronon_core::kernel::{Attempt, AttemptResult, ChrApplication, Held};
-use chronon_core::node::{Input, Route, Wish, Work, WorkAnswer};
+use chronon_core::node::{Input, Route, Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{GroupId, Nanos};
 
 use super::{Item, World};
+use crate::env::sink::Fate;
 use crate::oracle::{Observed, Violation};
 use crate::random::{Draw, Purpose};
-use crate::sink::Fate;
 use crate::time::{MILLISECOND, SECOND};
 use crate::workload::Workload;
 
@@ -69,7 +69,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return;
         }
         let queue = (*draw.pick(queues)).to_owned();
-        let wish = Wish::Claim { queue, most: draw.between(1, 16) as u32, lease: lease_of(&mut draw) };
+        let wish =
+            WorkerRequest::Claim { queue, most: draw.between(1, 16) as u32, lease: lease_of(&mut draw) };
         // Whoever is told that another leads goes there at once, and so it is as if it had known.
         let led = (0..self.machines.len()).find(|index| self.leads(*index, id));
         let machine = led.filter(|_| draw.below(8) > 0).unwrap_or_else(|| self.machine_of(node));
@@ -78,7 +79,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.agenda.put(next, Item::WorkerLooks { group, look: look + 1 });
     }
 
-    fn ask_for_work(&mut self, machine: usize, group: GroupId, wish: Wish, asked: Asked) {
+    fn ask_for_work(&mut self, machine: usize, group: GroupId, wish: WorkerRequest, asked: Asked) {
         if self.machines[machine].process.is_none() || self.is_lost(self.machines[machine].node) {
             return;
         }
@@ -143,11 +144,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         match step {
             WorkerStep::Executes(working) => self.worker_executes(working),
             WorkerStep::Renews(Working { machine, group, attempt, lease, .. }) => {
-                let wish = Wish::Renew { held: held(&attempt), lease };
+                let wish = WorkerRequest::Renew { held: held(&attempt), lease };
                 self.ask_for_work(machine, group, wish, Asked::Renewal);
             }
             WorkerStep::Ends(Working { machine, group, attempt, .. }, result) => {
-                let wish = Wish::End { held: held(&attempt), result: result.clone() };
+                let wish = WorkerRequest::End { held: held(&attempt), result: result.clone() };
                 let times = if self.draw_of_work(&attempt).below(8) == 0 { 2 } else { 1 };
                 for _ in 0..times {
                     let asked = Asked::End(Box::new((attempt.clone(), result.clone())));

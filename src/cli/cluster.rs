@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chronon_core::node::{Deed, Order};
+use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
@@ -15,11 +15,11 @@ use super::events::{self, BackupArgs, RestoreArgs};
 use super::output::note;
 use super::status::view;
 use super::{Answer, NodesArgs, parse_group};
-use crate::client::{self, ClientError};
-use crate::server::config::parse_node;
-use crate::server::members;
-use crate::server::status::{GroupReport, MemberReport, StatusReport};
-use crate::server::whereabouts::Place;
+use chronon_client::{self, ClientError};
+use chronon_server::config::parse_node;
+use chronon_server::members;
+use chronon_server::net::peer_resolver::Place;
+use chronon_wire::status::{GroupReport, MemberReport, StatusReport};
 
 /// See and change who the members of the cluster are. What was done already is left as it is: a verb that was interrupted is
 /// given again.
@@ -202,7 +202,7 @@ fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
 /// The nodes that answer, and where.
 fn answering(nodes: &NodesArgs) -> BTreeMap<u64, SocketAddr> {
     let answers = |address: &SocketAddr| {
-        let report = client::status(*address, nodes.timeout()).ok()?;
+        let report = chronon_client::status(*address, nodes.timeout()).ok()?;
         Some((report.node, *address))
     };
     nodes.nodes.iter().filter_map(answers).collect()
@@ -298,7 +298,10 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
             });
         }
         is_asked = true;
-        match client::order(&nodes.client(), Order { group: *group, deed: Deed::Lead(*node) }) {
+        match chronon_client::order(
+            &nodes.client(),
+            AdminRequest { group: *group, deed: AdminOp::Lead(*node) },
+        ) {
             // Who leads declines to be handed what it has: the next look shows it.
             Err(ClientError::Declined { .. }) if leads(nodes, *group, *node) => {}
             Err(ClientError::TimedOut { last, .. }) if start.elapsed() < patience => {
@@ -346,8 +349,8 @@ impl Changing<'_> {
     fn change(&self, change: MembershipChange) -> anyhow::Result<Changed> {
         let (start, patience) = (Instant::now(), Duration::from_secs(self.patience.patience));
         loop {
-            let order = Order { group: self.group, deed: Deed::Change(change.clone()) };
-            let why = match client::order(&self.nodes.client(), order) {
+            let order = AdminRequest { group: self.group, deed: AdminOp::Change(change.clone()) };
+            let why = match chronon_client::order(&self.nodes.client(), order) {
                 Ok(op) => return Ok(Changed { group: self.group, change, op: op.get() }),
                 Err(error @ (ClientError::Declined { .. } | ClientError::TimedOut { .. })) => error,
                 Err(error) => return Err(error.into()),
@@ -382,7 +385,7 @@ fn groups(nodes: &NodesArgs) -> anyhow::Result<Vec<(Option<u64>, GroupReport)>> 
     let mut asked = 0;
     while let Some(address) = addresses.get(asked) {
         asked += 1;
-        match client::status(*address, nodes.timeout()) {
+        match chronon_client::status(*address, nodes.timeout()) {
             Ok(report) => {
                 let linked = report.peers.iter().filter(|peer| peer.linked);
                 let told = linked.filter_map(|peer| peer.requests.as_ref()?.parse().ok());

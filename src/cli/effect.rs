@@ -1,7 +1,7 @@
 //! `chronon effect`.
 
 use chronon_core::kernel::{Dead, DeadPage, DeadQuery, DeadRow, DeadView, SideEffectId};
-use chronon_core::node::{Deed, Order};
+use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::GroupId;
 use chronon_text::escape_line;
 use clap::{Args, Subcommand};
@@ -13,7 +13,7 @@ use super::events::{self, EndpointArgs, ServerArgs, effect};
 use super::output::cells;
 use super::work::{self, WorkArgs};
 use super::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
-use crate::client;
+use chronon_client;
 
 /// See to what is to be executed outside: events of topics, which endpoints and workers have, and side effects of applications.
 #[derive(Args, Debug)]
@@ -95,8 +95,8 @@ pub(super) fn run(mut args: EffectArgs, matches: &clap::ArgMatches) -> anyhow::R
         EffectVerb::List { freshness, .. } => list(args, *freshness),
         EffectVerb::Show { id, freshness } => show_one(args, *id, *freshness),
         EffectVerb::Work(work) => work::run(work, &args.nodes, args.group),
-        EffectVerb::Redrive { id } => order(args, *id, Deed::Redrive(*id), "redriven"),
-        EffectVerb::Discard { id } => order(args, *id, Deed::Discard(*id), "discarded"),
+        EffectVerb::Redrive { id } => order(args, *id, AdminOp::Redrive(*id), "redriven"),
+        EffectVerb::Discard { id } => order(args, *id, AdminOp::Discard(*id), "discarded"),
     }
 }
 
@@ -106,7 +106,7 @@ fn list(args: &EffectArgs, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
     let (op, last) = loop {
         let question = DeadQuery::List { after };
         let (op, view) =
-            client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
+            chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
         let DeadView::List(DeadPage { rows: page, next, count, bytes, dropped }) = view else {
             anyhow::bail!("a list was asked for, and one side effect was shown");
         };
@@ -153,7 +153,8 @@ fn json_of(row: &DeadRow) -> Value {
 
 fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
     let question = DeadQuery::Show { id };
-    let (op, view) = client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
+    let (op, view) =
+        chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
     let DeadView::Show(found) = view else {
         anyhow::bail!("one side effect was asked for, and a list was shown");
     };
@@ -184,8 +185,8 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
     Ok(Answer { text, json })
 }
 
-fn order(args: &EffectArgs, id: SideEffectId, deed: Deed, done: &str) -> anyhow::Result<Answer> {
-    let at = client::order(&args.nodes.client(), Order { group: args.group, deed })?;
+fn order(args: &EffectArgs, id: SideEffectId, deed: AdminOp, done: &str) -> anyhow::Result<Answer> {
+    let at = chronon_client::order(&args.nodes.client(), AdminRequest { group: args.group, deed })?;
     let mut json = json!({ "group": args.group.get(), "id": id.to_string() });
     json[format!("{done}_by")] = at.get().into();
     Ok(Answer { text: format!("side effect {id} of group {} is {done}, by op {at}", args.group), json })

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use chronon_core::engine::{At, Found};
+use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op, Timestamp};
 use chronon_text::{Time, escape_line};
@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::times::{ZoneArgs, since_1970};
 use super::{Answer, NodesArgs, parse_group};
-use crate::client;
-use crate::server::protocol::LookUp;
+use chronon_client;
+use chronon_wire::protocol::LookUp;
 
 /// Show an entry of a group's log, as one of the nodes has committed and applied it.
 #[derive(Args, Debug)]
@@ -65,15 +65,15 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
     let mut why = String::from("no node was named");
     for address in &args.nodes.nodes {
         let look_up = LookUp { group: args.group, sought: at.into() };
-        why = match client::look_up(*address, args.nodes.timeout(), look_up) {
-            Ok(Found::Entries(entries)) => match entries.first() {
+        why = match chronon_client::look_up(*address, args.nodes.timeout(), look_up) {
+            Ok(LookupResult::Entries(entries)) => match entries.first() {
                 Some(entry) => return Ok(show(entry)),
                 None => format!("{address} has answered with no entry"),
             },
-            Ok(Found::Later) => format!("{address} has not applied any such entry yet"),
-            Ok(Found::Gone) => format!("{address} does not keep it any more"),
-            Ok(Found::Unreadable) => format!("{address} fetches it from its peers; ask again"),
-            Ok(Found::Refused) => {
+            Ok(LookupResult::Later) => format!("{address} has not applied any such entry yet"),
+            Ok(LookupResult::Gone) => format!("{address} does not keep it any more"),
+            Ok(LookupResult::Unreadable) => format!("{address} fetches it from its peers; ask again"),
+            Ok(LookupResult::Refused) => {
                 format!("{address} has no such group, is not ready, or is asked too much at once")
             }
             Err(error) => error.to_string(),

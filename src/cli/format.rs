@@ -8,9 +8,9 @@ use clap::{Args, Command};
 use serde_json::json;
 
 use super::{Answer, Groups};
-use crate::server::config::{parse_cluster, parse_node};
-use crate::server::founding::{SESSIONS_MAX, identity};
-use crate::server::sync_disk;
+use chronon_server::bootstrap::{SESSIONS_MAX, identity};
+use chronon_server::config::{parse_cluster, parse_node};
+use chronon_server::disk::sync_disk;
 
 /// Make the first data directory of a node of a new cluster.
 #[derive(Args, Debug)]

@@ -1,13 +1,13 @@
 //! `chronon group`.
 
 use chronon_core::kernel::{EventPlace, Schema};
-use chronon_core::node::{Deed, Order};
+use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::{GroupId, Op};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::{Answer, NodesArgs, parse_group};
-use crate::client;
+use chronon_client;
 
 /// See to a group.
 #[derive(Debug, Subcommand)]
@@ -54,7 +54,10 @@ pub(super) fn run(verb: &GroupVerb) -> anyhow::Result<Answer> {
 
 fn skip(args: &SkipArgs) -> anyhow::Result<Answer> {
     let place = EventPlace { op: Op::new(args.op), index: args.event };
-    let at = client::order(&args.nodes.client(), Order { group: args.group, deed: Deed::Skip(place) })?;
+    let at = chronon_client::order(
+        &args.nodes.client(),
+        AdminRequest { group: args.group, deed: AdminOp::Skip(place) },
+    )?;
     let (group, op, event) = (args.group, args.op, args.event);
     Ok(Answer {
         text: format!("event {event} of op {op} of group {group} is skipped, by op {at}"),
@@ -64,7 +67,10 @@ fn skip(args: &SkipArgs) -> anyhow::Result<Answer> {
 
 fn activate(args: &ActivateArgs) -> anyhow::Result<Answer> {
     let (group, schema) = (args.group, args.schema);
-    let at = client::order(&args.nodes.client(), Order { group, deed: Deed::Activate(Schema(schema)) })?;
+    let at = chronon_client::order(
+        &args.nodes.client(),
+        AdminRequest { group, deed: AdminOp::Activate(Schema(schema)) },
+    )?;
     Ok(Answer {
         text: format!("group {group} behaves as schema {schema} says, from op {at} on"),
         json: json!({ "group": group.get(), "schema": schema, "activated_by": at.get() }),

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::Answer;
 use super::entry::{self, EntryArgs};
-use crate::server::disk::inspect;
+use chronon_server::disk::inspect;
 
 /// Look at what was committed: of running nodes, or in a data directory that no node uses.
 #[derive(Debug, Subcommand)]

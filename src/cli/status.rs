@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::output::cells;
 use super::{Answer, NodesArgs};
-use crate::client;
-use crate::server::status::{AHEAD_TOLD, GroupReport, HaltReport, StatusReport, WaitingReport};
+use chronon_client;
+use chronon_wire::status::{AHEAD_TOLD, GroupReport, HaltReport, StatusReport, WaitingReport};
 
 /// Ask nodes how they are.
 #[derive(Args, Debug)]
@@ -29,7 +29,7 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<(Answer, bool)> {
     ]);
     let (mut all, mut is_reached) = (Vec::new(), false);
     for address in &args.nodes.nodes {
-        match client::status(*address, args.nodes.timeout()) {
+        match chronon_client::status(*address, args.nodes.timeout()) {
             Ok(report) => {
                 is_reached = true;
                 rows(&report, &mut table);

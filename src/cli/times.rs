@@ -8,7 +8,7 @@ use chronon_text::{Span, Time, TimeZone, format_span, format_time_seconds, parse
 use clap::Args;
 
 use super::output::warn;
-use crate::client::events::Due;
+use chronon_client::events::Due;
 
 /// The `--zone` flag.
 #[derive(Args, Clone, Debug)]
@@ -139,11 +139,6 @@ pub(super) fn up_to_an_hour(least: Duration) -> impl Fn(&str) -> Result<Duration
         }
         Err(format!("{} is not between {} and 1h", format_span(span), format_span(least)))
     }
-}
-
-/// Parses the `--seconds` of a benchmark.
-pub(super) fn bench_seconds(text: &str) -> Result<u64, chronon_text::Error> {
-    chronon_text::parse_seconds(text, 600)
 }
 
 /// Converts the span of `flag` to milliseconds. A span that would become 0 or overflow is refused.

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::times::up_to_an_hour;
 use super::{Answer, NodesArgs};
-use crate::client::{ClientError, Worker};
+use chronon_client::{ClientError, Worker};
 
 /// Execute the side effects of a queue, those whose target is `worker:QUEUE`, one after the other.
 #[derive(Args, Debug)]

@@ -9,7 +9,7 @@ use chronon_core::codec::frame::{Frame, FrameError, read_frame, write_frame};
 use chronon_core::codec::wire::Encode;
 use chronon_core::node::Request;
 
-use crate::server::protocol::{CLIENTS, Packer, REQUESTS, write_one};
+use chronon_wire::protocol::{CLIENTS, Packer, REQUESTS, write_one};
 
 /// Why a link is of no more use.
 #[derive(Debug, thiserror::Error)]

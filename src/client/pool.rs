@@ -14,7 +14,7 @@ use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, Se
 
 use super::link::Link;
 use super::{ClientConfig, ClientError, PAUSE, check_length, stands_still, whereabouts};
-use crate::server::protocol::{CLOCKS_DISAGREE, GREETING, Greeting, REPLIES};
+use chronon_wire::protocol::{CLOCKS_DISAGREE, GREETING, Greeting, REPLIES};
 
 /// The end of a request.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use chronon_core::node::Query;
 
 use super::link::Link;
 use super::{ClientError, check_length};
-use crate::server::protocol::{ANSWERS, Answered, CLIENTS, GREETING, Packer, QUERIES};
+use chronon_wire::protocol::{ANSWERS, Answered, CLIENTS, GREETING, Packer, QUERIES};
 
 /// Asks one node for the state of its groups, many questions at a time.
 #[derive(Debug)]

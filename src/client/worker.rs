@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use chronon_core::codec;
 use chronon_core::kernel::{Attempt, AttemptResult, Held};
-use chronon_core::node::{Wish, Work, WorkAnswer};
+use chronon_core::node::{Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{Blob, GroupId, Nanos};
 
 use super::link::Link;
 use super::{ClientConfig, ClientError, PAUSE, stands_still};
-use crate::server::protocol::{GREETING, WORK, WORKED, Worked};
+use chronon_wire::protocol::{GREETING, WORK, WORKED, Worked};
 
 /// Pulls side effects of one queue of one group.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Worker {
     /// # Errors
     /// [`ClientError`]. What was granted and not heard of is granted again once its lease has ended.
     pub fn claim(&mut self, most: u32) -> Result<Vec<Attempt>, ClientError> {
-        let wish = Wish::Claim { queue: self.queue.clone(), most, lease: nanos(self.lease) };
+        let wish = WorkerRequest::Claim { queue: self.queue.clone(), most, lease: nanos(self.lease) };
         match self.ask(&wish)? {
             WorkAnswer::Granted(attempts) => Ok(attempts),
             other => Err(nonsense(&other)),
@@ -61,7 +61,7 @@ impl Worker {
     /// # Errors
     /// [`ClientError::Stale`] when it is no more this worker's: somebody else may execute it.
     pub fn renew(&mut self, attempt: &Attempt) -> Result<(), ClientError> {
-        let wish = Wish::Renew { held: held(attempt), lease: nanos(self.lease) };
+        let wish = WorkerRequest::Renew { held: held(attempt), lease: nanos(self.lease) };
         match self.ask(&wish)? {
             WorkAnswer::Renewed => Ok(()),
             other => Err(nonsense(&other)),
@@ -93,14 +93,14 @@ impl Worker {
     }
 
     fn end(&mut self, attempt: &Attempt, result: AttemptResult) -> Result<(), ClientError> {
-        match self.ask(&Wish::End { held: held(attempt), result })? {
+        match self.ask(&WorkerRequest::End { held: held(attempt), result })? {
             WorkAnswer::Recorded => Ok(()),
             other => Err(nonsense(&other)),
         }
     }
 
     /// Asks one node after the other, until one answers that leads the group.
-    fn ask(&mut self, wish: &Wish) -> Result<WorkAnswer, ClientError> {
+    fn ask(&mut self, wish: &WorkerRequest) -> Result<WorkAnswer, ClientError> {
         let start = Instant::now();
         let mut last = None;
         while start.elapsed() < self.config.request_timeout {
@@ -136,7 +136,7 @@ impl Worker {
         Err(ClientError::TimedOut { after: self.config.request_timeout, last })
     }
 
-    fn ask_at(&mut self, address: SocketAddr, wish: &Wish) -> Result<WorkAnswer, String> {
+    fn ask_at(&mut self, address: SocketAddr, wish: &WorkerRequest) -> Result<WorkAnswer, String> {
         let (start, patience) = (Instant::now(), self.config.attempt_timeout);
         self.asked += 1;
         let number = self.asked;

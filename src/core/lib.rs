@@ -24,13 +24,14 @@ pub mod codec;
 pub mod collections;
 #[macro_use]
 pub mod types;
-pub mod bank;
 pub mod builtin;
 pub mod catalog;
 pub mod consensus;
+pub mod demos;
 pub mod engine;
 pub mod events;
+mod former_paths;
 pub mod kernel;
 pub mod node;
-pub mod post;
-pub mod register;
+
+pub use former_paths::*;

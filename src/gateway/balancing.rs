@@ -9,7 +9,8 @@ use chronon_core::types::{GroupId, NodeId};
 use tokio::time::sleep;
 
 use super::topics::Topics;
-use crate::server::status::{GroupReport, StatusCell, StatusReport};
+use chronon_server::status_cell::StatusCell;
+use chronon_wire::status::{GroupReport, StatusReport};
 
 /// A group that a node leads.
 struct Led {
@@ -18,7 +19,7 @@ struct Led {
 }
 
 /// Sees to it, as long as the gateway runs.
-pub(super) async fn run(topics: Arc<Topics>, status: StatusCell) {
+pub async fn run(topics: Arc<Topics>, status: StatusCell) {
     let mut looks = 0;
     loop {
         sleep(LOOK_EACH).await;

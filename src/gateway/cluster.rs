@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronon_core::codec;
-use chronon_core::engine::{At, Found, Sought};
+use chronon_core::engine::{At, LogLookup, LookupResult};
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer, Reply, Request};
 use chronon_core::types::{
@@ -15,9 +15,9 @@ use chronon_core::types::{
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::link::{Ended, Link};
-use crate::server::address_book::AddressBook;
-use crate::server::protocol::{CLOCKS_DISAGREE, LookUp};
+use chronon_server::net::address_book::AddressBook;
+use chronon_server::net::link::{Ended, Link};
+use chronon_wire::protocol::{CLOCKS_DISAGREE, LookUp};
 
 /// Where a gateway finds what.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct ClusterMap {
 
 /// Why nothing came of a request.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub enum Failure {
     /// The application refuses: its error, encoded as the applications that the binary ships do.
     #[error("refused")]
     Refused(Blob),
@@ -49,7 +49,7 @@ pub(super) enum Failure {
 
 /// The cluster.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub struct Cluster {
     map: ClusterMap,
     links: std::sync::Mutex<BTreeMap<(NodeId, Use), Slot>>,
     /// Whose turn it is to look something up.
@@ -88,39 +88,39 @@ struct Session {
 }
 
 impl Cluster {
-    pub(super) fn new(map: ClusterMap) -> Self {
+    pub fn new(map: ClusterMap) -> Self {
         let lanes = map.groups.iter().map(|init| (init.group, Lanes::new(map.local))).collect();
         let (links, looking_up) = Default::default();
         Self { map, links, looking_up, lanes }
     }
 
     /// The node that the gateway belongs to.
-    pub(super) fn local(&self) -> NodeId {
+    pub fn local(&self) -> NodeId {
         self.map.local
     }
 
     /// Where a node listens for requests, if that is known.
-    pub(super) fn address(&self, node: NodeId) -> Option<SocketAddr> {
+    pub fn address(&self, node: NodeId) -> Option<SocketAddr> {
         self.map.nodes.find(node)
     }
 
     /// Where nodes listen for requests, as far as that is known.
-    pub(super) fn nodes(&self) -> BTreeMap<NodeId, SocketAddr> {
+    pub fn nodes(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.map.nodes.all()
     }
 
     /// All groups, each with its kind.
-    pub(super) fn groups(&self) -> impl Iterator<Item = (GroupId, &str)> {
+    pub fn groups(&self) -> impl Iterator<Item = (GroupId, &str)> {
         self.map.groups.iter().map(|init| (init.group, init.kind.as_str()))
     }
 
     /// How the archive of a group is to be, if it has one.
-    pub(super) fn archiving(&self, group: GroupId) -> Option<Archiving> {
+    pub fn archiving(&self, group: GroupId) -> Option<Archiving> {
         self.map.groups.iter().find(|init| init.group == group)?.archive
     }
 
     /// The groups of one kind, ascending.
-    pub(super) fn groups_of(&self, kind: &str) -> Vec<GroupId> {
+    pub fn groups_of(&self, kind: &str) -> Vec<GroupId> {
         let mut groups: Vec<GroupId> =
             self.map.groups.iter().filter(|init| init.kind == kind).map(|init| init.group).collect();
         groups.sort_unstable();
@@ -128,7 +128,7 @@ impl Cluster {
     }
 
     /// Waits until one more command to the group may be on its way.
-    pub(super) async fn await_lane(&self, group: GroupId) {
+    pub async fn await_lane(&self, group: GroupId) {
         if let Some(lanes) = self.lanes.get(&group) {
             // Nobody closes it.
             let _permit = lanes.free.acquire().await;
@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     /// Has a command executed: the op that holds it, and the application's answer.
-    pub(super) async fn command(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
+    pub async fn command(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
         let unknown = || Failure::Unavailable(format!("group {group} is not one of this cluster"));
         let lanes = self.lanes.get(&group).ok_or_else(unknown)?;
         let permit = timeout(REQUEST_TIMEOUT, lanes.free.acquire()).await;
@@ -258,7 +258,7 @@ impl Cluster {
     }
 
     /// Asks the own replica about a group's state, which is encoded as its application does; as of which op it answers.
-    pub(super) async fn query(
+    pub async fn query(
         &self,
         group: GroupId,
         body: Blob,
@@ -289,23 +289,23 @@ impl Cluster {
     }
 
     /// Waits for news, as [`Freshness::Awaited`].
-    pub(super) async fn await_news(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
+    pub async fn await_news(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
         let patience = Nanos::from_millis(PATIENCE_MS);
         self.query(group, body, Freshness::Awaited { patience }).await
     }
 
     /// Reads an entry of a group's log, and with it what follows and has no more than `room` bytes, here or at other nodes.
-    pub(super) async fn look_up(&self, group: GroupId, op: Op, room: u32) -> Result<Vec<Entry>, Failure> {
+    pub async fn look_up(&self, group: GroupId, op: Op, room: u32) -> Result<Vec<Entry>, Failure> {
         let mut helper = self.looking_up.lock().await;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let nodes = helper.in_turn(self.map.local, self.nodes().into_keys().collect());
         let mut why = String::new();
         while Instant::now() < deadline {
             for node in &nodes {
-                let look_up = LookUp { group, sought: Sought { at: At::Op(op), room } };
+                let look_up = LookUp { group, sought: LogLookup { at: At::Op(op), room } };
                 let asked = async { self.link(*node, Use::LookUps).await?.look_up(look_up).await };
                 why = match timeout(ATTEMPT_TIMEOUT, asked).await {
-                    Ok(Ok(Found::Entries(entries))) => {
+                    Ok(Ok(LookupResult::Entries(entries))) => {
                         helper.note(self.map.local, *node);
                         return Ok(entries);
                     }
@@ -390,7 +390,7 @@ impl Session {
 }
 
 /// Encodes what an application is asked.
-pub(super) fn encoded(question: &impl codec::wire::Encode) -> Blob {
+pub fn encoded(question: &impl codec::wire::Encode) -> Blob {
     Blob::from(codec::encode(question))
 }
 

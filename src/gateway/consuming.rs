@@ -6,25 +6,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use chronon_core::events::{
-    Delivery, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantPlace, GroupOptions, MemberId,
-    NewEvent,
+    Delivery, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions, MemberId, NewEvent,
 };
 use chronon_core::types::{Nanos, Op, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::gate::{Entry, Gate, Membership};
-use super::leaving::Leaving;
 use super::payloads::Payloads;
 use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
 use super::trace_context::Traced;
-use crate::server::metrics::GatewayMetrics;
-use crate::server::status::StatusCell;
+use crate::drain::Leaving;
+use crate::flow_control::{Entry, Gate, Membership};
+use chronon_server::metrics::GatewayMetrics;
+use chronon_server::status_cell::StatusCell;
 
 /// What a subscriber wants.
 #[derive(Clone, Debug)]
-pub(super) struct Subscription {
+pub struct Subscription {
     pub group: String,
     /// Of a group that is made by it.
     pub options: GroupOptions,
@@ -38,7 +37,7 @@ pub(super) struct Subscription {
 
 /// A delivery with what is delivered.
 #[derive(Debug)]
-pub(super) struct Delivered {
+pub struct Delivered {
     pub partition: Partition,
     pub membership: Arc<Membership>,
     pub delivery: Delivery,
@@ -53,7 +52,7 @@ pub(super) struct Delivered {
 
 impl Delivered {
     /// What the cluster takes for the present: this machine's clock may be off.
-    pub(super) fn present(&self) -> Timestamp {
+    pub fn present(&self) -> Timestamp {
         let granted = self.delivery.until.as_nanos().saturating_sub(self.ack_timeout.as_nanos());
         let since = u64::try_from(self.heard.elapsed().as_nanos()).unwrap_or(u64::MAX);
         Timestamp::from_nanos(granted.saturating_add(since))
@@ -70,7 +69,7 @@ struct Attached {
 
 /// What all subscriptions share.
 #[derive(Debug)]
-pub(super) struct Consuming {
+pub struct Consuming {
     pub topics: Arc<Topics>,
     pub payloads: Arc<Payloads>,
     pub settling: Arc<Settling>,
@@ -81,7 +80,7 @@ pub(super) struct Consuming {
 
 impl Consuming {
     /// Delivers what the partition grants, until nobody takes it any more.
-    pub(super) async fn consume(
+    pub async fn consume(
         self: Arc<Self>,
         partition: Partition,
         wanted: Subscription,
@@ -123,13 +122,7 @@ impl Consuming {
     }
 
     /// A member goes. What was granted to it later than `begun` nobody has seen.
-    pub(super) async fn detach(
-        &self,
-        partition: &Partition,
-        group: String,
-        member: MemberId,
-        begun: GrantPlace,
-    ) {
+    pub async fn detach(&self, partition: &Partition, group: String, member: MemberId, begun: GrantId) {
         let detach = EventsCommand::Detach { topic: partition.topic.name.clone(), group, member, begun };
         if let Err(error) = self.topics.command(partition, &detach).await {
             tracing::debug!(%error, partition = partition.id, "a member is left to its lease");
@@ -146,10 +139,10 @@ impl Consuming {
         let read = self.payloads.next(partition.group, delivery.stored).await;
         let Err(error) = read else { return read };
         let (topic, group, member) = (partition.topic.name.clone(), wanted.group.clone(), wanted.member);
-        let GrantPlace { op, seq } = delivery.grant;
+        let GrantId { op, seq } = delivery.grant;
         let after = match seq.checked_sub(1) {
-            Some(seq) => GrantPlace { op, seq },
-            None => GrantPlace { op: op.previous().unwrap_or_default(), seq: u64::MAX },
+            Some(seq) => GrantId { op, seq },
+            None => GrantId { op: op.previous().unwrap_or_default(), seq: u64::MAX },
         };
         let question = EventsQuery::Deliveries { topic, group, member, after };
         let EventsView::Deliveries(open) = self.topics.view(partition, question).await? else {
@@ -169,11 +162,11 @@ impl Consuming {
         mut wanted: Subscription,
         membership: &Arc<Membership>,
         gate: &Gate,
-        (out, begun): (&mpsc::Sender<Result<Delivered, Refused>>, &Mutex<GrantPlace>),
+        (out, begun): (&mpsc::Sender<Result<Delivered, Refused>>, &Mutex<GrantId>),
     ) -> Result<(), Refused> {
         let Attached { op: mut attached, options, mut open } = self.attach(partition, &wanted).await?;
         let lease = Duration::from_nanos(options.ack_timeout.as_nanos());
-        let mut after = GrantPlace::default();
+        let mut after = GrantId::default();
         loop {
             let heard = Instant::now();
             for delivery in open {
@@ -267,11 +260,7 @@ impl Consuming {
     }
 
     /// A member that is there is to have other credits.
-    pub(super) async fn set_credits(
-        &self,
-        partition: &Partition,
-        wanted: &Subscription,
-    ) -> Result<(), Refused> {
+    pub async fn set_credits(&self, partition: &Partition, wanted: &Subscription) -> Result<(), Refused> {
         // What is granted by it is found where all grants are.
         self.attach(partition, wanted).await.map(|_| ())
     }
@@ -312,7 +301,7 @@ impl Consuming {
         loop {
             gate.is_crowded().await;
             let (topic, group, member) = (partition.topic.name.clone(), of.group.clone(), of.member);
-            let question = EventsQuery::Deliveries { topic, group, member, after: GrantPlace::default() };
+            let question = EventsQuery::Deliveries { topic, group, member, after: GrantId::default() };
             let seen = self.topics.glance(partition.group, question).await;
             let makes_room = match &seen {
                 Ok((op, EventsView::Deliveries(still))) => gate.recount(partition.id, *op, still),
@@ -332,7 +321,7 @@ fn is_over(until: Timestamp) -> bool {
 }
 
 /// How long ago an event was due, by this machine's clock: not before it was accepted.
-pub(super) fn late(accepted: Timestamp, due_ms: i64) -> Duration {
+pub fn late(accepted: Timestamp, due_ms: i64) -> Duration {
     let due = Duration::from_millis(u64::try_from(due_ms).unwrap_or_default());
     let due = due.max(Duration::from_nanos(accepted.as_nanos()));
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

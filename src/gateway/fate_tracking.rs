@@ -12,17 +12,17 @@ use chronon_core::codec;
 use chronon_core::events::{
     EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateView,
 };
-use chronon_core::node::{Answer, Deed, Freshness, Order};
+use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, Op};
 use tokio::time::sleep;
 
 use super::cluster::{Failure, encoded};
-use super::operating::order;
 use super::topics::{Partition, Refused, Topics, refused};
-use crate::server::status::StatusCell;
+use crate::admin_client::order;
+use chronon_server::status_cell::StatusCell;
 
 /// Activates schema 2 in a group whenever this node leads it. Ends once the schema is active.
-pub(super) async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell) {
+pub async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell) {
     loop {
         sleep(RETRY_EVERY).await;
         if status.leads(group) {
@@ -37,7 +37,7 @@ pub(super) async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell)
 
 impl Topics {
     /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema 1.
-    pub(super) async fn extended(
+    pub async fn extended(
         &self,
         partition: &Partition,
         command: &ExtendedCommand,
@@ -54,7 +54,7 @@ impl Topics {
     }
 
     /// Executes a command of schema 2, or its counterpart if the group is still at schema 1.
-    pub(super) async fn extended_or(
+    pub async fn extended_or(
         &self,
         partition: &Partition,
         command: &ExtendedCommand,
@@ -68,22 +68,18 @@ impl Topics {
     }
 
     /// Asks a partition about fates. The answer reflects every acknowledged command.
-    pub(super) async fn fates(&self, partition: &Partition, query: &FateQuery) -> Result<FateView, Refused> {
+    pub async fn fates(&self, partition: &Partition, query: &FateQuery) -> Result<FateView, Refused> {
         let asked = encoded(&BuiltinQuery::fates(query));
         fate_view(self.cluster.query(partition.group, asked, Freshness::Linearizable).await)
     }
 
     /// Asks a partition about fates with a long poll.
-    pub(super) async fn fate_news(
-        &self,
-        partition: &Partition,
-        query: &FateQuery,
-    ) -> Result<FateView, Refused> {
+    pub async fn fate_news(&self, partition: &Partition, query: &FateQuery) -> Result<FateView, Refused> {
         fate_view(self.cluster.await_news(partition.group, encoded(&BuiltinQuery::fates(query))).await)
     }
 
     /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
-    pub(super) async fn ensure_fate_tracking(&self, group: GroupId) -> Result<bool, Refused> {
+    pub async fn ensure_fate_tracking(&self, group: GroupId) -> Result<bool, Refused> {
         if self.tracks_fates(group, Freshness::Stale).await? {
             return Ok(true);
         }
@@ -115,7 +111,7 @@ impl Topics {
         let ask = async |node| {
             let address =
                 self.cluster.address(node).ok_or_else(|| format!("node {node} has no known address"))?;
-            let activation = Order { group, deed: Deed::Activate(FATES_SCHEMA) };
+            let activation = AdminRequest { group, deed: AdminOp::Activate(FATES_SCHEMA) };
             order(address, activation).await.map_err(|error| format!("node {node}: {error}"))
         };
         let answer = match ask(self.cluster.local()).await? {
@@ -131,7 +127,7 @@ impl Topics {
 }
 
 /// The error for an answer of the wrong kind.
-pub(super) fn unexpected(answer: &impl std::fmt::Debug) -> Refused {
+pub fn unexpected(answer: &impl std::fmt::Debug) -> Refused {
     Refused::Unavailable(format!("a partition gave an unexpected answer: {answer:?}"))
 }
 

@@ -7,8 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::catalog::Endpoint;
 use chronon_core::events::{
-    Due, EventsAnswer, EventsCommand, Forwarded, GrantPlace, MESSAGE_ID_BYTES_MAX, NewEvent, Published,
-    Source,
+    Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, NewEvent, Published, Source,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -27,7 +26,7 @@ pub(super) struct Forwarding {
     /// The other topic.
     topic: String,
     /// How far the group is.
-    settled: Arc<Mutex<GrantPlace>>,
+    settled: Arc<Mutex<GrantId>>,
     /// The ways into partitions of the other topic.
     ways: Mutex<BTreeMap<i32, mpsc::Sender<Waiting>>>,
 }
@@ -49,7 +48,7 @@ impl Forwarding {
     }
 
     /// Nothing below this place is in hand, as of its op.
-    pub(super) fn hear(&self, in_hand: GrantPlace) {
+    pub(super) fn hear(&self, in_hand: GrantId) {
         let mut settled = lock(&self.settled);
         *settled = in_hand.max(*settled);
     }
@@ -83,7 +82,7 @@ impl Forwarding {
 /// Takes what waits as soon as the last command was answered.
 async fn run(
     topics: Arc<Topics>,
-    (source, settled): (Source, Arc<Mutex<GrantPlace>>),
+    (source, settled): (Source, Arc<Mutex<GrantId>>),
     to: Partition,
     mut batches: Batches<Waiting>,
 ) {

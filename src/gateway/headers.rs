@@ -9,7 +9,7 @@ use chronon_core::events::NewEvent;
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::trace_context;
-use crate::server::poster::BYTES;
+use chronon_server::poster::BYTES;
 
 /// The headers that describe an event.
 #[derive(Debug)]
@@ -147,9 +147,9 @@ const USUAL_BYTES_MAX: usize = 7 << 10;
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use axum::http::{HeaderMap, HeaderName, HeaderValue};
     use chronon_core::events::{Due, EventName, NewEvent};
     use chronon_core::types::{Blob, Prng};
+    use http::{HeaderMap, HeaderName, HeaderValue};
     use percent_encoding::percent_decode_str;
 
     use super::{BYTES, EventHeaders, META_KEYS_MAX, content_type, webhook_id};

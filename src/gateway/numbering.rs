@@ -11,14 +11,14 @@ use chronon_core::events::TopicConfig;
 use chronon_core::types::{GroupId, Hash};
 
 use super::cluster::ClusterMap;
-use super::proto::cronos_db::ReplayRequest;
-use super::proto::ext::CreateTopicRequest;
 use super::topics::{KnownTopic, Partition, Refused, Topics};
-use crate::server::founding::is_for_chronosdb;
+use chronon_server::bootstrap::is_for_chronosdb;
+use chronon_wire::proto::cronos_db::ReplayRequest;
+use chronon_wire::proto::ext::CreateTopicRequest;
 
 /// A gateway's rules for creating topics and addressing their partitions.
 #[derive(Clone, Debug)]
-pub(crate) struct TopicPolicy {
+pub struct TopicPolicy {
     /// The first publish or subscription creates a topic.
     pub creates_topics: bool,
     /// The limits of a topic that is created that way.
@@ -30,7 +30,7 @@ pub(crate) struct TopicPolicy {
 
 /// The hash of routing keys. It never changes during the life of a cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum KeyHash {
+pub enum KeyHash {
     Blake3,
     /// 64-bit FNV-1a, which ChronosDB's client uses to predict the partition of a key.
     Fnv1a,
@@ -38,7 +38,7 @@ pub(crate) enum KeyHash {
 
 /// The partitions that an id means in a call that names no topic.
 #[derive(Debug)]
-pub(super) struct Selected {
+pub struct Selected {
     pub id: i32,
     /// Exactly one for a partition's own id; at most one of each topic for a ChronosDB id.
     pub partitions: Vec<Partition>,
@@ -47,7 +47,7 @@ pub(super) struct Selected {
 }
 
 impl TopicPolicy {
-    pub(crate) fn new(map: &ClusterMap, creates_topics: bool) -> Self {
+    pub fn new(map: &ClusterMap, creates_topics: bool) -> Self {
         let is_fnv = map.groups.iter().any(|init| is_for_chronosdb(init.cluster));
         let key_hash = if is_fnv { KeyHash::Fnv1a } else { KeyHash::Blake3 };
         Self { creates_topics, config: TopicConfig::default(), numbers_from_zero: false, key_hash }
@@ -55,7 +55,7 @@ impl TopicPolicy {
 
     /// Drops the parts of a time-range replay that ChronosDB ignores and its Go client fills in
     /// unasked: an unset offset range becomes a count of 1, and "no offset" is -1.
-    pub(super) fn replay(&self, mut wanted: ReplayRequest) -> ReplayRequest {
+    pub fn replay(&self, mut wanted: ReplayRequest) -> ReplayRequest {
         if self.numbers_from_zero && wanted.partition_id >= 0 && (wanted.start_ts > 0 || wanted.end_ts > 0) {
             wanted.start_offset = wanted.start_offset.max(0);
             if wanted.count == 1 {
@@ -67,7 +67,7 @@ impl TopicPolicy {
 }
 
 impl KeyHash {
-    pub(super) fn of(self, key: &str) -> u64 {
+    pub fn of(self, key: &str) -> u64 {
         match self {
             Self::Blake3 => {
                 let hash = Hash::of(key.as_bytes());
@@ -82,13 +82,13 @@ impl KeyHash {
     /// Returns the record that begins a topic in a backup. A restore into a cluster with another
     /// hash must place the events anew, so the record names the hash. It does so in a limit field
     /// that restores ignore, because the real limits follow in the next record.
-    pub(super) fn backup_record(self, topic: String, partitions: u32) -> CreateTopicRequest {
+    pub fn backup_record(self, topic: String, partitions: u32) -> CreateTopicRequest {
         let dedup_window_ms = if self == Self::Fnv1a { FNV_IN_BACKUP } else { 0 };
         CreateTopicRequest { topic, partitions, dedup_window_ms, ..CreateTopicRequest::default() }
     }
 
     /// Reads the hash from a [`KeyHash::backup_record`].
-    pub(super) fn of_backup(record: &CreateTopicRequest) -> Self {
+    pub fn of_backup(record: &CreateTopicRequest) -> Self {
         if record.dedup_window_ms == FNV_IN_BACKUP { Self::Fnv1a } else { Self::Blake3 }
     }
 }
@@ -99,7 +99,7 @@ impl Selected {
     }
 
     /// Returns the only partition for an operation on offsets, which each topic counts by itself.
-    pub(super) fn at_most_one(&self, operation: &str) -> Result<Option<Partition>, Refused> {
+    pub fn at_most_one(&self, operation: &str) -> Result<Option<Partition>, Refused> {
         if self.partitions.len() <= 1 {
             return Ok(self.partitions.first().cloned());
         }
@@ -116,7 +116,7 @@ impl Selected {
 
 impl Topics {
     /// Resolves the partition id of a call that names no topic.
-    pub(super) async fn select(&self, id: i32) -> Result<Selected, Refused> {
+    pub async fn select(&self, id: i32) -> Result<Selected, Refused> {
         match self.shared_group(id) {
             Some(group) => Ok(self.across(&self.list().await?, id, group)),
             None => Ok(Selected::one(id, self.partition(id).await?)),
@@ -124,7 +124,7 @@ impl Topics {
     }
 
     /// Lists the partitions of a topic, or all partitions if `topic` is empty.
-    pub(super) async fn select_all(&self, topic: &str) -> Result<Vec<Selected>, Refused> {
+    pub async fn select_all(&self, topic: &str) -> Result<Vec<Selected>, Refused> {
         let topics = if topic.is_empty() { self.list().await? } else { vec![self.existing(topic).await?] };
         if topic.is_empty() && self.policy.numbers_from_zero {
             return Ok((0..).zip(self.groups()).map(|(id, group)| self.across(&topics, id, group)).collect());
@@ -135,11 +135,7 @@ impl Topics {
 
     /// Like [`Topics::some_partitions`], but a listed id beyond the topic's partitions is empty
     /// instead of unknown: a ChronosDB client replays every listed id.
-    pub(super) fn replayed_partitions(
-        &self,
-        topic: &Arc<KnownTopic>,
-        id: i32,
-    ) -> Result<Vec<Partition>, Refused> {
+    pub fn replayed_partitions(&self, topic: &Arc<KnownTopic>, id: i32) -> Result<Vec<Partition>, Refused> {
         match self.shared_group(id) {
             Some(group) => Ok(self.across(std::slice::from_ref(topic), id, group).partitions),
             None => self.some_partitions(topic, id),

@@ -12,7 +12,7 @@ use super::topics::{Refused, Topics, refused};
 
 /// The entries that were read last.
 #[derive(Debug)]
-pub(super) struct Payloads {
+pub struct Payloads {
     topics: Arc<Topics>,
     cache: Mutex<Cache>,
 }
@@ -41,21 +41,17 @@ struct Cache {
 }
 
 impl Payloads {
-    pub(super) fn new(topics: Arc<Topics>) -> Self {
+    pub fn new(topics: Arc<Topics>) -> Self {
         Self { topics, cache: Mutex::default() }
     }
 
     /// The event as it was published.
-    pub(super) async fn get(&self, group: GroupId, stored: Stored) -> Result<NewEvent, Refused> {
+    pub async fn get(&self, group: GroupId, stored: Stored) -> Result<NewEvent, Refused> {
         self.read(group, stored, 0).await.map(|(_, event)| event)
     }
 
     /// When it was accepted, and the event, for a reader who goes on from there: what follows it in the log is read with it.
-    pub(super) async fn next(
-        &self,
-        group: GroupId,
-        stored: Stored,
-    ) -> Result<(Timestamp, NewEvent), Refused> {
+    pub async fn next(&self, group: GroupId, stored: Stored) -> Result<(Timestamp, NewEvent), Refused> {
         self.read(group, stored, READ_AHEAD).await
     }
 

@@ -11,30 +11,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Disposition, GrantPlace, MemberId, Published, Settled, Settlement};
+use chronon_core::events::{Disposition, GrantId, MemberId, Published, Settled, Settlement};
 use chronon_core::types::{Hash, Nanos};
+use http::StatusCode;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::consuming::{Consuming, Delivered, Subscription};
 use super::forwarding::Forwarding;
-use super::gate::Membership;
 use super::headers::{self, EventHeaders};
 use super::publishing::Publishing;
 use super::settling::Ends;
 use super::signature;
-use super::taps::Tap;
 use super::topics::{Partition, Refused};
-use crate::server::metrics::GatewayMetrics;
-use crate::server::poster::{Post, Posted, Poster};
-use crate::server::status::{BreakerReport, EndpointReport, StatusCell};
+use crate::endpoint_throttles::Tap;
+use crate::flow_control::Membership;
+use chronon_server::metrics::GatewayMetrics;
+use chronon_server::poster::{Post, Posted, Poster};
+use chronon_server::status_cell::StatusCell;
+use chronon_wire::status::{BreakerReport, EndpointReport};
 
 /// Posts what endpoints are to have.
 #[derive(Debug)]
-pub(super) struct Posting {
+pub struct Posting {
     pub consuming: Arc<Consuming>,
     pub publishing: Arc<Publishing>,
     pub poster: Arc<Poster>,
@@ -64,7 +65,7 @@ impl Drop for Running {
 
 impl Posting {
     /// Sees to all endpoints, as long as the gateway runs.
-    pub(super) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         let mut taps: BTreeMap<(String, String), Arc<Tap>> = BTreeMap::new();
         let mut running: BTreeMap<(i32, String), Running> = BTreeMap::new();
         loop {
@@ -149,7 +150,7 @@ impl Posting {
 
     async fn leave(self: Arc<Self>, partition: Partition, tap: Arc<Tap>) {
         let member = member_of(&partition, &tap.endpoint);
-        self.consuming.detach(&partition, tap.endpoint.group(), member, GrantPlace::default()).await;
+        self.consuming.detach(&partition, tap.endpoint.group(), member, GrantId::default()).await;
     }
 
     async fn see_to(self: Arc<Self>, partition: Partition, tap: Arc<Tap>) {

@@ -11,7 +11,7 @@ use super::topics::{Partition, Refused, Topics};
 
 /// The ways into all partitions that were published to.
 #[derive(Debug)]
-pub(super) struct Publishing {
+pub struct Publishing {
     pub topics: Arc<Topics>,
     ways: Mutex<BTreeMap<i32, mpsc::Sender<Waiting>>>,
     /// For events that have no answer yet, in KiB.
@@ -20,7 +20,7 @@ pub(super) struct Publishing {
 
 /// What becomes of an event for which there is no room.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum WhenFull {
+pub enum WhenFull {
     /// It waits: its stream holds up its publisher.
     Wait,
     /// It is refused: nothing holds up a publisher who asks for one at a time, many times at once.
@@ -34,12 +34,12 @@ struct Waiting {
 }
 
 impl Publishing {
-    pub(super) fn new(topics: Arc<Topics>) -> Self {
+    pub fn new(topics: Arc<Topics>) -> Self {
         Self { topics, ways: Mutex::default(), room: Semaphore::new(ROOM_KIB) }
     }
 
     /// Publishes an event, together with others that come at the same time.
-    pub(super) async fn publish(
+    pub async fn publish(
         &self,
         partition: &Partition,
         event: NewEvent,
@@ -54,7 +54,7 @@ impl Publishing {
     }
 
     /// Publishes events in their order, in as few commands as hold them. Each command is atomic.
-    pub(super) async fn publish_all(
+    pub async fn publish_all(
         &self,
         partition: &Partition,
         events: Vec<NewEvent>,
@@ -77,11 +77,7 @@ impl Publishing {
     }
 
     /// Waits for room for events of so many bytes, until they have their answers.
-    pub(super) async fn room_for(
-        &self,
-        bytes: usize,
-        when_full: WhenFull,
-    ) -> Result<SemaphorePermit<'_>, Refused> {
+    pub async fn room_for(&self, bytes: usize, when_full: WhenFull) -> Result<SemaphorePermit<'_>, Refused> {
         let kib = u32::try_from(bytes.div_ceil(1024).min(ROOM_KIB)).unwrap_or(u32::MAX);
         let room = match when_full {
             WhenFull::Wait => self.room.acquire_many(kib).await.ok(),
@@ -164,13 +160,13 @@ fn commands(events: Vec<NewEvent>) -> Vec<Vec<NewEvent>> {
 }
 
 /// What decides to which partition an event goes.
-pub(super) fn routing_key(event: &NewEvent) -> &str {
+pub fn routing_key(event: &NewEvent) -> &str {
     let NewEvent { ordering_key, name, .. } = event;
     [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()).unwrap_or(&name.message_id)
 }
 
 /// The bytes that an event takes in a command.
-pub(super) fn size(event: &NewEvent) -> usize {
+pub fn size(event: &NewEvent) -> usize {
     let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len() + 16).sum();
     let names = event.name.message_id.len() + event.name.partition_key.len() + event.ordering_key.len();
     let fixed = if event.expires.is_some() { 66 } else { 54 };

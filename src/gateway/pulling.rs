@@ -15,17 +15,17 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::consuming::{Delivered, late};
-use super::gate::Membership;
-use super::heralds::Heralds;
-use super::limits::{ANSWER_BYTES_MAX, delivery_bytes};
 use super::payloads::Payloads;
 use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
-use crate::server::metrics::GatewayMetrics;
+use crate::flow_control::Membership;
+use crate::long_poll::Heralds;
+use chronon_server::metrics::GatewayMetrics;
+use chronon_wire::limits::{ANSWER_BYTES_MAX, delivery_bytes};
 
 /// What a worker wants.
 #[derive(Clone, Debug)]
-pub(super) struct Pull {
+pub struct Pull {
     pub group: String,
     /// Of a group that is made by it.
     pub options: GroupOptions,
@@ -47,7 +47,7 @@ struct Claimed {
 
 /// What all workers share.
 #[derive(Debug)]
-pub(super) struct Pulling {
+pub struct Pulling {
     topics: Arc<Topics>,
     payloads: Arc<Payloads>,
     settling: Arc<Settling>,
@@ -60,7 +60,7 @@ pub(super) struct Pulling {
 }
 
 impl Pulling {
-    pub(super) fn new(
+    pub fn new(
         topics: Arc<Topics>,
         payloads: Arc<Payloads>,
         settling: Arc<Settling>,
@@ -71,7 +71,7 @@ impl Pulling {
     }
 
     /// Claims deliveries of these partitions, or waits until there is one, or none for as long as it may.
-    pub(super) async fn claim(
+    pub async fn claim(
         self: &Arc<Self>,
         mut partitions: Vec<Partition>,
         wanted: &Pull,

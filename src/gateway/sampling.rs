@@ -9,7 +9,7 @@ use chronon_core::types::{GroupId, Timestamp};
 use tokio::time::sleep;
 
 use super::topics::{Refused, Topics};
-use crate::server::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
+use chronon_server::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
 
 /// Over all partitions that the cluster has.
 #[derive(Default)]
@@ -28,7 +28,7 @@ struct ConsumerSample {
 }
 
 /// Looks at everything again and again.
-pub(super) async fn run(topics: Arc<Topics>, metrics: GatewayMetrics) {
+pub async fn run(topics: Arc<Topics>, metrics: GatewayMetrics) {
     let mut before = Sample::default();
     loop {
         match look(&topics, &metrics).await {
@@ -165,8 +165,8 @@ const SERIES_MAX: usize = 1000;
 #[cfg(test)]
 mod tests {
     use super::{ConsumerSample, SERIES_MAX, Sample, TopicTotals, growth};
-    use crate::server::metrics::Metrics;
-    use crate::server::status::StatusReport;
+    use chronon_server::metrics::Metrics;
+    use chronon_wire::status::StatusReport;
 
     fn sample(topics: impl IntoIterator<Item = String>, dead_dropped: u64) -> Sample {
         let mut sample = Sample::default();

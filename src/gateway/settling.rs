@@ -5,18 +5,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronon_core::events::{
-    Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantPlace, Settled, Settlement,
+    Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::batches::Batches;
-use super::gate::{Gates, Membership};
 use super::topics::{Partition, Refused, Topics};
+use crate::flow_control::{Gates, Membership};
 
 /// The ways of all members that have said something lately.
 #[derive(Debug)]
-pub(super) struct Settling {
+pub struct Settling {
     topics: Arc<Topics>,
     ways: Mutex<BTreeMap<Membership, Way>>,
     pub gates: Gates,
@@ -41,26 +41,26 @@ struct Waiting {
 
 /// Settlements on their way.
 #[derive(Debug)]
-pub(super) struct Begun(oneshot::Receiver<Result<Ends, Refused>>);
+pub struct Begun(oneshot::Receiver<Result<Ends, Refused>>);
 
 /// What became of settlements, and how far their consumer group is.
 #[derive(Debug)]
-pub(super) struct Ends {
+pub struct Ends {
     /// In their order.
     pub settled: Vec<Settled>,
     /// Everything below this place of the ready sequence is settled or dead.
     pub floor: u64,
     /// Nothing below this place is in hand, as of its op.
-    pub in_hand: GrantPlace,
+    pub in_hand: GrantId,
 }
 
 impl Settling {
-    pub(super) fn new(topics: Arc<Topics>) -> Arc<Self> {
+    pub fn new(topics: Arc<Topics>) -> Arc<Self> {
         Arc::new(Self { topics, ways: Mutex::default(), gates: Gates::default() })
     }
 
     /// Settles deliveries.
-    pub(super) async fn settle(
+    pub async fn settle(
         self: &Arc<Self>,
         of: &Membership,
         settlements: Vec<Settlement>,
@@ -69,7 +69,7 @@ impl Settling {
     }
 
     /// Puts settlements on their way, which they go whether anybody waits for their ends or not.
-    pub(super) async fn begin(
+    pub async fn begin(
         self: &Arc<Self>,
         of: &Membership,
         settlements: Vec<Settlement>,
@@ -99,17 +99,17 @@ impl Settling {
     }
 
     /// Acknowledges what its consumer group is not for. One that does not arrive is delivered again, and left out again.
-    pub(super) async fn leave_out(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
+    pub async fn leave_out(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
         self.answer(of, delivery, Disposition::Ack).await;
     }
 
     /// Gives back what nobody has seen. One that does not arrive is not settled in time.
-    pub(super) async fn give_back(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
+    pub async fn give_back(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
         self.answer(of, delivery, Disposition::Release).await;
     }
 
     async fn answer(self: &Arc<Self>, of: &Membership, delivery: &Delivery, disposition: Disposition) {
-        let Delivery { grant: GrantPlace { op, seq }, attempt, .. } = *delivery;
+        let Delivery { grant: GrantId { op, seq }, attempt, .. } = *delivery;
         // The gateway acknowledges on its own only what a filter leaves out.
         let is_filtered = disposition == Disposition::Ack;
         let settlement = Settlement { seq, attempt, granted: op, disposition };
@@ -143,7 +143,7 @@ impl Settling {
 
 impl Begun {
     /// Waits for what becomes of them.
-    pub(super) async fn end(self) -> Result<Ends, Refused> {
+    pub async fn end(self) -> Result<Ends, Refused> {
         self.0.await.map_err(|_| Refused::Unavailable("the gateway stops".to_owned()))?
     }
 }
@@ -172,9 +172,8 @@ async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiti
     };
     if answer.is_ok() {
         let goes_on = |settlement: &&Settlement| settlement.disposition == Disposition::InProgress;
-        let place = |settlement: &Settlement| {
-            (of.partition, GrantPlace { op: settlement.granted, seq: settlement.seq })
-        };
+        let place =
+            |settlement: &Settlement| (of.partition, GrantId { op: settlement.granted, seq: settlement.seq });
         settling.gates.settled(of, settlements().filter(|settlement| !goes_on(settlement)).map(place));
         settling.gates.prolonged(of, settlements().filter(goes_on).map(place));
     }

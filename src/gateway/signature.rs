@@ -21,7 +21,7 @@ pub(super) fn headers(
 }
 
 /// Whether a secret can sign: base64 of 24 to 64 bytes, with or without its prefix.
-pub(super) fn is_secret(secret: &str) -> bool {
+pub fn is_secret(secret: &str) -> bool {
     key_of(secret).is_some_and(|key| KEY_BYTES.contains(&key.len()))
 }
 

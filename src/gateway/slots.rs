@@ -8,7 +8,7 @@ use super::topics::Refused;
 
 /// So many of a kind at once, and no more.
 #[derive(Clone, Debug)]
-pub(super) struct Slots {
+pub struct Slots {
     what: &'static str,
     max: usize,
     free: Arc<Semaphore>,
@@ -16,22 +16,22 @@ pub(super) struct Slots {
 
 /// Room for one or some; it is free again when this is dropped.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub struct Slot {
     _permit: OwnedSemaphorePermit,
 }
 
 impl Slots {
-    pub(super) fn new(what: &'static str, max: usize) -> Self {
+    pub fn new(what: &'static str, max: usize) -> Self {
         Self { what, max, free: Arc::new(Semaphore::new(max)) }
     }
 
     /// Room for one more, if there is any.
-    pub(super) fn slot(&self) -> Result<Slot, Refused> {
+    pub fn slot(&self) -> Result<Slot, Refused> {
         self.slots(1)
     }
 
     /// Room for so many more, if there is for all of them.
-    pub(super) fn slots(&self, count: usize) -> Result<Slot, Refused> {
+    pub fn slots(&self, count: usize) -> Result<Slot, Refused> {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.free).try_acquire_many_owned(count);
         let refused = |_| {

@@ -18,7 +18,7 @@ use super::numbering::TopicPolicy;
 
 /// The topics that this gateway has met, and how to reach their partitions.
 #[derive(Debug)]
-pub(super) struct Topics {
+pub struct Topics {
     pub cluster: Cluster,
     known: Mutex<BTreeMap<String, Arc<KnownTopic>>>,
     /// The groups in which schema 2 is known to be active.
@@ -30,14 +30,14 @@ pub(super) struct Topics {
 
 /// A topic.
 #[derive(Debug)]
-pub(super) struct KnownTopic {
+pub struct KnownTopic {
     pub name: String,
     pub topic: Topic,
 }
 
 /// A partition: the topic's share of a group.
 #[derive(Clone, Debug)]
-pub(super) struct Partition {
+pub struct Partition {
     pub topic: Arc<KnownTopic>,
     /// Unique in the cluster.
     pub id: i32,
@@ -48,14 +48,14 @@ pub(super) struct Partition {
 
 impl Partition {
     /// Returns true if a client that names the topic and `id` means this partition.
-    pub(super) fn has_id(&self, id: i32) -> bool {
+    pub fn has_id(&self, id: i32) -> bool {
         id == self.id || id == self.shown_id
     }
 }
 
 /// What a topic had that was deleted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Gone {
+pub struct Gone {
     pub scheduled: u64,
     pub ready: u64,
     pub dead: u64,
@@ -63,7 +63,7 @@ pub(super) struct Gone {
 
 /// Why nothing came of what a client wants.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Refused {
+pub enum Refused {
     /// The cluster does not answer.
     #[error("{0}")]
     Unavailable(String),
@@ -86,7 +86,7 @@ pub(super) enum Refused {
 
 impl Topics {
     /// None when the cluster has no groups for events.
-    pub(super) fn new(cluster: Cluster, policy: TopicPolicy) -> Option<Self> {
+    pub fn new(cluster: Cluster, policy: TopicPolicy) -> Option<Self> {
         let catalog = *cluster.groups_of("catalog").first()?;
         let shares = cluster.groups_of("events");
         (!shares.is_empty()).then(|| Self {
@@ -100,7 +100,7 @@ impl Topics {
     }
 
     /// A topic by its name; made if that is allowed.
-    pub(super) async fn get(&self, name: &str) -> Result<Arc<KnownTopic>, Refused> {
+    pub async fn get(&self, name: &str) -> Result<Arc<KnownTopic>, Refused> {
         check_topic(name)?;
         if let Some(known) = self.known().get(name) {
             return Ok(Arc::clone(known));
@@ -117,7 +117,7 @@ impl Topics {
     }
 
     /// Makes a topic, or finds that it is there; of as many partitions as there are groups for them when `partitions` is 0.
-    pub(super) async fn create(
+    pub async fn create(
         &self,
         name: &str,
         partitions: u32,
@@ -136,12 +136,12 @@ impl Topics {
     }
 
     /// Has a topic behave otherwise, in each of its partitions.
-    pub(super) async fn alter(&self, name: &str, config: TopicConfig) -> Result<Arc<KnownTopic>, Refused> {
+    pub async fn alter(&self, name: &str, config: TopicConfig) -> Result<Arc<KnownTopic>, Refused> {
         self.change_everywhere(name, &CatalogCommand::Alter { name: name.to_owned(), config }).await
     }
 
     /// Has a topic deliver nothing, or go on, in each of its partitions.
-    pub(super) async fn pause(&self, name: &str, pauses: bool) -> Result<Arc<KnownTopic>, Refused> {
+    pub async fn pause(&self, name: &str, pauses: bool) -> Result<Arc<KnownTopic>, Refused> {
         self.change_everywhere(name, &CatalogCommand::Pause { name: name.to_owned(), pauses }).await
     }
 
@@ -158,18 +158,18 @@ impl Topics {
     }
 
     /// A topic that has to be there.
-    pub(super) async fn existing(&self, name: &str) -> Result<Arc<KnownTopic>, Refused> {
+    pub async fn existing(&self, name: &str) -> Result<Arc<KnownTopic>, Refused> {
         let unknown = || Refused::NotFound(format!("no such topic: {name}"));
         self.find(name).await?.ok_or_else(unknown)
     }
 
     /// All topics, by name.
-    pub(super) async fn list(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
+    pub async fn list(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
         self.list_of(Freshness::Linearizable).await
     }
 
     /// All topics, by name, as far as the own replica has heard: it costs nobody else anything.
-    pub(super) async fn list_as_known(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
+    pub async fn list_as_known(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
         self.list_of(Freshness::Stale).await
     }
 
@@ -186,7 +186,7 @@ impl Topics {
     }
 
     /// Topics that were deleted and have not gone yet, as far as the own replica has heard.
-    pub(super) async fn going(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
+    pub async fn going(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
         let mut going = Vec::new();
         let mut after = String::new();
         loop {
@@ -199,7 +199,7 @@ impl Topics {
     }
 
     /// Deletes a topic: from then on nobody finds it.
-    pub(super) async fn delete(&self, name: &str) -> Result<Gone, Refused> {
+    pub async fn delete(&self, name: &str) -> Result<Gone, Refused> {
         let delete = CatalogCommand::Delete { name: name.to_owned() };
         let topic = self.order(&delete).await?;
         self.known().remove(name);
@@ -207,7 +207,7 @@ impl Topics {
     }
 
     /// Has the partitions of a topic go that was deleted, and then frees its name. It may be tried again and again.
-    pub(super) async fn see_off(&self, topic: &Arc<KnownTopic>) -> Result<Gone, Refused> {
+    pub async fn see_off(&self, topic: &Arc<KnownTopic>) -> Result<Gone, Refused> {
         let (name, id) = (topic.name.clone(), topic.topic.number);
         let mut gone = Gone::default();
         for partition in self.partitions(topic) {
@@ -231,16 +231,12 @@ impl Topics {
     }
 
     /// The group that holds the catalog.
-    pub(super) fn catalog(&self) -> GroupId {
+    pub fn catalog(&self) -> GroupId {
         self.catalog
     }
 
     /// Changes a topic that is there.
-    pub(super) async fn change(
-        &self,
-        name: &str,
-        command: &CatalogCommand,
-    ) -> Result<Arc<KnownTopic>, Refused> {
+    pub async fn change(&self, name: &str, command: &CatalogCommand) -> Result<Arc<KnownTopic>, Refused> {
         let topic = self.order(command).await?;
         Ok(self.note(name, topic))
     }
@@ -252,7 +248,7 @@ impl Topics {
     }
 
     /// A topic that is there.
-    pub(super) async fn find(&self, name: &str) -> Result<Option<Arc<KnownTopic>>, Refused> {
+    pub async fn find(&self, name: &str) -> Result<Option<Arc<KnownTopic>>, Refused> {
         let found = self.ask(CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable).await?;
         let found = found.into_iter().find(|(_, topic)| !topic.is_going);
         if found.is_none() {
@@ -262,7 +258,7 @@ impl Topics {
     }
 
     /// The partition of this id.
-    pub(super) async fn partition(&self, id: i32) -> Result<Partition, Refused> {
+    pub async fn partition(&self, id: i32) -> Result<Partition, Refused> {
         let unknown = || Refused::NotFound(format!("no such partition: {id}"));
         let number = u32::try_from(id).map_err(|_| unknown())?;
         let is_it = |topic: &Arc<KnownTopic>| topic.topic.number == number / PARTITIONS_MAX;
@@ -279,17 +275,13 @@ impl Topics {
     }
 
     /// The partitions of a topic, in order.
-    pub(super) fn partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
+    pub fn partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
         (0..topic.topic.partitions).map(|place| self.nth(topic, place)).collect()
     }
 
     /// All partitions of a topic when `id` is -1; otherwise the one of this id, or at this place of the topic: earlier clients count
     /// a topic's partitions from 0. Under `--chronosdb`, 0 is the first partition.
-    pub(super) fn some_partitions(
-        &self,
-        topic: &Arc<KnownTopic>,
-        id: i32,
-    ) -> Result<Vec<Partition>, Refused> {
+    pub fn some_partitions(&self, topic: &Arc<KnownTopic>, id: i32) -> Result<Vec<Partition>, Refused> {
         let all = self.partitions(topic);
         // Who says nothing says 0: that is no partition's number.
         if id == -1 || (id == 0 && !self.policy.numbers_from_zero) {
@@ -302,7 +294,7 @@ impl Topics {
     }
 
     /// The partition of what has this key.
-    pub(super) fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
+    pub fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
         let place = self.policy.key_hash.of(key) % u64::from(topic.topic.partitions.max(1));
         self.nth(topic, u32::try_from(place).unwrap_or_default())
     }
@@ -316,7 +308,7 @@ impl Topics {
     }
 
     /// Has a command executed by a partition, which is told of its topic if it has not met it.
-    pub(super) async fn command(
+    pub async fn command(
         &self,
         partition: &Partition,
         command: &EventsCommand,
@@ -325,7 +317,7 @@ impl Topics {
     }
 
     /// Like [`Self::command`], for any command body and answer type.
-    pub(super) async fn execute<A: Decode<()>>(
+    pub async fn execute<A: Decode<()>>(
         &self,
         partition: &Partition,
         body: impl Fn() -> Blob,
@@ -371,16 +363,12 @@ impl Topics {
     }
 
     /// Asks a partition about its state.
-    pub(super) async fn view(
-        &self,
-        partition: &Partition,
-        question: EventsQuery,
-    ) -> Result<EventsView, Refused> {
+    pub async fn view(&self, partition: &Partition, question: EventsQuery) -> Result<EventsView, Refused> {
         self.view_as_of(partition, question).await.map(|(_, view)| view)
     }
 
     /// The same, and as of which op it is.
-    pub(super) async fn view_as_of(
+    pub async fn view_as_of(
         &self,
         partition: &Partition,
         question: EventsQuery,
@@ -390,32 +378,24 @@ impl Topics {
     }
 
     /// Asks a group of partitions about its state, as the own replica has it, and as of which op that is.
-    pub(super) async fn glance(
-        &self,
-        group: GroupId,
-        question: EventsQuery,
-    ) -> Result<(Op, EventsView), Refused> {
+    pub async fn glance(&self, group: GroupId, question: EventsQuery) -> Result<(Op, EventsView), Refused> {
         let asked = encoded(&BuiltinQuery::Events(question));
         seen(self.cluster.query(group, asked, Freshness::Stale).await)
     }
 
     /// The groups that hold partitions.
-    pub(super) fn groups(&self) -> Vec<GroupId> {
+    pub fn groups(&self) -> Vec<GroupId> {
         self.shares.clone()
     }
 
     /// Waits for news of a group, and as of which op they are.
-    pub(super) async fn news_of(
-        &self,
-        group: GroupId,
-        question: EventsQuery,
-    ) -> Result<(Op, EventsView), Refused> {
+    pub async fn news_of(&self, group: GroupId, question: EventsQuery) -> Result<(Op, EventsView), Refused> {
         let asked = encoded(&BuiltinQuery::Events(question));
         seen(self.cluster.await_news(group, asked).await)
     }
 
     /// Waits for news of a partition, and as of which op they are.
-    pub(super) async fn news(
+    pub async fn news(
         &self,
         partition: &Partition,
         question: EventsQuery,
@@ -471,7 +451,7 @@ fn seen(answer: Result<(Op, Blob), Failure>) -> Result<(Op, EventsView), Refused
 }
 
 /// What a client is told of a failure.
-pub(super) fn refused(failure: &Failure) -> Refused {
+pub fn refused(failure: &Failure) -> Refused {
     match failure {
         Failure::Refused(error) => match codec::decode(error.as_slice()) {
             Ok(BuiltinError::Events(EventsError::NotAMember)) => Refused::NotAMember,

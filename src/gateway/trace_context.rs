@@ -7,7 +7,7 @@ use super::topics::Partition;
 
 /// An event of a sampled trace.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Traced {
+pub struct Traced {
     trace_id: String,
     /// The span that the event was published in.
     parent_id: String,
@@ -16,14 +16,14 @@ pub(super) struct Traced {
 
 impl Traced {
     /// None when the event carries no context, or the trace is not sampled.
-    pub(super) fn of(event: &NewEvent) -> Option<Self> {
+    pub fn of(event: &NewEvent) -> Option<Self> {
         let parent = event.meta.iter().find(|(key, _)| key == TRACEPARENT)?;
         let (trace_id, parent_id) = sampled(&parent.1)?;
         let message_id = event.name.message_id.clone();
         Some(Self { trace_id: trace_id.to_owned(), parent_id: parent_id.to_owned(), message_id })
     }
 
-    pub(super) fn published(&self, partition: &Partition, published: &Published) {
+    pub fn published(&self, partition: &Partition, published: &Published) {
         let Self { trace_id, parent_id, message_id } = self;
         let (topic, partition) = (&*partition.topic.name, partition.id);
         match published {
@@ -39,7 +39,7 @@ impl Traced {
         }
     }
 
-    pub(super) fn delivered(&self, partition: &Partition, group: &str, delivery: &Delivery) {
+    pub fn delivered(&self, partition: &Partition, group: &str, delivery: &Delivery) {
         let Self { trace_id, parent_id, message_id } = self;
         let (topic, partition, attempt) = (&*partition.topic.name, partition.id, delivery.attempt);
         tracing::info!(trace_id, parent_id, message_id, topic, partition, group, attempt, "delivered");
@@ -47,7 +47,7 @@ impl Traced {
 }
 
 /// The headers that hand the context of an event on, whether its trace is sampled or not.
-pub(super) fn headers(event: &NewEvent) -> impl Iterator<Item = (&'static str, &str)> {
+pub fn headers(event: &NewEvent) -> impl Iterator<Item = (&'static str, &str)> {
     let handed_on = |name| event.meta.iter().find(move |(key, _)| key == name);
     [TRACEPARENT, TRACESTATE].into_iter().filter_map(move |name| Some((name, handed_on(name)?.1.as_str())))
 }

@@ -1,6 +1,6 @@
 //! Where a node may post side effects: clients name targets, and operators say which are theirs to name.
 
-use axum::http::Uri;
+use http::Uri;
 use percent_encoding::percent_decode;
 
 /// Which URLs may be posted to: those of a few receivers.
@@ -28,7 +28,7 @@ impl Allowed {
     }
 
     /// Whether anybody could be allowed to post to `target`.
-    pub(crate) fn is_target(target: &str) -> bool {
+    pub fn is_target(target: &str) -> bool {
         Receiver::parse(target).is_some_and(|receiver| receiver.port.is_some())
     }
 

@@ -3,15 +3,10 @@
 
 use chronon_core::types::{MembershipChange, NodeId};
 
-use super::status::{GroupReport, MemberReport};
+use chronon_wire::status::{GroupReport, MemberReport};
 
 /// A node is to hold the group's log, and to vote if `votes`.
-pub(crate) fn to_join(
-    group: &GroupReport,
-    node: NodeId,
-    address: &str,
-    votes: bool,
-) -> Vec<MembershipChange> {
+pub fn to_join(group: &GroupReport, node: NodeId, address: &str, votes: bool) -> Vec<MembershipChange> {
     let known = member(group, node);
     let learns = known.is_none().then(|| MembershipChange::AddLearner { node, address: address.to_owned() });
     let is_to_vote = votes && known.is_none_or(|known| !known.votes);
@@ -20,17 +15,12 @@ pub(crate) fn to_join(
 }
 
 /// A node is to leave.
-pub(crate) fn to_leave(group: &GroupReport, node: NodeId) -> Vec<MembershipChange> {
+pub fn to_leave(group: &GroupReport, node: NodeId) -> Vec<MembershipChange> {
     member(group, node).map(|_| MembershipChange::Remove { node }).into_iter().collect()
 }
 
 /// A new node is to vote where another one does; of a group in which that one has no vote, nobody is to.
-pub(crate) fn to_replace(
-    group: &GroupReport,
-    node: NodeId,
-    by: NodeId,
-    address: &str,
-) -> Vec<MembershipChange> {
+pub fn to_replace(group: &GroupReport, node: NodeId, by: NodeId, address: &str) -> Vec<MembershipChange> {
     if member(group, node).is_none_or(|known| !known.votes) {
         return Vec::new();
     }
@@ -40,7 +30,7 @@ pub(crate) fn to_replace(
 }
 
 /// Whether a change has been made.
-pub(crate) fn is_done(group: &GroupReport, change: &MembershipChange) -> bool {
+pub fn is_done(group: &GroupReport, change: &MembershipChange) -> bool {
     let votes = |node| votes(group, node);
     match change {
         MembershipChange::AddLearner { node, .. } => member(group, *node).is_some(),
@@ -53,7 +43,7 @@ pub(crate) fn is_done(group: &GroupReport, change: &MembershipChange) -> bool {
 }
 
 /// Whether a node votes in a group.
-pub(crate) fn votes(group: &GroupReport, node: NodeId) -> bool {
+pub fn votes(group: &GroupReport, node: NodeId) -> bool {
     member(group, node).is_some_and(|member| member.votes)
 }
 

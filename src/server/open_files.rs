@@ -4,7 +4,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Connections that there is room for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Room {
+pub struct ConnectionLimits {
     /// Of clients that speak the protocol of the nodes, gateways among them.
     pub requests: usize,
     /// Over gRPC.
@@ -15,7 +15,7 @@ pub struct Room {
     pub posts: usize,
 }
 
-impl Room {
+impl ConnectionLimits {
     /// Raises the limit of this process as far as it may, and divides it.
     pub fn claim() -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -47,18 +47,22 @@ const LEAST: u64 = 8;
 /// Fewer connections than this are worth a word.
 const GRPC_FEW: usize = 1000;
 
+/// The former name of [`ConnectionLimits`].
+#[deprecated(note = "renamed to `ConnectionLimits`")]
+pub type Room = ConnectionLimits;
+
 #[cfg(test)]
 mod tests {
-    use super::{OWN, Room};
+    use super::{ConnectionLimits, OWN};
 
     #[test]
     fn connections_leave_the_disk_its_files() {
         for limit in [1024, 4096, 1 << 20, u64::MAX] {
-            let Room { requests, grpc, http, posts } = Room::within(limit);
+            let ConnectionLimits { requests, grpc, http, posts } = ConnectionLimits::within(limit);
             let all = (requests + grpc + http + posts) as u64;
             assert!(all + OWN <= limit, "{all} connections of {limit} files");
         }
-        let most = Room { requests: 1024, grpc: 65_536, http: 1024, posts: 4096 };
-        assert_eq!(Room::within(1 << 20), most);
+        let most = ConnectionLimits { requests: 1024, grpc: 65_536, http: 1024, posts: 4096 };
+        assert_eq!(ConnectionLimits::within(1 << 20), most);
     }
 }

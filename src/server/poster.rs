@@ -18,13 +18,13 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use axum::body::HttpBody;
-use axum::http::header::{self, HeaderMap, HeaderValue};
-use axum::http::{Request, StatusCode};
 use bytes::{Bytes, BytesMut};
 use chronon_core::kernel::SIDE_EFFECT_ANSWER_BYTES_MAX;
 use chronon_core::types::ClusterId;
+use http::header::{self, HeaderMap, HeaderValue};
+use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
+use hyper::body::Body as HttpBody;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -34,7 +34,8 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
 use super::allowed::Allowed;
-use crate::gateway::tls;
+use chronon_wire::causes::in_words;
+use chronon_wire::tls;
 
 /// Whom a node may post to, and whom it believes to be them.
 #[derive(Clone, Debug)]
@@ -63,7 +64,7 @@ pub struct Poster {
 
 /// A request.
 #[derive(Debug)]
-pub(crate) struct Post<'a> {
+pub struct Post<'a> {
     pub target: &'a str,
     pub key: &'a str,
     pub token: &'a str,
@@ -77,7 +78,7 @@ pub(crate) struct Post<'a> {
 
 /// What became of a request.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum Posted {
+pub enum Posted {
     /// It was taken; the answer's body, if somebody wants it.
     Done(Vec<u8>),
     /// It may be taken later, and not before it has rested.
@@ -110,12 +111,12 @@ impl Poster {
     }
 
     /// Whether it may post there.
-    pub(crate) fn allows(&self, target: &str) -> bool {
+    pub fn allows(&self, target: &str) -> bool {
         self.allowed.allows(target)
     }
 
     /// Waits until there is an answer, or none in time.
-    pub(crate) async fn post(&self, post: Post<'_>) -> Posted {
+    pub async fn post(&self, post: Post<'_>) -> Posted {
         if !self.allows(post.target) {
             let why =
                 format!("{} is none of the targets that this node may post to (key `webhooks`)", post.target);
@@ -147,7 +148,7 @@ impl Poster {
         }
     }
 
-    fn request(&self, post: Post<'_>) -> Result<Request<Full<Bytes>>, axum::http::Error> {
+    fn request(&self, post: Post<'_>) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::post(post.target)
             .header(header::USER_AGENT, AGENT)
             .header("Chronon-Cluster", &self.cluster)
@@ -174,12 +175,6 @@ async fn beginning(
     }
     answer.truncate(SIDE_EFFECT_ANSWER_BYTES_MAX);
     Ok(answer.into())
-}
-
-/// An error with its causes, of which the first says the least.
-pub(crate) fn in_words(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |words, cause| format!("{words}: {cause}"))
 }
 
 /// Like [`in_words`], with the remedy for a TLS error among the causes.
@@ -216,7 +211,7 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Duration {
 }
 
 /// What a body is of which nothing is known.
-pub(crate) const BYTES: &str = "application/octet-stream";
+pub const BYTES: &str = "application/octet-stream";
 /// A target that is not allowed now may be, once an operator has looked at the node.
 const REST_OF_THE_FORBIDDEN: Duration = Duration::from_secs(30);
 const AGENT: &str = concat!("chronon/", env!("CARGO_PKG_VERSION"));
@@ -232,7 +227,7 @@ const REST_MAX: Duration = Duration::from_secs(24 * 3600);
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use axum::http::header::{self, HeaderMap, HeaderValue};
+    use http::header::{self, HeaderMap, HeaderValue};
 
     use super::retry_after;
 

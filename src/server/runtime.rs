@@ -25,21 +25,22 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::address_book::AddressBook;
-use super::backend::Backend;
-use super::clients::{Clients, Question};
-use super::connection::SCRATCH_BYTES;
 use super::disk::DataDirectory;
 use super::guard::{self, GUARD};
 use super::metrics::{Counted, DriverMetrics};
-use super::peers::{Own, Peers};
 use super::poster::Receivers;
-use super::protocol::{Greeting, LookUp, Worked};
-use super::status::{StatusCell, StatusReport};
 use super::stop::Stop;
 use super::wake::Wake;
 use super::webhooks::Webhooks;
-use super::whereabouts::Place;
+use crate::disk::backend::Backend;
+use crate::net::address_book::AddressBook;
+use crate::net::clients::{Clients, Question};
+use crate::net::connection::SCRATCH_BYTES;
+use crate::net::peer_resolver::Place;
+use crate::net::peers::{Own, Peers};
+use crate::status_cell::StatusCell;
+use chronon_wire::protocol::{Greeting, LookUp, Worked};
+use chronon_wire::status::StatusReport;
 
 /// What a node is run with.
 #[derive(Debug)]

@@ -114,9 +114,9 @@ mod tests {
     use chronon_core::types::{Blob, ClusterId, GroupId, Hash, Nanos, Op};
 
     use super::Webhooks;
-    use crate::server::allowed::Allowed;
-    use crate::server::poster::Receivers;
-    use crate::server::wake::Wake;
+    use crate::allowed::Allowed;
+    use crate::poster::Receivers;
+    use crate::wake::Wake;
 
     fn attempt(target: &str) -> Attempt {
         let body = Blob::from(b"hello".to_vec());

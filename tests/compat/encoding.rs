@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 
-use chronon_core::bank::BankCommand;
 use chronon_core::codec::wire::{Decode, DecodeDerive, Encode, EncodeDerive};
 use chronon_core::codec::{BODY_BYTES_MAX, CodecError, decode, decode_in_place, encode};
-use chronon_core::register::RegisterCommand;
+use chronon_core::demos::bank::BankCommand;
+use chronon_core::demos::register::RegisterCommand;
 use chronon_core::types::{Blob, GroupId, Nanos, NodeId, Op};
 
 pub const TESTS: [(&str, fn()); 5] = [

@@ -8,7 +8,7 @@ use chronon::server::backend::Backend;
 use chronon::server::disk::DataDirectory;
 use chronon::server::wake::Wake;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, VirtualDisk};
-use chronon_sim::disk::{DiskModel, SimDisk};
+use chronon_sim::env::disk::{DiskModel, SimDisk};
 use chronon_sim::random::Randomness;
 use chronon_sim::time::WorldTime;
 

@@ -8,7 +8,7 @@ use chronon::cli::local_cluster::LocalCluster;
 use chronon::client::{self, Client, ClientConfig, ClientError};
 use chronon::server::backend::Backend;
 use chronon::server::status::StatusReport;
-use chronon_core::register::{RegisterAnswer, RegisterCommand};
+use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId};
 
 use crate::folder::{CHRONON, log_of};

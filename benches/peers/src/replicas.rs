@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use chronon_core::consensus::vsr::{Beat, VsrNode};
-use chronon_core::consensus::{ClockSample, ClusterClock, Limits, Timeouts, Turn, VsrMessage};
+use chronon_core::consensus::{ClockSample, ClusterClock, Limits, Timeouts, StepContext, VsrMessage};
 use chronon_core::engine::{LogWriter, RecoveredLog};
 use chronon_core::kernel::{Batch, COMMAND_OVERHEAD_BYTES, Command, Executed, Executor, Outcome};
 use chronon_core::types::{EntryKind, Membership, Monotonic, Nanos, NoMarks, NodeId, Now, Ordinal, Prng};
@@ -214,8 +214,8 @@ impl Replica {
 }
 
 impl Lent {
-    fn turn(&mut self, now: Now) -> Turn<'_> {
+    fn turn(&mut self, now: Now) -> StepContext<'_> {
         let Self { journal, prng, heard, clock, limits, timeouts, out, marks } = self;
-        Turn { now, journal, prng, heard, clock, limits, timeouts, out, marks }
+        StepContext { now, journal, prng, heard, clock, limits, timeouts, out, marks }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::events::{
-    Deliveries, DeliveryState, Disposition, GrantPlace, GroupOptions, GroupView, MemberId, Mode, Settled,
+    Deliveries, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode, Settled,
     Settlement,
 };
 use chronon_core::types::{Nanos, Op};
@@ -21,7 +21,7 @@ pub(super) struct Consumers {
     attempts_max: Option<u32>,
     members: BTreeMap<MemberId, Member>,
     /// The latest grant of each event that somebody was told of, and which attempt that was.
-    granted: BTreeMap<u64, (GrantPlace, MemberId, u32)>,
+    granted: BTreeMap<u64, (GrantId, MemberId, u32)>,
     /// Attempts that a member has said to be over.
     ended: BTreeSet<(u64, u32)>,
     /// Attempts that had not begun when they were given back: the same attempt comes again.
@@ -174,7 +174,7 @@ impl Consumers {
     }
 
     /// A member goes. What was granted to it later than `begun` had not begun.
-    pub(super) fn detached(&mut self, member: MemberId, begun: GrantPlace, compared: &mut Compared) {
+    pub(super) fn detached(&mut self, member: MemberId, begun: GrantId, compared: &mut Compared) {
         self.members.remove(&member);
         let of_it = self.granted.iter().filter(|(_, (grant, of, _))| *of == member && *grant > begun);
         self.unbegun.extend(of_it.map(|(seq, (.., attempt))| (*seq, *attempt)));
@@ -209,7 +209,7 @@ impl Consumers {
     pub(super) fn told(
         &mut self,
         member: MemberId,
-        (grant, attempt): (GrantPlace, u32),
+        (grant, attempt): (GrantId, u32),
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         compared.terminal_stays += 1;
@@ -300,7 +300,7 @@ impl Consumers {
     }
 
     /// The group tells whoever forwards its events how far it is.
-    pub(super) fn says(&mut self, in_hand: GrantPlace) {
+    pub(super) fn says(&mut self, in_hand: GrantId) {
         self.said.hear(in_hand);
     }
 
@@ -320,7 +320,7 @@ impl Consumers {
             );
             return Err(Broken::new("GenerationHolds", what));
         }
-        if self.said.cover(GrantPlace { op: granted, seq }) {
+        if self.said.cover(GrantId { op: granted, seq }) {
             let what = format!(
                 "event {seq}, granted at op {granted}, is settled, and was said to be over: {:?}",
                 self.said

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronon_core::events::{GrantPlace, Published, Source};
+use chronon_core::events::{GrantId, Published, Source};
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -29,8 +29,8 @@ impl Sources {
     pub(super) fn came(
         &mut self,
         source: &Source,
-        settled: GrantPlace,
-        grant: GrantPlace,
+        settled: GrantId,
+        grant: GrantId,
         result: Option<&Published>,
         compared: &mut Compared,
     ) -> Result<(), Broken> {

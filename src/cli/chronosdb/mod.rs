@@ -22,8 +22,8 @@ use tracing::level_filters::LevelFilter;
 
 use super::serve::{self, Launch, ServeArgs};
 use super::{Answer, Format, Groups};
-use crate::server::config::{Given, Settings, Source};
-use crate::server::founding::{is_for_chronosdb, lone_chronosdb_node};
+use chronon_server::bootstrap::{is_for_chronosdb, lone_chronosdb_node};
+use chronon_server::config::{Given, Settings, Source};
 use plan::Plan;
 use syntax::Parsed;
 

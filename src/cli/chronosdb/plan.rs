@@ -9,7 +9,7 @@ use chronon_core::types::Nanos;
 
 use super::flags::{self, Treatment};
 use super::syntax::{Values, integer};
-use crate::server::config::{Given, Settings, Source};
+use chronon_server::config::{Given, Settings, Source};
 
 /// The start of a node, as far as ChronosDB's flags decide it.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use super::flags::{self, Flag, Kind};
-use crate::server::config::{Source, parse_switch};
+use chronon_server::config::{Source, parse_switch};
 
 #[derive(Debug)]
 pub(super) enum Parsed {

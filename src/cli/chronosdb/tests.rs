@@ -6,7 +6,7 @@ use super::flags::{self, Kind, Treatment};
 use super::plan::{PARTITIONS_MAX, Plan, plan};
 use super::syntax::{Parsed, flag_of, integer, parse};
 use super::{found, listen_address};
-use crate::cli::serve::BUILTIN;
+use crate::serve::BUILTIN;
 
 fn planned(line: &str, variables: &[(&str, &str)]) -> Result<Plan, String> {
     let variables = variables.iter().map(|(name, value)| (OsString::from(name), OsString::from(value)));

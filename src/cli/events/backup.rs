@@ -21,15 +21,15 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::progress::Progress;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
-use crate::cli::Answer;
-use crate::gateway::proto::ext::backup_record::What;
-use crate::gateway::proto::ext::cluster_service_client::ClusterServiceClient;
-use crate::gateway::proto::ext::{
+use crate::Answer;
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
+use chronon_wire::proto::ext::{
     BackedUpEvent, BackupEnd, BackupRecord, BackupRequest, PauseTopicRequest, RestoreResponse,
 };
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct BackupArgs {
+pub(crate) struct BackupArgs {
     /// Where to write it. It is there once it is whole, readable by its owner: it has the endpoints' secrets.
     file: PathBuf,
     /// Only this topic; may be given several times.
@@ -40,7 +40,7 @@ pub(in crate::cli) struct BackupArgs {
 }
 
 #[derive(Args, Debug)]
-pub(in crate::cli) struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// What `chronon cluster backup` wrote.
     file: PathBuf,
     /// Deliver and post nothing before `chronon topic resume`: the cluster that was backed up may still do so.
@@ -50,7 +50,7 @@ pub(in crate::cli) struct RestoreArgs {
     server: ServerArgs,
 }
 
-pub(in crate::cli) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
+pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     let partial = args.file.with_added_extension("partial");
     let (records, events) = write(&partial, args).inspect_err(|_| {
         // What is left of it is nobody's.
@@ -87,7 +87,7 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
     })
 }
 
-pub(in crate::cli) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
+pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     let cannot = || format!("cannot restore {}", args.file.display());
     let mut latest = Latest::default();
     let note = |record: BackupRecord| {
@@ -177,12 +177,6 @@ fn place(told: &BackedUpEvent) -> (i32, i64) {
     told.event.as_ref().map_or((0, 0), |event| (event.partition_id, event.offset))
 }
 
-impl From<What> for BackupRecord {
-    fn from(what: What) -> Self {
-        Self { what: Some(what) }
-    }
-}
-
 /// A file that is being written.
 struct Written {
     file: BufWriter<File>,
@@ -253,7 +247,7 @@ const RECORDS_AHEAD: usize = 64;
 #[cfg(test)]
 mod tests {
     use super::{BackedUpEvent, BackupRecord, Latest, What};
-    use crate::gateway::proto::cronos_db::Event;
+    use chronon_wire::proto::cronos_db::Event;
 
     #[test]
     fn of_an_event_that_is_told_twice_the_last_word_counts() {

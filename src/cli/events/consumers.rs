@@ -10,17 +10,18 @@ use serde_json::{Value, json};
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect};
-use crate::cli::Answer;
-use crate::cli::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
-use crate::client::events::Events;
-use crate::gateway::proto::cronos_db::{self as pb, GroupMode};
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::group_service_client::GroupServiceClient;
-use crate::gateway::proto::ext::seek_group_request::To;
+use crate::Answer;
+use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
+use chronon_client::events::Events;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::GroupMode;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
+use chronon_wire::proto::ext::seek_group_request::To;
 
 /// See to consumer groups.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ConsumersArgs {
+pub(crate) struct ConsumersArgs {
     #[command(subcommand)]
     verb: ConsumersVerb,
     #[command(flatten)]
@@ -120,7 +121,7 @@ enum Target {
     Time(Time),
 }
 
-pub(in crate::cli) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> {
+pub(crate) fn consumers(args: &ConsumersArgs) -> anyhow::Result<Answer> {
     let named = match &args.verb {
         ConsumersVerb::List { .. } | ConsumersVerb::Create { .. } => None,
         ConsumersVerb::Describe(of)

@@ -8,16 +8,16 @@ use super::hint::with_endpoint_hint;
 use super::letters::{check_found, letter_name};
 use super::redrive::{RedriveArgs, redrive};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
-use crate::cli::Answer;
-use crate::cli::output::rows;
-use crate::client::events::Events;
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+use crate::Answer;
+use crate::output::rows;
+use chronon_client::events::Events;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
 
 /// See to deliveries that were given up.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct DlqArgs {
+pub(crate) struct DlqArgs {
     #[command(subcommand)]
     verb: DlqVerb,
     #[command(flatten)]
@@ -52,7 +52,7 @@ enum DlqVerb {
     },
 }
 
-pub(in crate::cli) fn dlq(args: &DlqArgs) -> anyhow::Result<Answer> {
+pub(crate) fn dlq(args: &DlqArgs) -> anyhow::Result<Answer> {
     let (DlqVerb::List { topic, group, .. }
     | DlqVerb::Show { topic, group, .. }
     | DlqVerb::Redrive(RedriveArgs { topic, group, .. })

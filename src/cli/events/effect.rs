@@ -9,16 +9,16 @@ use serde_json::json;
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::letters::{check_found, letter_name};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
-use crate::cli::Answer;
-use crate::cli::output::{hanging, rows};
-use crate::cli::times::{fixed_span, span_ms, span_ms_or_unset};
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::effect_service_client::EffectServiceClient;
+use crate::Answer;
+use crate::output::{hanging, rows};
+use crate::times::{fixed_span, span_ms, span_ms_or_unset};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 
 /// What a worker claims.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ClaimArgs {
+pub(crate) struct ClaimArgs {
     topic: String,
     /// The consumer group, which is made if there is none; `endpoint:NAME` is that of an endpoint.
     consumer_group: String,
@@ -41,14 +41,14 @@ pub(in crate::cli) struct ClaimArgs {
 
 /// A delivery that was claimed.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct DeliveryArgs {
+pub(crate) struct DeliveryArgs {
     /// As `chronon effect claim` tells it.
     delivery: String,
 }
 
 /// A delivery that failed.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct FailArgs {
+pub(crate) struct FailArgs {
     /// As `chronon effect claim` tells it.
     delivery: String,
     /// Why, for whoever looks.
@@ -64,7 +64,7 @@ pub(in crate::cli) struct FailArgs {
 
 /// Dead letters.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct RetryArgs {
+pub(crate) struct RetryArgs {
     topic: String,
     consumer_group: String,
     /// As PARTITION:SEQUENCE; all that are dead when none is named.
@@ -73,7 +73,7 @@ pub(in crate::cli) struct RetryArgs {
 
 /// Dead letters.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct AbandonArgs {
+pub(crate) struct AbandonArgs {
     topic: String,
     consumer_group: String,
     /// As PARTITION:SEQUENCE.
@@ -81,7 +81,7 @@ pub(in crate::cli) struct AbandonArgs {
     letters: Vec<String>,
 }
 
-pub(in crate::cli) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let within = args.within.unwrap_or_default();
     let request = ext::ClaimRequest {
         topic: args.topic.clone(),
@@ -123,7 +123,7 @@ pub(in crate::cli) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Re
     Ok(Answer { text: lines.join("\n"), json: claimed.iter().map(row).collect() })
 }
 
-pub(in crate::cli) fn renew(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn renew(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let request = ext::RenewRequest { delivery_id: args.delivery.clone() };
     let renewed = block_on(async {
         let ask = |channel, request| async move { EffectServiceClient::new(channel).renew(request).await };
@@ -132,7 +132,7 @@ pub(in crate::cli) fn renew(args: &DeliveryArgs, server: &ServerArgs) -> anyhow:
     settled(&args.delivery, "is renewed", renewed)
 }
 
-pub(in crate::cli) fn complete(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn complete(args: &DeliveryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let request = ext::CompleteRequest { delivery_id: args.delivery.clone() };
     let completed = block_on(async {
         let ask = |channel, request| async move { EffectServiceClient::new(channel).complete(request).await };
@@ -141,7 +141,7 @@ pub(in crate::cli) fn complete(args: &DeliveryArgs, server: &ServerArgs) -> anyh
     settled(&args.delivery, "is done", completed)
 }
 
-pub(in crate::cli) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let FailArgs { delivery, error, give_up, retry_in } = args;
     let request = ext::FailRequest {
         delivery_id: delivery.clone(),
@@ -167,10 +167,7 @@ pub(in crate::cli) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Resu
 }
 
 /// What a consumer group has not ended: open, resting, dead.
-pub(in crate::cli) fn unended(
-    (topic, consumer_group): (&str, &str),
-    server: &ServerArgs,
-) -> anyhow::Result<Answer> {
+pub(crate) fn unended((topic, consumer_group): (&str, &str), server: &ServerArgs) -> anyhow::Result<Answer> {
     let list = |channel, request| async move {
         EffectServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await
     };
@@ -205,7 +202,7 @@ pub(in crate::cli) fn unended(
     Ok(Answer { text, json: listed.iter().map(row).collect() })
 }
 
-pub(in crate::cli) fn retry(args: &RetryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn retry(args: &RetryArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let RetryArgs { topic, consumer_group, letters } = args;
     let request = revive(topic, consumer_group, letters)?;
     let revived = block_on(async {
@@ -218,7 +215,7 @@ pub(in crate::cli) fn retry(args: &RetryArgs, server: &ServerArgs) -> anyhow::Re
     Ok(Answer { text, json: json!({ "retried": revived.count }) })
 }
 
-pub(in crate::cli) fn abandon(args: &AbandonArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn abandon(args: &AbandonArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     let AbandonArgs { topic, consumer_group, letters } = args;
     let request = revive(topic, consumer_group, letters)?;
     let revived = block_on(async {

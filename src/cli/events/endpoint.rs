@@ -11,17 +11,17 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::{ServerArgs, block_on, connect};
-use crate::cli::Answer;
-use crate::cli::output::{cells, warn};
-use crate::cli::times::{fixed_span, span_ms_or_unset};
-use crate::client::events::EventsError;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::effect_service_client::EffectServiceClient;
-use crate::gateway::proto::ext::endpoint_breaker::State;
+use crate::Answer;
+use crate::output::{cells, warn};
+use crate::times::{fixed_span, span_ms_or_unset};
+use chronon_client::events::EventsError;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::ext::endpoint_breaker::State;
 
 /// Have the events of a topic posted to a URL, or published to another topic.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct EndpointArgs {
+pub(crate) struct EndpointArgs {
     #[command(subcommand)]
     verb: EndpointVerb,
     #[command(flatten)]
@@ -78,7 +78,7 @@ enum EndpointVerb {
 
 impl EndpointArgs {
     /// Forgets a `--timeout` that clap copied from a parent command's default or variable.
-    pub(in crate::cli) fn forget_inherited_timeout(&mut self, matches: &ArgMatches) {
+    pub(crate) fn forget_inherited_timeout(&mut self, matches: &ArgMatches) {
         let set = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1)).last();
         if let EndpointVerb::Set { timeout, .. } = &mut self.verb
             && set.and_then(|set| set.value_source("timeout")) != Some(ValueSource::CommandLine)
@@ -88,7 +88,7 @@ impl EndpointArgs {
     }
 }
 
-pub(in crate::cli) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
+pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server);
         match &args.verb {

@@ -8,15 +8,15 @@ use tonic::Code;
 use super::fate::{self, delivery, key_flags};
 use super::hint::with_endpoint_hint;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
-use crate::cli::output::rows;
-use crate::cli::{Answer, Format, print};
-use crate::client::events::{EventId, Events};
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
+use crate::output::rows;
+use crate::{Answer, Format, print};
+use chronon_client::events::{EventId, Events};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 
 /// Ask for the fate of events.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct EventArgs {
+pub(crate) struct EventArgs {
     #[command(subcommand)]
     verb: EventVerb,
     #[command(flatten)]
@@ -85,7 +85,7 @@ enum State {
     Expired,
 }
 
-pub(in crate::cli) fn event(args: &EventArgs, output: Format) -> anyhow::Result<Answer> {
+pub(crate) fn event(args: &EventArgs, output: Format) -> anyhow::Result<Answer> {
     match &args.verb {
         EventVerb::Show(name) => show(name, &args.server),
         EventVerb::Watch(name) => watch(name, &args.server, output),

@@ -4,8 +4,8 @@ use chronon_text::escape_line;
 use serde_json::{Value, json};
 
 use super::time;
-use crate::cli::Answer;
-use crate::gateway::proto::ext;
+use crate::Answer;
+use chronon_wire::proto::ext;
 
 /// Shows every event of an id. The JSON is that of the first, with the rest under `others`.
 pub(super) fn of_id(description: &ext::IdDescription) -> Answer {

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use super::{ServerArgs, block_on, connect};
-use crate::cli::output::warn;
-use crate::client::events::Events;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::effect_service_client::EffectServiceClient;
-use crate::gateway::proto::ext::group_service_client::GroupServiceClient;
+use crate::output::warn;
+use chronon_client::events::Events;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
 
 /// Passes on the result of a command about a consumer group, given as topic and name. If the group
 /// is unknown and an endpoint has its name, the error says so.

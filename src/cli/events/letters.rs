@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 
-use crate::gateway::proto::ext;
+use chronon_wire::proto::ext;
 
 /// Whoever names letters is told when some are none.
 pub(super) fn check_found(letters: &[String], found: u32) -> anyhow::Result<()> {

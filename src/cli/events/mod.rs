@@ -31,9 +31,9 @@ use serde_json::Value;
 
 use super::output::{note, rows};
 use super::times::fixed_span;
-use crate::client::events::{Events, EventsError};
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::tls;
+use chronon_client::events::{Events, EventsError};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::tls;
 
 pub(super) use backup::{BackupArgs, RestoreArgs, backup, restore};
 pub(super) use consumers::{ConsumersArgs, consumers};

@@ -11,9 +11,9 @@ use serde_json::json;
 
 use super::pairs::{pair, warn_of_overridden_meta};
 use super::{ServerArgs, block_on, connect, recurring, time};
-use crate::cli::Answer;
-use crate::cli::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
-use crate::client::events::{Due, EventId, Events, NewEvent, draw_name};
+use crate::Answer;
+use crate::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
+use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
 
 /// Publish an event: now, after a while, or at a time.
 #[derive(Args, Debug)]
@@ -23,7 +23,7 @@ use crate::client::events::{Due, EventId, Events, NewEvent, draw_name};
         "The time zone of --at, --cron, and days or longer units in --in, as in Europe/Berlin [default: UTC]"
     ))
 )]
-pub(in crate::cli) struct PublishArgs {
+pub(crate) struct PublishArgs {
     /// The topic.
     topic: String,
     /// What it says; `-` reads it from standard input.
@@ -61,7 +61,7 @@ pub(in crate::cli) struct PublishArgs {
     server: ServerArgs,
 }
 
-pub(in crate::cli) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
+pub(crate) fn publish(args: &PublishArgs) -> anyhow::Result<Answer> {
     let payload = if args.payload == "-" { read_payload()? } else { args.payload.clone().into_bytes() };
     let message_id = args.id.clone().map_or_else(draw_name, Ok)?;
     let event = NewEvent::new(&args.topic, payload).named(&message_id).key(&args.key);

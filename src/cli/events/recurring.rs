@@ -4,10 +4,10 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use super::{connect, time};
-use crate::cli::Answer;
-use crate::client::events::{Events, NewEvent};
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
+use crate::Answer;
+use chronon_client::events::{Events, NewEvent};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
 /// What is done with one schedule.
 #[derive(Debug, Subcommand)]
@@ -25,7 +25,7 @@ pub(super) enum RecurringVerb {
         topic: String,
         name: String,
         #[command(flatten)]
-        window: crate::cli::times::WindowArgs,
+        window: crate::times::WindowArgs,
     },
     /// Delete a recurring schedule: what it has planned is taken back.
     Delete { topic: String, name: String },

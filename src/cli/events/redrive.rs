@@ -7,11 +7,11 @@ use serde_json::json;
 use super::letters::{check_found, letter_name};
 use super::pairs::{self, pair};
 use super::progress::Progress;
-use crate::cli::Answer;
-use crate::cli::times::ZoneArgs;
-use crate::client::events::Events;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
+use crate::Answer;
+use crate::times::ZoneArgs;
+use chronon_client::events::Events;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
 
 /// Which dead letters, and how fast.
 #[derive(Args, Debug)]

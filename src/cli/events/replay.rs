@@ -6,15 +6,15 @@ use serde_json::json;
 use tokio_stream::StreamExt as _;
 
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, put_payload, text, time};
-use crate::cli::output::hanging;
-use crate::cli::times::ZoneArgs;
-use crate::cli::{Answer, Format, print};
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use crate::output::hanging;
+use crate::times::ZoneArgs;
+use crate::{Answer, Format, print};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// Show events again as they were published, in the order in which they became ready; no consumer group is touched.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ReplayArgs {
+pub(crate) struct ReplayArgs {
     /// The topic.
     topic: String,
     /// Begin with what became ready at this time, or at this place of the ready sequence.
@@ -44,7 +44,7 @@ enum From {
     Offset(u32),
 }
 
-pub(in crate::cli) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer> {
+pub(crate) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer> {
     let (from, start_offset) = match &args.from {
         From::Time(at) => (Some(at), 0),
         From::Offset(offset) => (None, i64::from(*offset)),
@@ -101,7 +101,7 @@ fn shown(replayed: &pb::ReplayEvent) -> Answer {
 
 fn from(text: &str) -> Result<From, String> {
     if let Ok(offset) = text.trim().parse() {
-        return crate::cli::times::refuse_unix_time(text).map(|()| From::Offset(offset));
+        return crate::times::refuse_unix_time(text).map(|()| From::Offset(offset));
     }
     let time = text.parse::<Time>();
     time.map(From::Time).map_err(|error| format!("neither an offset nor a time: {error}"))

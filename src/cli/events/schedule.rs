@@ -9,17 +9,17 @@ use serde_json::json;
 use super::event::NameArgs;
 use super::recurring::{self, RecurringVerb};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
-use crate::cli::Answer;
-use crate::cli::output::rows;
-use crate::cli::times::ZoneArgs;
-use crate::client::events::{Changed, Events};
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
+use crate::Answer;
+use crate::output::rows;
+use crate::times::ZoneArgs;
+use chronon_client::events::{Changed, Events};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
 /// See to events that are not due yet, and to recurring schedules.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ScheduleArgs {
+pub(crate) struct ScheduleArgs {
     #[command(subcommand)]
     verb: ScheduleVerb,
     #[command(flatten)]
@@ -58,7 +58,7 @@ enum ScheduleVerb {
     Recurring(RecurringVerb),
 }
 
-pub(in crate::cli) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
+pub(crate) fn schedule(args: &ScheduleArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(&args.server).await?;
         match &args.verb {

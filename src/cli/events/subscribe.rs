@@ -9,14 +9,14 @@ use serde_json::json;
 
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect, put_payload, text, time};
-use crate::cli::output::{hanging, note};
-use crate::cli::{Answer, Format, print};
-use crate::client::events::Subscribe;
-use crate::gateway::proto::cronos_db as pb;
+use crate::output::{hanging, note};
+use crate::{Answer, Format, print};
+use chronon_client::events::Subscribe;
+use chronon_wire::proto::cronos_db as pb;
 
 /// Consume a topic as a member of a consumer group.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct SubscribeArgs {
+pub(crate) struct SubscribeArgs {
     /// The topic.
     topic: String,
     /// The consumer group; it is made when there is none.
@@ -55,7 +55,7 @@ enum Acks {
     Manual,
 }
 
-pub(in crate::cli) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<Answer> {
+pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<Answer> {
     block_on(async {
         let wanted = Subscribe::new(&args.topic, &args.group).credits(args.credits);
         let wanted = if args.ordered { wanted.ordered(true) } else { wanted };

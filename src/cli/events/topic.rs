@@ -10,18 +10,18 @@ use serde_json::json;
 use super::consumers::{Of, describe};
 use super::hint::with_endpoint_hint;
 use super::{ServerArgs, block_on, connect};
-use crate::cli::Answer;
-use crate::cli::output::rows;
-use crate::cli::output::warn;
-use crate::cli::times::{fixed_span, span_ms, span_ms_or_unset};
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::topic_service_client::TopicServiceClient;
+use crate::Answer;
+use crate::output::rows;
+use crate::output::warn;
+use crate::times::{fixed_span, span_ms, span_ms_or_unset};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
 /// Make topics, change them, and look at them.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct TopicArgs {
+pub(crate) struct TopicArgs {
     #[command(subcommand)]
     verb: TopicVerb,
     #[command(flatten)]
@@ -133,7 +133,7 @@ fn warn_of_unapplied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) {
     }
 }
 
-pub(in crate::cli) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
+pub(crate) fn topic(args: &TopicArgs) -> anyhow::Result<Answer> {
     let named = if let TopicVerb::Lag(of) = &args.verb { Some(of.names()) } else { None };
     with_endpoint_hint(&args.server, named, run(args))
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-use crate::cli::ending::Ending;
+use crate::serve::shutdown::Ending;
 
 /// A new directory, which is removed when this is dropped.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 
 use super::error::{EventsError, is_passing};
 use super::gateway::Gateway;
-use crate::gateway::tls::HTTP_2;
+use chronon_wire::tls::HTTP_2;
 
 /// The gateways. A clone is the same.
 #[derive(Clone, Debug)]

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use super::error::EventsError;
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::ext;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::ext;
 
 /// An event to be published: due at once, unless something else is said.
 #[derive(Clone, Debug)]
@@ -130,7 +130,7 @@ impl NewEvent {
     }
 
     /// With a name in any case, so that it can be published again when no answer comes.
-    pub(crate) fn into_message(mut self) -> Result<pb::Event, EventsError> {
+    pub fn into_message(mut self) -> Result<pb::Event, EventsError> {
         if self.0.message_id.is_empty() {
             self.0.message_id = draw_name()?;
         }

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::http::Uri;
+use http::Uri;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -30,7 +30,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt as _, service_fn};
 
 use super::error::EventsError;
-use crate::server::poster::in_words;
+use chronon_wire::causes::in_words;
 
 /// One gateway.
 #[derive(Debug)]
@@ -147,7 +147,7 @@ fn lasting(error: &(dyn Error + 'static)) -> Option<String> {
     let error = tls_error(error)?;
     let meaning = match error {
         rustls::Error::InvalidCertificate(_) => {
-            crate::gateway::tls::remedy(error).unwrap_or("the certificate of the server is not trusted")
+            chronon_wire::tls::remedy(error).unwrap_or("the certificate of the server is not trusted")
         }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the server may speak without TLS, and want http://"

@@ -3,8 +3,8 @@
 use tonic::{Code, Response};
 
 use super::{EventId, Events, EventsError, NewEvent, Published};
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::event_id_service_client::EventIdServiceClient;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::event_id_service_client::EventIdServiceClient;
 
 /// The result of [`Events::replace`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -33,11 +33,11 @@ use rustls::ClientConfig;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::cronos_db::event_service_client::EventServiceClient;
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::lifecycle_service_client::LifecycleServiceClient;
-use crate::gateway::proto::ext::schedule_service_client::ScheduleServiceClient;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
+use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 use connection::Gateways;
 pub use error::EventsError;
 pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
@@ -185,7 +185,7 @@ impl Events {
         self.0.connect().await.map(|connected| connected.channel)
     }
 
-    /// Makes any call of the services in [`crate::gateway::proto`], one that may be made twice: again at the next gateway when it fails.
+    /// Makes any call of the services in [`chronon_wire::proto`], one that may be made twice: again at the next gateway when it fails.
     ///
     /// # Errors
     /// [`EventsError`].

@@ -9,9 +9,9 @@ use super::connection::Gateways;
 use super::error::EventsError;
 use super::event::{NewEvent, Published};
 use super::exchange::{Asking, Coming, Exchange};
-use crate::gateway::limits::{MAP_ENTRIES_MAX, REQUEST_BYTES_MAX};
-use crate::gateway::proto::ext;
-use crate::gateway::proto::ext::event_stream_client::EventStreamClient;
+use chronon_wire::limits::{MAP_ENTRIES_MAX, REQUEST_BYTES_MAX};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
 
 /// A stream of events. A clone is the same.
 #[derive(Clone, Debug)]

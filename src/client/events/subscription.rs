@@ -17,8 +17,8 @@ use super::connection::{Gateways, PAUSE};
 use super::error::{EventsError, is_passing};
 use super::event::{draw_name, millis};
 use super::exchange::{Asking, Exchange};
-use crate::gateway::proto::cronos_db as pb;
-use crate::gateway::proto::cronos_db::event_service_client::EventServiceClient;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// What a member of a consumer group wants. The group is made when there is none.
 #[derive(Clone, Debug)]

@@ -5,14 +5,14 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::bank::{Bank, BankError, BankState};
 use crate::catalog::{Catalog, CatalogError, CatalogQuery, CatalogState, Topic};
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::demos::bank::{Bank, BankError, BankState};
+use crate::demos::post::{Letter, Post, PostError, PostState};
+use crate::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsQuery, EventsState, EventsView, FateQuery, FateView};
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema, SideEffectId};
-use crate::post::{Letter, Post, PostError, PostState};
-use crate::register::{RegisterError, RegisterState, Registers};
 use crate::types::{Blob, GroupInit, Op, Timestamp};
 
 /// The kinds a group can be of.
@@ -229,15 +229,19 @@ impl ChrApplication for Builtin {
         }
     }
 
-    fn relieves(&self, state: &BuiltinState, command: &[u8]) -> bool {
+    fn allowed_when_disk_full(&self, state: &BuiltinState, command: &[u8]) -> bool {
         match state {
-            BuiltinState::Catalog(state) => Catalog.relieves(state, command),
-            BuiltinState::Events(state) => Events.relieves(state, command),
+            BuiltinState::Catalog(state) => Catalog.allowed_when_disk_full(state, command),
+            BuiltinState::Events(state) => Events.allowed_when_disk_full(state, command),
             BuiltinState::Bank(_)
             | BuiltinState::Post(_)
             | BuiltinState::Register(_)
             | BuiltinState::Unknown => false,
         }
+    }
+
+    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
+        self.allowed_when_disk_full(state, command)
     }
 
     fn keeps_history(&self, state: &BuiltinState) -> bool {
@@ -251,9 +255,9 @@ impl ChrApplication for Builtin {
         }
     }
 
-    fn refers_from(&self, state: &BuiltinState) -> Option<Op> {
+    fn oldest_referenced_op(&self, state: &BuiltinState) -> Option<Op> {
         match state {
-            BuiltinState::Events(state) => Events.refers_from(state),
+            BuiltinState::Events(state) => Events.oldest_referenced_op(state),
             BuiltinState::Bank(_)
             | BuiltinState::Catalog(_)
             | BuiltinState::Post(_)
@@ -262,9 +266,15 @@ impl ChrApplication for Builtin {
         }
     }
 
-    fn has_news(&self, state: &BuiltinState, request: &BuiltinQuery) -> bool {
+    fn refers_from(&self, state: &Self::State) -> Option<Op> {
+        self.oldest_referenced_op(state)
+    }
+
+    fn is_query_ready(&self, state: &BuiltinState, request: &BuiltinQuery) -> bool {
         match (state, request) {
-            (BuiltinState::Events(state), BuiltinQuery::Events(request)) => Events.has_news(state, request),
+            (BuiltinState::Events(state), BuiltinQuery::Events(request)) => {
+                Events.is_query_ready(state, request)
+            }
             (BuiltinState::Events(state), BuiltinQuery::Value { key }) => {
                 codec::decode(key.as_slice()).ok().is_none_or(|query| state.has_fate_news(&query))
             }
@@ -278,5 +288,9 @@ impl ChrApplication for Builtin {
                 _,
             ) => true,
         }
+    }
+
+    fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
+        self.is_query_ready(state, request)
     }
 }

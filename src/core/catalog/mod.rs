@@ -224,7 +224,7 @@ impl ChrApplication for Catalog {
     }
 
     /// Whoever has to make room can.
-    fn relieves(&self, _state: &CatalogState, command: &[u8]) -> bool {
+    fn allowed_when_disk_full(&self, _state: &CatalogState, command: &[u8]) -> bool {
         matches!(
             codec::decode(command),
             Ok(CatalogCommand::Alter { .. }
@@ -233,6 +233,10 @@ impl ChrApplication for Catalog {
                 | CatalogCommand::Delete { .. }
                 | CatalogCommand::Remove { .. })
         )
+    }
+
+    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
+        self.allowed_when_disk_full(state, command)
     }
 
     fn restore(&self, state: &mut CatalogState, _from: Schema, chunk: &[u8]) -> Result<(), CatalogError> {

@@ -140,7 +140,7 @@ proptest! {
     fn a_radix_map_of_many_levels_grows_and_shrinks_as_its_model(runs in prop::collection::vec(run(), 1..8)) {
         let (mut map, mut model) = (RadixMap::default(), BTreeMap::new());
         for (value, run) in runs.iter().enumerate() {
-            map.foresee(run);
+            map.prefetch(run);
             for key in run {
                 prop_assert_eq!(map.insert(*key, value), model.insert(*key, value));
             }

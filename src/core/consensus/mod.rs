@@ -1,6 +1,6 @@
 //! Consensus: protocols behind one contract.
 //!
-//! A replica is a state machine without time, disk or network. It is handed a [`Turn`] (the time, the journal's
+//! A replica is a state machine without time, disk or network. It is handed a [`StepContext`] (the time, the journal's
 //! writer, a random stream, a place for messages) with one of six inputs:
 //!
 //! | input | what it brings |
@@ -49,9 +49,12 @@ pub use steady_clock::{Patience, SteadyClock};
 use crate::engine::LogWriter;
 use crate::types::{Marks, Monotonic, Nanos, NodeId, Now, Prng};
 
+/// The former name of [`StepContext`].
+pub use self::StepContext as Turn;
+
 /// What a replica may use while it takes one input.
 #[derive(Debug)]
-pub struct Turn<'a> {
+pub struct StepContext<'a> {
     /// The time.
     pub now: Now,
     /// Takes records; tells how far they are durable.
@@ -72,20 +75,20 @@ pub struct Turn<'a> {
     pub marks: &'a mut dyn Marks,
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// Whether a heartbeat of `peer` came so lately that it counts as alive.
-    pub(in crate::consensus) fn hears(&self, peer: NodeId) -> bool {
+    pub(crate) fn hears(&self, peer: NodeId) -> bool {
         self.heard.get(&peer).is_some_and(|at| self.now.monotonic.since(*at) < self.timeouts.primary_silence)
     }
 
     /// The moment `span` from now, plus up to half as much again.
-    pub(in crate::consensus) fn jittered(&mut self, span: Nanos) -> Monotonic {
+    pub(crate) fn jittered(&mut self, span: Nanos) -> Monotonic {
         let jitter = self.jitter(span);
         self.now.monotonic.after(span).after(jitter)
     }
 
     /// Up to half of `span`.
-    pub(in crate::consensus) fn jitter(&mut self, span: Nanos) -> Nanos {
+    pub(crate) fn jitter(&mut self, span: Nanos) -> Nanos {
         Nanos::from_nanos(self.prng.below(span.as_nanos() / 2 + 1))
     }
 }

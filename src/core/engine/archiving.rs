@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::archive::{At, ChunkHead, Overlong, Sealed, Sought};
+use super::archive::{At, ChunkHead, LogLookup, Overlong, Sealed};
 use super::{DiskOut, Engine, EnginePhase, next_id};
 use crate::types::{GroupId, Marks, NodeId, Op};
 
@@ -119,7 +119,7 @@ impl Engine {
 
     /// Looks up an entry that the archive of `group` reaches, and what follows it there; whether that is begun. It comes as
     /// [`super::EngineEvent::Found`].
-    pub fn look_up(&mut self, token: u64, group: GroupId, sought: Sought, out: &mut DiskOut<'_>) -> bool {
+    pub fn look_up(&mut self, token: u64, group: GroupId, sought: LogLookup, out: &mut DiskOut<'_>) -> bool {
         let EnginePhase::Running(running) = &mut self.phase else { return false };
         running.look_up(token, group, sought, next_id(&mut self.ids), out)
     }

@@ -3,6 +3,8 @@
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use bytes::Bytes;
+
 use crate::engine::gather::Gather;
 use crate::types::notation::{Notation, NotationError, Scanner};
 use crate::types::{Blob, GroupId, Marks};
@@ -201,4 +203,13 @@ pub trait VirtualDisk {
 
     /// Moves completions that have arrived to `done`.
     fn poll(&mut self, done: &mut Vec<DiskDone>);
+}
+
+/// A file of a data directory.
+#[derive(Clone, Debug, Default)]
+pub struct ReadFile {
+    /// What is in it, with zeros for blocks that cannot be read.
+    pub bytes: Bytes,
+    /// Where these begin.
+    pub unreadable: Vec<usize>,
 }

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use crate::engine::archive::{InspectedChunk, inspect_archive};
 use crate::engine::boots::Witnessed;
 use crate::engine::disk::FileId;
-use crate::engine::findings::{Finding, InspectedFlush, ReadFile};
+use crate::engine::disk::ReadFile;
 use crate::engine::identity::Identity;
-use crate::engine::log_reader::{LogReader, Scrutiny};
+use crate::engine::journal::findings::{Finding, InspectedFlush};
 use crate::engine::manifest::{Manifest, damaged_copies, places};
-use crate::engine::recovered_log::RecoveredLog;
-use crate::engine::segment_reads::Span;
+use crate::engine::recovery::log_reader::{LogReader, Scrutiny};
+use crate::engine::recovery::recovered_log::RecoveredLog;
+use crate::engine::recovery::segment_reads::Span;
 use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, usize_of};
 
 /// A data directory from outside.

@@ -16,41 +16,21 @@
 mod archive;
 mod archiving;
 mod boots;
-mod calm;
+mod config;
 mod disk;
-mod findings;
-mod flush;
-mod flush_buffers;
-mod flush_writer;
-mod footer;
 mod format;
 mod gather;
-mod hurry;
 mod identity;
-mod incoming_snapshot;
 mod inspect;
 mod journal;
-mod log_reader;
-mod log_writer;
 mod manifest;
-mod manifest_reads;
-mod manifest_store;
-mod opening;
 #[cfg(test)]
 pub(crate) mod perfect_disk;
 mod reclaiming;
-mod record;
-pub(crate) mod recovered_log;
-mod retention;
+pub(crate) mod recovery;
 mod running;
-mod saving_snapshot;
 mod scrub;
-mod second_reads;
-mod segment_reads;
-mod snapshot_body;
-mod snapshot_file;
-mod snapshot_reads;
-mod snapshot_store;
+mod snapshot;
 mod space;
 #[cfg(test)]
 mod tests;
@@ -61,28 +41,36 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use archive::{
-    At, ChunkName, ChunkPiece, Found, InspectedChunk, InspectedRun, Overlong, Sealed, Sought, archived_bytes,
+    At, ChunkName, ChunkPiece, InspectedChunk, InspectedRun, LogLookup, LookupResult, Overlong, Sealed,
+    archived_bytes,
 };
 pub use boots::{Amnesia, Witnessed};
+pub use config::EngineConfig;
+pub use disk::ReadFile;
 pub use disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId, VirtualDisk};
-pub use findings::{Damage, Finding, InspectedFlush, InspectedRecord, ReadFile, RecordName};
 pub use format::format;
 pub use gather::Gather;
-pub use identity::{EngineConfig, FormatError, Identity};
+pub use identity::{FormatError, Identity};
 pub use inspect::{InspectedSegment, InspectedSnapshot, Inspection, identity_of, inspect};
-pub use log_writer::LogWriter;
-use opening::Opening;
-pub use record::Record;
-pub use recovered_log::{RecoveredEntry, RecoveredLog};
-pub use retention::Pins;
+pub use journal::findings::{Damage, Finding, InspectedFlush, InspectedRecord, RecordName};
+pub use journal::log_writer::LogWriter;
+pub use journal::record::Record;
+pub use journal::retention::Pins;
+use recovery::opening::Opening;
+pub use recovery::recovered_log::{RecoveredEntry, RecoveredLog};
 use running::Running;
-pub use snapshot_body::SnapshotBody;
-pub use snapshot_file::SnapshotName;
+pub use snapshot::body::SnapshotBody;
+pub use snapshot::file::SnapshotName;
 
 use bytes::Bytes;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, BootId, ClusterId, GroupId, Monotonic, NodeId, Op, Ordinal};
+
+/// The former name of [`LogLookup`].
+pub use self::LogLookup as Sought;
+/// The former name of [`LookupResult`].
+pub use self::LookupResult as Found;
 
 /// The engine of a node.
 #[derive(Clone, Debug)]
@@ -133,7 +121,7 @@ pub enum EngineEvent {
         /// The caller's word for it.
         token: u64,
         /// What became of it.
-        found: Found,
+        found: LookupResult,
     },
     /// Records rotted on the disk while the node runs: whoever holds them in memory writes them again.
     Rotten {

@@ -11,13 +11,13 @@ use bytes::Bytes;
 
 use crate::engine::archive::{ArchiveMeta, ChunkHead, ChunkName, archive_file, meta_of, open};
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
-use crate::engine::findings::RecordName;
-use crate::engine::flush::{NoHead, read_head};
-use crate::engine::journal::Journal;
+use crate::engine::journal::findings::RecordName;
+use crate::engine::journal::flush::{NoHead, read_head};
+use crate::engine::journal::retention::{FlushPlace, SegmentContents};
+use crate::engine::journal::writer::Journal;
+use crate::engine::manifest::store::ManifestStore;
 use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES};
-use crate::engine::manifest_store::ManifestStore;
-use crate::engine::retention::{FlushPlace, SegmentContents};
-use crate::engine::snapshot_file::SnapshotMeta;
+use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::{GroupId, Mark, Monotonic, Nanos, Ordinal, u64_of, usize_of};
 
 /// Where the scrub is, and what it may read.

@@ -6,7 +6,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::collections::PersistentMap;
-use crate::events::command::MemberId;
+use crate::events::api::command::MemberId;
 use crate::types::Timestamp;
 
 /// What is to happen. Within a moment, in this order.

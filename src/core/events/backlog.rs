@@ -5,8 +5,8 @@ use core::ops::Bound;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
+use crate::events::api::command::Stored;
 use crate::events::bounds::Bounds;
-use crate::events::command::Stored;
 use crate::events::schedule::{Due, Record};
 use crate::types::{Timestamp, u64_of};
 

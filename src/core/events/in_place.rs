@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::codec::wire::BorrowDecodeDerive as BorrowDecode;
 use crate::codec::{self, CodecError};
-use crate::events::command::{Due, Expires, NewEvent};
+use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::name::{EventName, NameHash};
 use crate::types::Blob;
 

@@ -18,51 +18,27 @@
 //! * The agenda follows from the rest of the state.
 //! * A consumer group's floor never passes what is not settled or dead.
 
-mod administration;
 mod agenda;
-mod answer;
-mod arrivals;
+mod api;
 mod backlog;
 mod bounds;
-mod carrying;
-mod closing;
-mod command;
-mod error;
-mod expiry;
 mod fates;
-mod forwarding;
+mod forwarding_dedup;
 mod group;
 mod ids;
 mod in_place;
 mod name;
 mod partition;
-mod planning;
+mod query;
 mod recurring;
 mod references;
-mod retention;
 mod schedule;
 mod snapshot;
 mod status;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_administration;
-#[cfg(test)]
-mod tests_courses;
-#[cfg(test)]
-mod tests_forwarding;
-#[cfg(test)]
-mod tests_recurring;
-#[cfg(test)]
-mod tests_references;
-#[cfg(test)]
-mod tests_retention;
-#[cfg(test)]
-mod tests_schedule;
 mod timers;
 mod topic;
-mod view;
-mod views;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -75,20 +51,23 @@ use crate::collections::PersistentMap;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::types::{GroupInit, Nanos, Op, Timestamp, u64_of};
 use agenda::{Agenda, Alarm};
-pub use answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
-use bounds::Bounds;
-pub use command::{
-    Carried, DeadLetter, Disposition, Due, Ending, EventsCommand, Expires, Forwarded, GrantPlace,
-    GroupChange, GroupOptions, Holder, MemberId, Mode, NewEvent, PastEnd, PastName, RestoredEvent, Rule,
-    Settlement, Source, Start, Stored,
+pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled};
+pub use api::command::{
+    Carried, DeadLetter, Disposition, Due, Ending, EventsCommand, Expires, Forwarded, GrantId, GroupChange,
+    GroupOptions, Holder, MemberId, Mode, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Settlement,
+    Source, Start, Stored,
 };
-pub use error::{EventsError, Refusal, check_name};
+pub use api::error::{EventsError, Refusal, check_name};
+pub use api::view::{
+    DeadView, DeliveryState, EventState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace,
+    KeptFrom, KeptView, PartitionView, RecurringView, ScheduledView,
+};
+use bounds::Bounds;
 pub use fates::{
     ExtendedAnswer, ExtendedCommand, FATES_SCHEMA, FateQuery, FateReport, FateView, NamedEvents, Statuses,
 };
 use group::Moment;
-pub use ids::EventState;
-use ids::FORESEEN_MAX;
+use ids::PREFETCH_MAX;
 pub use in_place::PublishedEvents;
 use in_place::{EventInPlace, PublishInPlace};
 pub use name::{EventName, NameHash};
@@ -100,10 +79,9 @@ pub use timers::Timers;
 pub use topic::{
     KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TopicConfig, WHY_BYTES_MAX,
 };
-pub use view::{
-    DeadView, DeliveryState, EventView, EventsQuery, EventsView, GroupView, Held, HeldPlace, KeptFrom,
-    KeptView, PartitionView, RecurringView, ScheduledView,
-};
+
+/// The former name of [`GrantId`].
+pub use self::GrantId as GrantPlace;
 
 /// The application. It holds nothing itself.
 #[derive(Clone, Copy, Debug, Default)]
@@ -167,8 +145,12 @@ impl ChrApplication for Events {
         state.view(&request)
     }
 
-    fn has_news(&self, state: &EventsState, request: &EventsQuery) -> bool {
-        state.has_news(request)
+    fn is_query_ready(&self, state: &EventsState, request: &EventsQuery) -> bool {
+        state.is_query_ready(request)
+    }
+
+    fn has_news(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
+        self.is_query_ready(state, request)
     }
 
     fn snapshot(&self, state: &EventsState, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
@@ -186,7 +168,7 @@ impl ChrApplication for Events {
     }
 
     /// Consumers get on with what was published, and whoever has to make room can.
-    fn relieves(&self, _state: &EventsState, command: &[u8]) -> bool {
+    fn allowed_when_disk_full(&self, _state: &EventsState, command: &[u8]) -> bool {
         if let Some(read) = ExtendedCommand::read(command) {
             return read.is_ok_and(|command| command.frees_space());
         }
@@ -209,8 +191,16 @@ impl ChrApplication for Events {
         )
     }
 
-    fn refers_from(&self, state: &EventsState) -> Option<Op> {
-        state.refers_from()
+    fn relieves(&self, state: &Self::State, command: &[u8]) -> bool {
+        self.allowed_when_disk_full(state, command)
+    }
+
+    fn oldest_referenced_op(&self, state: &EventsState) -> Option<Op> {
+        state.oldest_referenced_op()
+    }
+
+    fn refers_from(&self, state: &Self::State) -> Option<Op> {
+        self.oldest_referenced_op(state)
     }
 
     fn keeps_history(&self, _state: &EventsState) -> bool {
@@ -318,7 +308,7 @@ impl EventsState {
                     options.clone_from(&group.head.options);
                 }
                 partition.grant(Some(number), moment, agenda);
-                let open = partition.deliveries(number, member, GrantPlace::default());
+                let open = partition.deliveries(number, member, GrantId::default());
                 Ok(EventsAnswer::Attached { options, open })
             }
             EventsCommand::Claim { topic, group, options, insists, member, count, lease } => {
@@ -453,9 +443,9 @@ impl EventsState {
         let names: Vec<NameHash> = events.iter().map(EventInPlace::name).collect();
         let mut results = Vec::with_capacity(events.len());
         for ((item, event), &name) in (0..).zip(events).zip(&names) {
-            if results.len().is_multiple_of(FORESEEN_MAX) {
-                let next = results.len()..events.len().min(results.len() + FORESEEN_MAX);
-                partition.foresee(&events[next.clone()], &names[next], moment);
+            if results.len().is_multiple_of(PREFETCH_MAX) {
+                let next = results.len()..events.len().min(results.len() + PREFETCH_MAX);
+                partition.prefetch(&events[next.clone()], &names[next], moment);
             }
             let stored = Stored { op: moment.op, index, item };
             results.push(partition.publish((event, name), stored, moment, agenda));
@@ -490,7 +480,7 @@ impl EventsState {
         (topic, group): (&str, &str),
         member: MemberId,
         settlements: Vec<(Settlement, bool)>,
-        after: Option<GrantPlace>,
+        after: Option<GrantId>,
         moment: Moment,
     ) -> Result<EventsAnswer, EventsError> {
         check_range("settlements", u64_of(settlements.len()), 0, BATCH_MAX)?;
@@ -521,7 +511,7 @@ impl EventsState {
         let group = partition.groups.get(&number);
         let (floor, in_hand) = group.map_or((0, 0), |group| (group.head.floor, group.in_hand_from()));
         // Another command of this op may yet have something granted once more.
-        let in_hand = GrantPlace { op: moment.op.previous().unwrap_or_default(), seq: in_hand };
+        let in_hand = GrantId { op: moment.op.previous().unwrap_or_default(), seq: in_hand };
         Ok(EventsAnswer::Settled { results, granted, floor, in_hand })
     }
 

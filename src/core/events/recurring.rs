@@ -13,9 +13,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::answer::EventsAnswer;
-use crate::events::command::{Rule, Stored};
-use crate::events::error::{EventsError, check_name};
+use crate::events::api::answer::EventsAnswer;
+use crate::events::api::command::{Rule, Stored};
+use crate::events::api::error::{EventsError, check_name};
 use crate::events::name::EventName;
 use crate::types::{Op, Timestamp};
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{Numbered, RadixMap};
-use crate::events::command::Stored;
+use crate::events::api::command::Stored;
 use crate::events::name::NameTag;
 use crate::types::{Op, Timestamp, u64_of};
 
@@ -116,8 +116,8 @@ impl Schedule {
     }
 
     /// Events are to be accepted for these slots, one after the other.
-    pub(in crate::events) fn foresee(&self, slots: impl Iterator<Item = Slot>) {
-        self.0.foresee(&slots.collect::<Vec<_>>());
+    pub(in crate::events) fn prefetch(&self, slots: impl Iterator<Item = Slot>) {
+        self.0.prefetch(&slots.collect::<Vec<_>>());
     }
 
     /// Takes an event; gives it back at once when its time has come already.

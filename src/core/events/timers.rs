@@ -1,7 +1,7 @@
 //! A schedule of its own, for who wants to know what one costs.
 
-use crate::events::command::Stored;
-use crate::events::ids::FORESEEN_MAX;
+use crate::events::api::command::Stored;
+use crate::events::ids::PREFETCH_MAX;
 use crate::events::name::NameTag;
 use crate::events::schedule::{Record, Schedule, Slot};
 use crate::types::{Op, Timestamp};
@@ -26,8 +26,8 @@ impl Timers {
 
     /// Sets many, each by its time and offset, as a command with as many events does.
     pub fn set_all(&mut self, timers: &[(i64, u64)]) {
-        for some in timers.chunks(FORESEEN_MAX) {
-            self.0.foresee(some.iter().map(|&(due_ms, offset)| Slot { due_ms, offset }));
+        for some in timers.chunks(PREFETCH_MAX) {
+            self.0.prefetch(some.iter().map(|&(due_ms, offset)| Slot { due_ms, offset }));
             some.iter().for_each(|&(due_ms, offset)| self.set(due_ms, offset));
         }
     }

@@ -89,7 +89,7 @@ pub type Chunk = alloc::vec::Vec<u8>;
 ///
 /// `apply` is a pure function of state, event and context: the same on every replica, in debug and in release.
 ///
-/// A panic in `apply` or `migrate` halts the group's replica and no more, and one in `query` or `has_news` fails that question. The other methods must not
+/// A panic in `apply` or `migrate` halts the group's replica and no more, and one in `query` or `is_query_ready` fails that question. The other methods must not
 /// panic, whatever they are given: they belong to no event that could be skipped, so a panic there ends the node.
 pub trait ChrApplication: Clone {
     /// The latest behaviour that this build knows; it knows all before it as well. A group begins with [`Schema::FIRST`], and goes
@@ -130,11 +130,6 @@ pub trait ChrApplication: Clone {
         ctx: &mut QueryContext,
     ) -> Self::QueryResponse;
 
-    /// Whether a question that waits for news ([`crate::node`]'s `Freshness::Awaited`) has any to be told.
-    fn has_news(&self, _state: &Self::State, _request: &Self::QueryRequest) -> bool {
-        true
-    }
-
     /// Appends the slice at `from` to `out`; the cursor of the next slice, `None` after the last. Equal states give
     /// equal bytes. The node stands still for as long as one slice takes: 64 KiB are a good length.
     fn snapshot(&self, state: &Self::State, from: Cursor, out: &mut Chunk) -> Option<Cursor>;
@@ -149,21 +144,48 @@ pub trait ChrApplication: Clone {
     /// Turns a state of schema `from` into one of `to`, which is no later than [`ChrApplication::SCHEMA`]; as pure as `apply`.
     fn migrate(&self, _state: &mut Self::State, _from: Schema, _to: Schema) {}
 
-    /// The first op of the log that the state refers to: the group's archive keeps all entries from there on, however long it may be
-    /// otherwise. `None` when it refers to none.
-    fn refers_from(&self, _state: &Self::State) -> Option<Op> {
-        None
-    }
-
     /// Returns true if the archive keeps its configured number of chunks even when the state refers
-    /// to none of them. With false, a node drops the chunks below [`ChrApplication::refers_from`]
+    /// to none of them. With false, a node drops the chunks below [`ChrApplication::oldest_referenced_op`]
     /// within seconds. The answer must not change during the life of a group.
     fn keeps_history(&self, _state: &Self::State) -> bool {
         true
     }
 
-    /// Whether a command is taken while a quorum has no space left: it is short, and what follows from it lets go of something, or has
-    /// somebody get on with what is there.
+    /// Returns true if a long-polled query ([`crate::node`]'s `Freshness::Awaited`) has a result. The
+    /// node holds the query until then.
+    fn is_query_ready(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
+        #[expect(deprecated, reason = "applications may still implement the former name")]
+        self.has_news(state, request)
+    }
+
+    /// The former name of [`ChrApplication::is_query_ready`].
+    #[deprecated(note = "renamed to `is_query_ready`")]
+    fn has_news(&self, _state: &Self::State, _request: &Self::QueryRequest) -> bool {
+        true
+    }
+
+    /// Returns the oldest op that the state refers to. The archive keeps every entry from that op on,
+    /// whatever its length limit. `None` means that the state refers to no entry.
+    fn oldest_referenced_op(&self, state: &Self::State) -> Option<Op> {
+        #[expect(deprecated, reason = "applications may still implement the former name")]
+        self.refers_from(state)
+    }
+
+    /// The former name of [`ChrApplication::oldest_referenced_op`].
+    #[deprecated(note = "renamed to `oldest_referenced_op`")]
+    fn refers_from(&self, _state: &Self::State) -> Option<Op> {
+        None
+    }
+
+    /// Returns true if the command is accepted while a quorum's disks are full. Allow only small
+    /// commands that free space or let consumers progress.
+    fn allowed_when_disk_full(&self, state: &Self::State, command: &[u8]) -> bool {
+        #[expect(deprecated, reason = "applications may still implement the former name")]
+        self.relieves(state, command)
+    }
+
+    /// The former name of [`ChrApplication::allowed_when_disk_full`].
+    #[deprecated(note = "renamed to `allowed_when_disk_full`")]
     fn relieves(&self, _state: &Self::State, _command: &[u8]) -> bool {
         false
     }

@@ -264,10 +264,17 @@ impl<A: ChrApplication> Executor<A> {
     ///
     /// # Errors
     /// What the application said when it panicked.
+    pub fn is_query_ready(&self, request: &A::QueryRequest) -> Result<bool, String> {
+        let mut is_query_ready = false;
+        let ran =
+            self.guard.run(&mut || is_query_ready = self.application.is_query_ready(&self.state, request));
+        ran.map(|()| is_query_ready)
+    }
+
+    /// The former name of [`Self::is_query_ready`].
+    #[deprecated(note = "renamed to `is_query_ready`")]
     pub fn has_news(&self, request: &A::QueryRequest) -> Result<bool, String> {
-        let mut has_news = false;
-        let ran = self.guard.run(&mut || has_news = self.application.has_news(&self.state, request));
-        ran.map(|()| has_news)
+        self.is_query_ready(request)
     }
 
     /// When the application wants to be woken, in consensus time.
@@ -276,20 +283,34 @@ impl<A: ChrApplication> Executor<A> {
     }
 
     /// The first op of the log that the application refers to.
+    pub fn oldest_referenced_op(&self) -> Option<Op> {
+        self.application.oldest_referenced_op(&self.state)
+    }
+
+    /// The former name of [`Self::oldest_referenced_op`].
+    #[deprecated(note = "renamed to `oldest_referenced_op`")]
     pub fn refers_from(&self) -> Option<Op> {
-        self.application.refers_from(&self.state)
+        self.oldest_referenced_op()
     }
 
     /// The op below which the application needs no entry, now or later. Returns `None` if it keeps
     /// its history. Entries that are not applied yet count as needed.
     pub fn releases_below(&self) -> Option<Op> {
         let next = self.applied().next();
-        (!self.application.keeps_history(&self.state)).then(|| self.refers_from().unwrap_or(next).min(next))
+        (!self.application.keeps_history(&self.state))
+            .then(|| self.oldest_referenced_op().unwrap_or(next).min(next))
     }
 
     /// Whether a command is taken while a quorum has no space left. To register is short, and comes before everything else.
+    pub fn allowed_when_disk_full(&self, command: &Command) -> bool {
+        command.is_registration()
+            || self.application.allowed_when_disk_full(&self.state, command.body.as_slice())
+    }
+
+    /// The former name of [`Self::allowed_when_disk_full`].
+    #[deprecated(note = "renamed to `allowed_when_disk_full`")]
     pub fn relieves(&self, command: &Command) -> bool {
-        command.is_registration() || self.application.relieves(&self.state, command.body.as_slice())
+        self.allowed_when_disk_full(command)
     }
 
     /// The behaviour in force.

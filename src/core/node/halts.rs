@@ -13,7 +13,7 @@ use alloc::format;
 use super::{Effects, Group, HaltReason, Life, Node};
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor, Halt};
-use crate::node::state_reads::StateReads;
+use crate::node::group::state_reads::StateReads;
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {

@@ -5,75 +5,50 @@
 //! [`Input::Timeout`]. A driver that first hands over every input it has, and only then a due timeout, gets one flush
 //! for all of them; a driver that does not gets the same answers, later.
 
-mod archives;
-mod chunk_cursor;
-mod chunk_fetch;
+mod admin;
+mod boot_handshake;
 mod config;
 mod digests;
 mod divergence;
-mod door;
 mod group;
 mod halts;
 mod heartbeat;
-mod introductions;
-mod journal_length;
-mod orders;
-mod peers_in_turn;
+mod io;
 mod queries;
-mod reclaiming;
-mod recovery;
-mod snapshots;
-mod state_reads;
 mod status;
+mod storage;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_awaiting;
-#[cfg(test)]
-mod tests_divergence;
-#[cfg(test)]
-mod tests_membership;
-#[cfg(test)]
-mod tests_nonsense;
-#[cfg(test)]
-mod tests_notation;
-#[cfg(test)]
-mod tests_queries;
-#[cfg(test)]
-mod tests_side_effects;
-#[cfg(test)]
-mod tests_slow_disk;
 mod transfer;
 pub mod versions;
 mod work;
-mod writing_snapshot;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use chunk_fetch::ChunkFetch;
-pub use chunk_fetch::{ChunkGone, RequestChunk};
 pub use config::{NodeConfig, NodeConfigError, flush_bytes_least};
 pub use digests::{Checkpoint, Digests};
-pub use door::{
-    About, Answer, Deed, Effect, Effects, Freshness, HaltReason, Input, Message, Order, Query, QueryAnswer,
-    Reply, Request, Route, Wish, Work, WorkAnswer,
-};
 use group::Group;
 use heartbeat::Heartbeats;
 pub use heartbeat::{ClockBeat, GroupBeat, Heartbeat};
-pub use reclaiming::PinnedArchive;
+pub use io::{
+    About, AdminOp, AdminRequest, Answer, Effect, Effects, Freshness, HaltReason, Input, Message, Query,
+    QueryAnswer, Reply, Request, Route, Work, WorkAnswer, WorkerRequest,
+};
 pub use status::{ArchiveRot, GroupStatus, NodeStatus, Phase, Role};
-pub use transfer::RequestSnapshot;
-use transfer::Transfer;
-pub use writing_snapshot::SNAPSHOT_PIECE_BYTES_MAX;
-use writing_snapshot::WritingSnapshot;
+pub use storage::reclaiming::PinnedArchive;
+pub use storage::writing_snapshot::SNAPSHOT_PIECE_BYTES_MAX;
+use storage::writing_snapshot::WritingSnapshot;
+use transfer::chunk::ChunkFetch;
+pub use transfer::chunk::{ChunkGone, RequestChunk};
+pub use transfer::snapshot::RequestSnapshot;
+use transfer::snapshot::Transfer;
 
 use crate::consensus::vsr::Beat;
 pub use crate::consensus::{Discard, Limits, Timeouts};
-use crate::consensus::{SteadyClock, Turn, VsrMessage};
+use crate::consensus::{SteadyClock, StepContext, VsrMessage};
 use crate::engine::{
     Amnesia, DiskDone, DiskOp, DiskOut, Engine, EngineError, EngineEvent, RecordName, RecoveredLog,
 };
@@ -82,6 +57,13 @@ use crate::types::{
     Entry, GroupId, GroupInit, Incarnation, Mark, Marks, Membership, Monotonic, NoMarks, NodeId, Now, Op,
     Prng, Timestamp,
 };
+
+/// The former name of [`AdminOp`].
+pub use self::AdminOp as Deed;
+/// The former name of [`AdminRequest`].
+pub use self::AdminRequest as Order;
+/// The former name of [`WorkerRequest`].
+pub use self::WorkerRequest as Wish;
 
 /// A whole node, and what takes note of the paths that it takes.
 #[derive(Clone)]
@@ -572,12 +554,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         &mut self,
         id: GroupId,
         effects: &mut Effects,
-        act: impl FnOnce(&mut Group<A>, &mut Turn<'_>),
+        act: impl FnOnce(&mut Group<A>, &mut StepContext<'_>),
     ) {
         let Life::Running(running) = &mut self.life else { return };
         let Ok(index) = running.groups.binary_search_by_key(&id, Group::id) else { return };
         let Some(journal) = self.engine.writer() else { return };
-        let mut turn = Turn {
+        let mut turn = StepContext {
             now: self.now,
             journal,
             prng: &mut self.prng,
@@ -617,7 +599,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    fn for_each_group(&mut self, effects: &mut Effects, mut act: impl FnMut(&mut Group<A>, &mut Turn<'_>)) {
+    fn for_each_group(
+        &mut self,
+        effects: &mut Effects,
+        mut act: impl FnMut(&mut Group<A>, &mut StepContext<'_>),
+    ) {
         for index in 0..self.groups().len() {
             let id = self.groups()[index].id();
             self.with_group(id, effects, &mut act);

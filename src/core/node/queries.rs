@@ -7,7 +7,7 @@ use super::{Effects, Life, Node};
 use crate::codec;
 use crate::consensus::vsr::{ReadTicket, VsrNode};
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
-use crate::node::door::{About, Effect, Freshness, Query, QueryAnswer, Route};
+use crate::node::io::{About, Effect, Freshness, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId, Mark, Marks, Monotonic, Nanos, Op, u64_of};
 
 /// Those of one group.
@@ -47,9 +47,9 @@ enum Asked<A: ChrApplication> {
 
 impl<A: ChrApplication> Asked<A> {
     /// Whether there is something to be told; a panic is.
-    fn has_news(&self, executor: &Executor<A>) -> bool {
+    fn is_query_ready(&self, executor: &Executor<A>) -> bool {
         match self {
-            Self::State(request) => executor.has_news(request).unwrap_or(true),
+            Self::State(request) => executor.is_query_ready(request).unwrap_or(true),
             Self::Dead(_) => true,
         }
     }
@@ -91,7 +91,7 @@ impl<A: ChrApplication> Queries<A> {
         }
         if self.looked_at != executor.applied() {
             self.looked_at = executor.applied();
-            let is_over = |awaiting: &Awaiting<A>| awaiting.request.has_news(executor);
+            let is_over = |awaiting: &Awaiting<A>| awaiting.request.is_query_ready(executor);
             self.answer_awaiting(is_over, executor, effects);
         }
     }
@@ -172,7 +172,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let is_full = u64_of(waiting) >= u64::from(self.config.limits.queue_requests_max);
         let awaits_none = |freshness| match freshness {
             Freshness::Stale => true,
-            Freshness::Awaited { .. } => request.has_news(group.executor()),
+            Freshness::Awaited { .. } => request.is_query_ready(group.executor()),
             Freshness::Linearizable => false,
         };
         if awaits_none(query.freshness) {

@@ -1,6 +1,6 @@
 //! Workers that pull side effects.
 
-use super::door::{Effect, Route, Work, WorkAnswer};
+use super::io::{Effect, Route, Work, WorkAnswer};
 use super::{Effects, Life, Node, pace};
 use crate::kernel::{Caller, ChrApplication};
 use crate::types::Marks;

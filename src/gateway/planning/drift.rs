@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::AT_ONCE;
-use crate::gateway::recurrence::Timetable;
+use crate::recurrence::Timetable;
 
 /// The leader's next step for one schedule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

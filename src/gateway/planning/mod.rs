@@ -22,13 +22,13 @@ use tokio::time::sleep;
 
 use super::payloads::Payloads;
 use super::recurrence;
-use super::timestamps::now_ms;
 use super::topics::{Partition, Refused, Topics};
-use crate::server::status::StatusCell;
+use crate::clock::now_ms;
+use chronon_server::status_cell::StatusCell;
 
 /// Plans what is to come.
 #[derive(Debug)]
-pub(super) struct Planning {
+pub struct Planning {
     pub topics: Arc<Topics>,
     pub payloads: Arc<Payloads>,
     pub status: StatusCell,
@@ -36,7 +36,7 @@ pub(super) struct Planning {
 
 impl Planning {
     /// Sees to the schedules of one group, as long as the gateway runs.
-    pub(super) async fn run(self: Arc<Self>, group: GroupId) {
+    pub async fn run(self: Arc<Self>, group: GroupId) {
         // A review holds the turn from withdrawing a plan until it has sent the replacement.
         let turn = Mutex::new(());
         join(self.extend_plans(group, &turn), self.review(group, &turn)).await;
@@ -121,7 +121,7 @@ impl Planning {
 }
 
 /// Logs the zone table in use, at the start and whenever it changes.
-pub(super) async fn log_zone_table() {
+pub async fn log_zone_table() {
     let mut logged = None;
     loop {
         let table = ZoneTable::current();
@@ -134,7 +134,7 @@ pub(super) async fn log_zone_table() {
 }
 
 /// The event of a schedule at an instant, by which it is named.
-pub(super) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
+pub fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
     let name = EventName {
         partition_key: String::new(),
         message_id: format!("{}@{}", schedule.name, recurrence::label(at_ms)),

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 
 use super::drift::{self, Exception, Verdict};
 use super::{AT_ONCE, Planning, instant_of};
-use crate::gateway::fate_tracking::unexpected;
-use crate::gateway::recurrence;
-use crate::gateway::timestamps::now_ms;
-use crate::gateway::topics::{Partition, Refused};
+use crate::clock::now_ms;
+use crate::fate_tracking::unexpected;
+use crate::recurrence;
+use crate::topics::{Partition, Refused};
 
 /// Schedules that need no further review, by topic and name, with the revision and the zone table
 /// for which that holds. This keeps the leader from replacing a plan again and again when the

@@ -7,7 +7,7 @@ use jiff::tz::{Offset, TimeZone};
 
 use super::AT_ONCE;
 use super::drift::{Exception, Verdict, carry_over, judge};
-use crate::gateway::recurrence::Timetable;
+use crate::recurrence::Timetable;
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;

@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use self::calendar::Calendar;
-pub(super) use self::timetable::Timetable;
+pub use self::timetable::Timetable;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -28,7 +28,7 @@ const DAY_MS: u64 = 86_400_000;
 ///
 /// # Errors
 /// The zone is unknown or contradicts the expression, or the request has no single rule.
-pub(super) fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String> {
+pub fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String> {
     for (what, text) in [("cron expression", cron), ("time zone", zone)] {
         if text.len() > NAME_BYTES_MAX as usize {
             return Err(format!("the {what} has {} bytes; the limit is {NAME_BYTES_MAX}", text.len()));
@@ -68,7 +68,7 @@ pub(super) fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String
 ///
 /// # Errors
 /// The cause and the remedy, for the user.
-pub(super) fn check(rule: &Rule, now_ms: i64) -> Result<(), String> {
+pub fn check(rule: &Rule, now_ms: i64) -> Result<(), String> {
     let Rule::Cron { expression, zone } = rule else { return Ok(()) };
     chronon_text::zone(zone).map_err(|error| error.to_string())?;
     dialect::fields(expression).map_err(|why| unreadable(expression, &why))?;
@@ -82,7 +82,7 @@ pub(super) fn check(rule: &Rule, now_ms: i64) -> Result<(), String> {
 }
 
 /// Returns true if two rules differ in blanks and letter case at most.
-pub(super) fn is_same(a: &Rule, b: &Rule) -> bool {
+pub fn is_same(a: &Rule, b: &Rule) -> bool {
     let plain = |rule: &Rule| match rule {
         Rule::Cron { expression, zone } => Rule::Cron {
             expression: expression.split_whitespace().collect::<Vec<_>>().join(" ").to_uppercase(),
@@ -98,7 +98,7 @@ pub(super) fn is_same(a: &Rule, b: &Rule) -> bool {
 ///
 /// # Errors
 /// This node cannot read the expression or does not know the zone.
-pub(super) fn instants(rule: &Rule, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
+pub fn instants(rule: &Rule, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
     match rule {
         Rule::Every { ms } => {
             let step = i64::try_from(*ms).unwrap_or(i64::MAX).max(1);
@@ -116,12 +116,12 @@ pub(super) fn instants(rule: &Rule, after_ms: i64, count: usize) -> Result<Vec<i
 ///
 /// # Errors
 /// This node cannot read the expression or does not know the zone.
-pub(super) fn timetable(expression: &str, zone: &str) -> Result<Timetable, String> {
+pub fn timetable(expression: &str, zone: &str) -> Result<Timetable, String> {
     Timetable::new(expression, find_zone(zone)?)
 }
 
 /// Formats an instant as it appears in the name of an occurrence.
-pub(super) fn label(at_ms: i64) -> String {
+pub fn label(at_ms: i64) -> String {
     Timestamp::from_millisecond(at_ms).map_or_else(|_| at_ms.to_string(), |at| at.to_string())
 }
 

@@ -12,19 +12,19 @@ use super::calendar::Calendar;
 
 /// The instants of a cron expression in one zone, in milliseconds since the Unix epoch.
 #[derive(Debug)]
-pub(in crate::gateway) struct Timetable {
+pub struct Timetable {
     calendar: Calendar,
     zone: TimeZone,
 }
 
 impl Timetable {
     /// Reads a stored expression.
-    pub(in crate::gateway) fn new(expression: &str, zone: TimeZone) -> Result<Self, String> {
+    pub fn new(expression: &str, zone: TimeZone) -> Result<Self, String> {
         Ok(Self { calendar: super::calendar(expression)?, zone })
     }
 
     /// Yields the instants after `after_ms` in ascending order.
-    pub(in crate::gateway) fn after(&self, mut after_ms: i64) -> impl Iterator<Item = i64> {
+    pub fn after(&self, mut after_ms: i64) -> impl Iterator<Item = i64> {
         std::iter::from_fn(move || {
             let last = Timestamp::from_second(after_ms.div_euclid(1000)).ok()?;
             let next = if self.calendar.follows_elapsed_time {
@@ -37,12 +37,12 @@ impl Timetable {
         })
     }
 
-    pub(in crate::gateway) fn contains(&self, at_ms: i64) -> bool {
+    pub fn contains(&self, at_ms: i64) -> bool {
         self.after(at_ms.saturating_sub(1)).next() == Some(at_ms)
     }
 
     /// Returns true if an instant of this timetable only stands in for a time that clocks skip.
-    pub(in crate::gateway) fn is_substitute(&self, at_ms: i64) -> bool {
+    pub fn is_substitute(&self, at_ms: i64) -> bool {
         Timestamp::from_millisecond(at_ms).is_ok_and(|at| {
             let civil = self.zone.to_datetime(at);
             self.calendar.first_from(civil) != Some(civil)

@@ -12,11 +12,11 @@ use chronon_core::types::GroupId;
 use rustix::fs::OFlags;
 
 use super::{ARCHIVE, DataDirectory, UNFINISHED, open_direct, sync_directory};
-use crate::server::aligned::{AlignedBuffer, is_aligned};
+use crate::disk::aligned::{AlignedBuffer, is_aligned};
 
 /// A file that the device has taken, and that is neither durable nor in its place.
 #[derive(Debug)]
-pub(in crate::server) struct Unfinished {
+pub(crate) struct Unfinished {
     file: File,
     /// Where it is to lie.
     path: PathBuf,
@@ -25,7 +25,7 @@ pub(in crate::server) struct Unfinished {
 /// How a file is made beside the flushes of the journal, each of which waits until the device has made durable whatever it
 /// took before.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(in crate::server) enum Pace {
+pub(crate) enum Pace {
     /// As fast as the device takes it.
     Hurried,
     /// In short pieces, so that a flush waits for one of them; in longer ones while that is slower than [`YIELDING_BYTES_A_MS`]. Each is
@@ -36,7 +36,7 @@ pub(in crate::server) enum Pace {
 impl DataDirectory {
     /// Makes `file` exist with `bytes` zeros, durably. Until all of that is true, what was there before is untouched. A file
     /// that is to be empty is cut where it lies: on a full disk there is no space for another one, however short.
-    pub(in crate::server) fn allocate(&self, file: FileId, bytes: u64, pace: Pace) -> io::Result<()> {
+    pub(crate) fn allocate(&self, file: FileId, bytes: u64, pace: Pace) -> io::Result<()> {
         let path = self.path_of(file);
         if let (0, FileId::Archive { group, number }) = (bytes, file) {
             return self.remove_chunks(group, number);
@@ -55,12 +55,7 @@ impl DataDirectory {
     }
 
     /// Begins to make `file` hold `data` and nothing else; [`DataDirectory::finish`] does the rest.
-    pub(in crate::server) fn begin_put(
-        &self,
-        file: FileId,
-        data: &[u8],
-        pace: Pace,
-    ) -> io::Result<Unfinished> {
+    pub(crate) fn begin_put(&self, file: FileId, data: &[u8], pace: Pace) -> io::Result<Unfinished> {
         let mut copy = AlignedBuffer::new(if is_aligned(data) { 0 } else { data.len() });
         let data = if is_aligned(data) {
             data
@@ -80,7 +75,7 @@ impl DataDirectory {
 
     /// Makes these files durable, their names included; what became of each. The first sync has the device make all of them durable, in
     /// less time than one after the other.
-    pub(in crate::server) fn finish(&self, files: &[Unfinished]) -> Vec<io::Result<()>> {
+    pub(crate) fn finish(&self, files: &[Unfinished]) -> Vec<io::Result<()>> {
         let place = |Unfinished { file, path }: &Unfinished| {
             let unfinished = path.with_extension(UNFINISHED);
             let placed = file.sync_all().and_then(|()| fs::rename(&unfinished, path));

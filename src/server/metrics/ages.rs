@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::server::status::StatusReport;
+use chronon_wire::status::StatusReport;
 
 /// Of all groups. A clone is the same.
 #[derive(Clone, Debug, Default)]

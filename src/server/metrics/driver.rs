@@ -10,7 +10,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::Labels;
 use super::ages::Ages;
-use crate::server::status::StatusReport;
+use chronon_wire::status::StatusReport;
 
 /// What the driver of a node counts. A clone is the same.
 #[derive(Clone, Debug)]

@@ -233,7 +233,7 @@ impl GatewayMetrics {
     }
 
     /// Sets the number of dead letters that a consumer group has dropped since it was created.
-    pub(crate) fn dead_letters_dropped(&self, topic: &str, group: &str, total: u64) {
+    pub fn dead_letters_dropped(&self, topic: &str, group: &str, total: u64) {
         let labels = group_labels(topic, group);
         let counted = self.dead_dropped.get_or_create(&labels).get();
         if total < counted {
@@ -244,7 +244,7 @@ impl GatewayMetrics {
     }
 
     /// Removes the series of a topic.
-    pub(crate) fn forget_topic(&self, topic: &str) {
+    pub fn forget_topic(&self, topic: &str) {
         let labels = topic_labels(topic);
         for family in [&self.scheduled, &self.ready, &self.message_ids, &self.dedup_window] {
             family.remove(&labels);
@@ -252,7 +252,7 @@ impl GatewayMetrics {
     }
 
     /// Removes the series of a consumer group.
-    pub(crate) fn forget_consumer_group(&self, topic: &str, group: &str) {
+    pub fn forget_consumer_group(&self, topic: &str, group: &str) {
         let labels = group_labels(topic, group);
         for family in [&self.lag, &self.open, &self.dead, &self.expired] {
             family.remove(&labels);

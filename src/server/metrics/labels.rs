@@ -27,8 +27,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::label;
-    use crate::server::metrics::{ConsumerTotals, Metrics, TopicTotals};
-    use crate::server::status::StatusReport;
+    use crate::metrics::{ConsumerTotals, Metrics, TopicTotals};
+    use chronon_wire::status::StatusReport;
 
     #[test]
     fn ordinary_names_stay() {

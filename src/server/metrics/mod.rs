@@ -15,7 +15,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::status::StatusReport;
+use chronon_wire::status::StatusReport;
 pub use driver::{Counted, DriverMetrics};
 pub use gateway::{ConsumerTotals, GatewayMetrics, HandshakeFailure, TopicTotals};
 use node::NodeMetrics;
@@ -90,7 +90,7 @@ mod tests {
     use chronon_core::types::{Mark, Marks as _};
 
     use super::Metrics;
-    use crate::server::status::StatusReport;
+    use chronon_wire::status::StatusReport;
 
     #[test]
     fn what_was_counted_is_written_with_base_units_and_no_empty_help() {

@@ -8,7 +8,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::ages::Ages;
 use super::{Labels, Seconds, signed};
-use crate::server::status::{GroupReport, StatusReport};
+use chronon_wire::status::{GroupReport, StatusReport};
 
 /// What the node's report says, set anew for each scrape.
 #[derive(Clone, Debug, Default)]

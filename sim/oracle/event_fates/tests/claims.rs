@@ -1,7 +1,7 @@
 //! Who asks for deliveries gets as many.
 
 use chronon_core::events::{
-    Deliveries, Delivery, DeliveryState, EventsAnswer, EventsCommand, GrantPlace, MemberId, Mode,
+    Deliveries, Delivery, DeliveryState, EventsAnswer, EventsCommand, GrantId, MemberId, Mode,
 };
 use chronon_core::types::{Nanos, Op, Timestamp};
 
@@ -15,7 +15,7 @@ fn nobody_is_granted_more_than_it_claimed() {
     let claims = |told: &mut Told, seqs: &[u64]| {
         let (op, until) = (Op::new(told.ms + 1), Timestamp::from_nanos(3000 * MS));
         let delivery = |seq| Delivery {
-            grant: GrantPlace { op, seq },
+            grant: GrantId { op, seq },
             attempt: 1,
             until,
             offset: seq,

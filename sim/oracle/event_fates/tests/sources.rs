@@ -1,19 +1,19 @@
 //! An event goes from one topic to another once.
 
 use chronon_core::events::{
-    Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantPlace, Mode, Published,
-    Settled, Settlement, Source,
+    Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, Mode, Published, Settled,
+    Settlement, Source,
 };
 use chronon_core::types::Op;
 
 use super::{ANNE, Told, group, new_event, topic};
 
-fn place(op: u64, seq: u64) -> GrantPlace {
-    GrantPlace { op: Op::new(op), seq }
+fn place(op: u64, seq: u64) -> GrantId {
+    GrantId { op: Op::new(op), seq }
 }
 
 /// A delivery comes from elsewhere, where so much was settled; it has this result.
-fn comes(told: &mut Told, said: GrantPlace, grant: GrantPlace, result: Option<u64>) -> Option<&'static str> {
+fn comes(told: &mut Told, said: GrantId, grant: GrantId, result: Option<u64>) -> Option<&'static str> {
     let event = new_event(&format!("from {}, {}", grant.seq, grant.op), Due::In(0), None);
     let source = Source { partition: 9, group: group() };
     let events = vec![Forwarded { grant, event }];
@@ -26,7 +26,7 @@ fn comes(told: &mut Told, said: GrantPlace, grant: GrantPlace, result: Option<u6
 #[test]
 fn what_comes_from_elsewhere_is_accepted_once_and_known_only_if_it_came() {
     let mut told = Told::new(Mode::Shared);
-    let nothing = GrantPlace::default();
+    let nothing = GrantId::default();
     assert_eq!(comes(&mut told, nothing, place(5, 0), Some(0)), None);
     assert_eq!(comes(&mut told, nothing, place(6, 0), None), None);
     assert_eq!(comes(&mut told, nothing, place(5, 1), None), Some("ForwardedOnce"), "it never came");

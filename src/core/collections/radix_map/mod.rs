@@ -67,13 +67,19 @@ impl<K: Numbered, V: Copy> RadixMap<K, V> {
 
     /// Keys that are to be looked up one after the other: the leaves that they belong to are read at once. What a search waits for is
     /// memory that is far away, and that comes for many as soon as for one.
-    pub fn foresee(&self, keys: &[K]) {
+    pub fn prefetch(&self, keys: &[K]) {
         if keys.len() < 2 {
             return;
         }
         let leaves = self.root.leaves(keys);
         leaves.iter().for_each(|leaf| leaf.fetch());
         leaves.iter().zip(keys).for_each(|(leaf, key)| leaf.fetch_entries(key));
+    }
+
+    /// The former name of [`Self::prefetch`].
+    #[deprecated(note = "renamed to `prefetch`")]
+    pub fn foresee(&self, keys: &[K]) {
+        self.prefetch(keys)
     }
 
     /// The entry with the lowest key.

@@ -4,7 +4,7 @@
 //! [`super::repair`] takes committed entries one by one: the log view stays what it was.
 
 use super::{Phase, Status, ViewChange, VsrNode};
-use crate::consensus::{Discard, Turn};
+use crate::consensus::{Discard, StepContext};
 use crate::types::{CommitIndex, EntryHeader, Mark, Membership, NodeId, Op};
 
 impl VsrNode {
@@ -24,7 +24,12 @@ impl VsrNode {
 
     /// Takes over a snapshot, which is in force on this disk, ends with the entry of `last`, and tells the members there;
     /// whether it was of use.
-    pub fn install(&mut self, turn: &mut Turn<'_>, last: EntryHeader, membership: &Membership) -> bool {
+    pub fn install(
+        &mut self,
+        turn: &mut StepContext<'_>,
+        last: EntryHeader,
+        membership: &Membership,
+    ) -> bool {
         if last.op() <= self.applied || self.lacks_nothing() {
             return false;
         }

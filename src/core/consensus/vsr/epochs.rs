@@ -18,7 +18,7 @@ use bytes::Bytes;
 use super::members::Members;
 use super::{Backup, Beat, Primary, Status, VsrNode, Wish};
 use crate::codec;
-use crate::consensus::{Limits, Turn, VsrMessage};
+use crate::consensus::{Limits, StepContext, VsrMessage};
 use crate::types::{
     EntryKind, Majority, Mark, Marks, Membership, MembershipChange, MembershipError, Monotonic, NodeId, Op,
     Quorums, Timestamp, View, u64_of,
@@ -97,7 +97,7 @@ impl VsrNode {
     /// [`NotNow`]: why not, or why never.
     pub fn propose_change(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         timestamp: Timestamp,
         change: &MembershipChange,
     ) -> Result<Op, NotNow> {
@@ -123,7 +123,7 @@ impl VsrNode {
 
     pub(super) fn propose_membership(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         timestamp: Timestamp,
         next: &Membership,
     ) -> Op {
@@ -160,7 +160,7 @@ impl VsrNode {
 
     /// Whether a majority of these is alive. Nothing follows the entry that makes them the voters, and nothing takes it back: without
     /// them the group would stand still until one returns, as when of three one is dead and another one is removed.
-    fn hears_majority(&self, next: &[NodeId], turn: &Turn<'_>) -> Result<(), NotNow> {
+    fn hears_majority(&self, next: &[NodeId], turn: &StepContext<'_>) -> Result<(), NotNow> {
         let me = self.members.node(self.members.me());
         let is_silent = |voter: &NodeId| *voter != me && !turn.hears(*voter);
         let nodes: Vec<NodeId> = next.iter().copied().filter(is_silent).collect();
@@ -219,7 +219,7 @@ impl VsrNode {
     }
 
     /// Goes into the next epoch where the last one is known to be over.
-    pub(super) fn settle_epoch(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn settle_epoch(&mut self, turn: &mut StepContext<'_>) {
         while self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             let Some(next) = self.membership_at(self.commit) else { return };
             if !self.is_sure_to_outlive(turn) {
@@ -231,7 +231,7 @@ impl VsrNode {
     }
 
     /// The primary tells everybody that its epoch is over: nothing that it prepares would.
-    fn tell_of_the_end(&self, turn: &mut Turn<'_>) {
+    fn tell_of_the_end(&self, turn: &mut StepContext<'_>) {
         let Some(entry) = self.log.entry(self.commit).filter(|_| self.leads()) else { return };
         let message =
             VsrMessage::Entries { log_view: self.log_view, commit: self.commit(), entries: vec![entry] };
@@ -239,7 +239,7 @@ impl VsrNode {
     }
 
     /// The first view of an epoch, whose log is what is committed here.
-    pub(super) fn enter_epoch(&mut self, turn: &mut Turn<'_>, membership: Membership) {
+    pub(super) fn enter_epoch(&mut self, turn: &mut StepContext<'_>, membership: Membership) {
         turn.marks.hit(Mark::EpochEntered);
         let has_voted = self.votes() && !self.waits_to_vote;
         self.take_membership(membership);
@@ -267,7 +267,7 @@ impl VsrNode {
     /// A restart can find a committed payload corrupt. The replica enters later epochs without it,
     /// and no message of the group points at a gap below the commit, so only the resend timer gets
     /// it repaired. A primary accepts no entries from its peers, so it gives up its view instead.
-    fn resume_repair(&mut self, turn: &mut Turn<'_>) {
+    fn resume_repair(&mut self, turn: &mut StepContext<'_>) {
         if self.missing().is_none() {
             return;
         }
@@ -307,7 +307,7 @@ impl VsrNode {
     }
 
     /// A quorum of the voters knows this start of the node: the replica takes part.
-    pub fn take_part(&mut self, turn: &mut Turn<'_>) {
+    pub fn take_part(&mut self, turn: &mut StepContext<'_>) {
         if !core::mem::take(&mut self.waits_to_vote) {
             return;
         }
@@ -323,7 +323,7 @@ impl VsrNode {
     }
 
     /// Goes where somebody ahead is, if that is in this epoch by now.
-    fn follow(&mut self, turn: &mut Turn<'_>) {
+    fn follow(&mut self, turn: &mut StepContext<'_>) {
         let Some(ahead) = self.ahead else { return };
         if ahead.view.epoch() > self.view.epoch() {
             return self.ask(turn);
@@ -354,7 +354,7 @@ impl VsrNode {
     /// Somebody speaks of a view of a later epoch.
     pub(super) fn hear_of_later_epoch(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         node: NodeId,
         (view, beat): (View, Option<Beat>),
     ) {

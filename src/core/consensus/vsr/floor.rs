@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use super::{Beat, VsrNode};
-use crate::consensus::Turn;
+use crate::consensus::StepContext;
 use crate::engine::Record;
 use crate::types::{Mark, Marks, NodeId, Op, Ordinal};
 
@@ -93,7 +93,7 @@ impl VsrNode {
 
     /// Writes once more what of the entries up to `to` has no record after `through`; of one that rotted its header, so that it
     /// is still known to have been here.
-    pub fn copy_forward(&mut self, turn: &mut Turn<'_>, to: Op, through: Ordinal) {
+    pub fn copy_forward(&mut self, turn: &mut StepContext<'_>, to: Op, through: Ordinal) {
         for op in self.live_ops(to, through).collect::<Vec<_>>() {
             let ordinal = match (self.log.entry(op), self.log.header(op)) {
                 (Some(entry), _) => self.record(turn, entry),

@@ -11,7 +11,7 @@ pub(super) struct Members {
     membership: Membership,
     list: Vec<NodeId>,
     me: usize,
-    /// The other one of two voters is lost: see [`super::outliving`].
+    /// The other one of two voters is lost: see [`super::forced_reconfiguration`].
     is_alone: bool,
 }
 

@@ -22,30 +22,24 @@
 //! * An entry that rotted on this disk is faulty: never nacked, and not acknowledged before it is durable here again.
 //! * A primary that restarts or gives up never leads the same view again.
 
-mod below;
+mod backfill;
 mod catch_up;
 mod choose;
 mod epochs;
 mod floor;
-mod hand_over;
+mod forced_reconfiguration;
+mod gray_failure;
 mod hard_state;
+mod leadership_transfer;
 mod log;
 mod members;
 mod normal;
-mod outliving;
 mod quorum_tracker;
 mod reads;
 mod recovery;
 mod repair;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod tests_members;
-#[cfg(test)]
-mod tests_reads;
-#[cfg(test)]
-mod tests_repair;
-mod usefulness;
 mod view_change;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -56,18 +50,18 @@ use bytes::Bytes;
 use choose::ChosenLog;
 use epochs::Ahead;
 pub use epochs::NotNow;
-use hand_over::HandingOver;
-pub use hand_over::NoHandOver;
+pub use forced_reconfiguration::NoOutliving;
 use hard_state::HardState;
+use leadership_transfer::HandingOver;
+pub use leadership_transfer::NoHandOver;
 use log::Log;
 use members::Members;
-pub use outliving::NoOutliving;
 pub use quorum_tracker::QuorumTracker;
 pub use reads::ReadTicket;
 use reads::{Asking, Confirming};
 
-use crate::consensus::{Discard, DoViewChange, Turn, VsrMessage};
-use crate::engine::{At, Found, Record, Sought, archived_bytes};
+use crate::consensus::{Discard, DoViewChange, StepContext, VsrMessage};
+use crate::engine::{At, LogLookup, LookupResult, Record, archived_bytes};
 use crate::types::{
     CommitIndex, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Hash, Mark, Monotonic, NodeId, Op,
     Ordinal, Timestamp, View, u64_of,
@@ -215,7 +209,7 @@ impl VsrNode {
     /// [`Discard`] when the message was dropped; it has changed nothing then.
     pub fn on_message(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
@@ -226,7 +220,7 @@ impl VsrNode {
 
     fn take_message(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
@@ -270,7 +264,7 @@ impl VsrNode {
     /// Somebody who is no member here may be one in a later epoch: what it says is committed is.
     fn take_from_stranger(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
@@ -284,7 +278,7 @@ impl VsrNode {
     }
 
     /// Takes what the pair's heartbeat says of this group: whether `from` leads `view`, its commit and its head.
-    pub fn on_beat(&mut self, turn: &mut Turn<'_>, from: NodeId, beat: Beat) {
+    pub fn on_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         if beat.view.epoch() > self.view.epoch() {
             self.later_beats.insert(from, beat);
             self.hear_of_later_epoch(turn, from, (beat.view, Some(beat)));
@@ -294,7 +288,7 @@ impl VsrNode {
         self.settle(turn);
     }
 
-    fn take_beat(&mut self, turn: &mut Turn<'_>, from: NodeId, beat: Beat) {
+    fn take_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         let Some(from) = self.members.index(from) else { return };
         self.note_released(from, beat.released, turn.marks);
         self.note_complete(from, &beat);
@@ -315,26 +309,26 @@ impl VsrNode {
     }
 
     /// The node of replica `from` has restarted: it leads nothing of what it led.
-    pub fn on_peer_restarted(&mut self, turn: &mut Turn<'_>, from: NodeId) {
+    pub fn on_peer_restarted(&mut self, turn: &mut StepContext<'_>, from: NodeId) {
         if self.primary() == from {
             self.on_primary_lost(turn);
         }
     }
 
     /// The journal's durable ordinal may have grown.
-    pub fn on_durable(&mut self, turn: &mut Turn<'_>) {
+    pub fn on_durable(&mut self, turn: &mut StepContext<'_>) {
         self.note_durable(turn);
         self.settle(turn);
     }
 
     /// The last thing done with every input.
-    fn settle(&mut self, turn: &mut Turn<'_>) {
+    fn settle(&mut self, turn: &mut StepContext<'_>) {
         self.settle_epoch(turn);
         self.settle_outliving(turn);
         self.settle_hand_over(turn);
     }
 
-    fn note_durable(&mut self, turn: &mut Turn<'_>) {
+    fn note_durable(&mut self, turn: &mut StepContext<'_>) {
         let durable = turn.journal.durable();
         self.log.advance_recorded(self.released(), durable);
         while let Some(write) = self.writes.front() {
@@ -359,7 +353,7 @@ impl VsrNode {
     }
 
     /// The deadline has passed.
-    pub fn on_timeout(&mut self, turn: &mut Turn<'_>) {
+    pub fn on_timeout(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         if self.timers.patience.is_some_and(|at| at <= now) {
             self.timers.patience = None;
@@ -466,26 +460,26 @@ impl VsrNode {
 
     /// Looks in memory for an entry that was applied, and is none of those up to `archived`: it is gone when the log begins
     /// behind it. What follows it and was applied comes along, as far as there is room.
-    pub fn find(&self, Sought { at, room }: Sought, archived: Op) -> Found {
+    pub fn find(&self, LogLookup { at, room }: LogLookup, archived: Op) -> LookupResult {
         let base = self.log.base_op();
         let slots = base.next().get()..=self.applied.get();
         let op = match at {
-            At::Op(op) if op > self.applied => return Found::Later,
-            At::Op(op) if op <= base => return Found::Gone,
+            At::Op(op) if op > self.applied => return LookupResult::Later,
+            At::Op(op) if op <= base => return LookupResult::Gone,
             At::Op(op) => op,
             At::Time(time) if base > archived && self.base_time().is_none_or(|base| time <= base) => {
-                return Found::Gone;
+                return LookupResult::Gone;
             }
             At::Time(time) => {
                 let is_later =
                     |op: &Op| self.log.header(*op).is_some_and(|header| header.timestamp() >= time);
                 match slots.map(Op::new).find(is_later) {
                     Some(op) => op,
-                    None => return Found::Later,
+                    None => return LookupResult::Later,
                 }
             }
         };
-        let Some(first) = self.log.entry(op) else { return Found::Unreadable };
+        let Some(first) = self.log.entry(op) else { return LookupResult::Unreadable };
         let mut entries = Vec::from([first]);
         let mut room = u64::from(room);
         let behind = (op.next().get()..=self.applied.get()).map_while(|op| self.log.entry(Op::new(op)));
@@ -494,7 +488,7 @@ impl VsrNode {
             room = rest;
             entries.push(entry);
         }
-        Found::Entries(entries)
+        LookupResult::Entries(entries)
     }
 
     /// The entry below the log is no later than this, as far as that is known.
@@ -513,7 +507,7 @@ impl VsrNode {
 
     /// Writes the promise again, so that the record of the present one need not be kept; not while one is on its way, nor
     /// in a view change: the headers that were told there may not be those of the log any more, and stay as they are.
-    pub fn renew_promise(&mut self, turn: &mut Turn<'_>) {
+    pub fn renew_promise(&mut self, turn: &mut StepContext<'_>) {
         if matches!(self.status, Status::ViewChange(_)) {
             return;
         }
@@ -532,7 +526,7 @@ impl VsrNode {
     }
 
     /// Records view, log view and header suffix; together with the cut that they follow from.
-    fn promise(&mut self, turn: &mut Turn<'_>, cut_above: Option<Op>) {
+    fn promise(&mut self, turn: &mut StepContext<'_>, cut_above: Option<Op>) {
         let suffix = self.suffix_headers();
         let membership = self.membership().clone();
         let state =
@@ -547,7 +541,7 @@ impl VsrNode {
     }
 
     /// Records an entry; the ordinal of its record.
-    fn record(&mut self, turn: &mut Turn<'_>, entry: Entry) -> Ordinal {
+    fn record(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Ordinal {
         let op = entry.op();
         let ordinal = turn.journal.append(Record::Entry(entry));
         self.writes.push_back(Write::Entry(ordinal, op));
@@ -563,7 +557,7 @@ impl VsrNode {
     /// Raises the commit; no higher than the log goes without a missing payload. So the promise, whose headers begin at
     /// the commit, names every header that no record names: a restart finds the whole log of its log view. Nor any farther than
     /// its epoch goes: see [`VsrNode::settle_epoch`].
-    fn commit_up_to(&mut self, turn: &mut Turn<'_>, op: Op) {
+    fn commit_up_to(&mut self, turn: &mut StepContext<'_>, op: Op) {
         let op = self.end_of_epoch(self.log.held_to(self.commit, op));
         if op > self.commit {
             self.commit = op;
@@ -571,11 +565,11 @@ impl VsrNode {
         }
     }
 
-    fn send(&self, turn: &mut Turn<'_>, to: usize, message: VsrMessage) {
+    fn send(&self, turn: &mut StepContext<'_>, to: usize, message: VsrMessage) {
         turn.out.push((self.members.node(to), message));
     }
 
-    fn send_to_others(&self, turn: &mut Turn<'_>, message: &VsrMessage) {
+    fn send_to_others(&self, turn: &mut StepContext<'_>, message: &VsrMessage) {
         for index in self.members.others() {
             turn.out.push((self.members.node(index), message.clone()));
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Backup, Beat, Status, VsrNode, Wish};
 use crate::codec;
-use crate::consensus::{ClusterClock, Discard, Limits, Timeouts, Turn, VsrMessage};
+use crate::consensus::{ClusterClock, Discard, Limits, StepContext, Timeouts, VsrMessage};
 use crate::types::{CommitIndex, Entry, EntryKind, Hash, Mark, Membership, Now, Op, Timestamp, View};
 
 impl VsrNode {
@@ -38,7 +38,7 @@ impl VsrNode {
     /// When [`VsrNode::can_propose`] says no.
     pub fn propose(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         timestamp: Timestamp,
         kind: EntryKind,
         payload: Bytes,
@@ -66,7 +66,7 @@ impl VsrNode {
 
     pub(super) fn on_prepare(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         view: View,
         commit: CommitIndex,
@@ -108,7 +108,7 @@ impl VsrNode {
 
     /// Commits what the primary of this view said is committed, as far as the log goes; what keeps it from going farther
     /// is asked for.
-    pub(super) fn commit_as_told(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn commit_as_told(&mut self, turn: &mut StepContext<'_>) {
         let Status::Backup(backup) = &self.status else { return };
         let told = backup.told;
         self.commit_up_to(turn, told);
@@ -156,7 +156,7 @@ impl VsrNode {
     }
 
     /// Takes an entry of the view's log that lies in it or follows its head, and those that came early.
-    fn take_prepared(&mut self, turn: &mut Turn<'_>, entry: Entry) -> Result<(), Discard> {
+    fn take_prepared(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
         self.extend_or_fill(turn, entry)?;
         loop {
             let next = self.log.head_op().next();
@@ -172,7 +172,7 @@ impl VsrNode {
     }
 
     /// Appends an entry that follows the head, or gives a slot its payload.
-    pub(super) fn extend_or_fill(&mut self, turn: &mut Turn<'_>, entry: Entry) -> Result<(), Discard> {
+    pub(super) fn extend_or_fill(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
         if entry.op() == self.log.head_op().next() {
             if !self.log.can_follow(entry.header()) {
                 return Err(Discard::Inconsistent);
@@ -201,7 +201,7 @@ impl VsrNode {
 
     pub(super) fn on_prepare_ok(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         view: View,
         (first, to, hash): (Op, Op, Hash),
@@ -223,7 +223,7 @@ impl VsrNode {
     }
 
     /// The primary counts itself once its own record is durable.
-    pub(super) fn acknowledge_own(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn acknowledge_own(&mut self, turn: &mut StepContext<'_>) {
         let (me, first, to) = (self.members.me(), self.commit.next(), self.log.durable_to());
         if let Status::Primary(primary) = &mut self.status {
             primary.tracker.acknowledge(me, first, to);
@@ -231,7 +231,7 @@ impl VsrNode {
         self.advance_commit(turn);
     }
 
-    fn advance_commit(&mut self, turn: &mut Turn<'_>) {
+    fn advance_commit(&mut self, turn: &mut StepContext<'_>) {
         let (majority, next) = (self.members.majority(), self.next_majority());
         let Status::Primary(primary) = &mut self.status else { return };
         let commit = primary.tracker.advance(majority, next);
@@ -242,7 +242,7 @@ impl VsrNode {
     }
 
     /// A backup tells the primary what has become durable since the last time.
-    pub(super) fn acknowledge(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn acknowledge(&mut self, turn: &mut StepContext<'_>) {
         let to = self.log.durable_to();
         let Status::Backup(backup) = &mut self.status else { return };
         let first = backup.acknowledged.next();
@@ -252,14 +252,14 @@ impl VsrNode {
         }
     }
 
-    fn send_prepare_ok(&self, turn: &mut Turn<'_>, from: Op, to: Op) {
+    fn send_prepare_ok(&self, turn: &mut StepContext<'_>, from: Op, to: Op) {
         let Some(hash) = self.log.header(to).map(|header| header.hash()) else { return };
         let message = VsrMessage::PrepareOk { view: self.view, from, to, hash };
         self.send(turn, self.primary_of(self.view), message);
     }
 
     /// The primary of this view says how far it is: repeats what it may not have heard, asks for what is missing.
-    pub(super) fn on_primary_beat(&mut self, turn: &mut Turn<'_>, beat: Beat) {
+    pub(super) fn on_primary_beat(&mut self, turn: &mut StepContext<'_>, beat: Beat) {
         let Status::Backup(backup) = &mut self.status else { return };
         backup.hear(turn, beat.head, beat.commit);
         self.wishes.fill(Wish::default());
@@ -277,7 +277,7 @@ impl VsrNode {
     }
 
     /// The primary of this view leads it no more.
-    pub(super) fn on_primary_lost(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn on_primary_lost(&mut self, turn: &mut StepContext<'_>) {
         let Status::Backup(backup) = &mut self.status else { return };
         if core::mem::take(&mut backup.led) {
             turn.marks.hit(Mark::PrimaryLost);
@@ -288,7 +288,7 @@ impl VsrNode {
 }
 
 impl Backup {
-    fn hear(&mut self, turn: &Turn<'_>, prepared: Op, commit: CommitIndex) {
+    fn hear(&mut self, turn: &StepContext<'_>, prepared: Op, commit: CommitIndex) {
         self.told = self.told.max(commit.op_or_genesis());
         self.prepared = self.prepared.max(prepared);
         self.led = true;

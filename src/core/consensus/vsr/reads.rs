@@ -18,7 +18,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::{Status, VsrNode};
-use crate::consensus::{Discard, Turn, VsrMessage};
+use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, Op, View, u64_of};
 
 /// A place in the row of those who ask for a read index.
@@ -69,7 +69,7 @@ impl VsrNode {
     }
 
     /// Asks for a read index that covers everything committed before now.
-    pub fn ask_read_index(&mut self, turn: &mut Turn<'_>) -> ReadTicket {
+    pub fn ask_read_index(&mut self, turn: &mut StepContext<'_>) -> ReadTicket {
         if self.asking.token.is_some() {
             turn.marks.hit(Mark::ReadsShareAnAsk);
             self.asking.is_wanted_again = true;
@@ -85,14 +85,14 @@ impl VsrNode {
         (ticket.0 <= ask).then_some(index)
     }
 
-    fn ask_anew(&mut self, turn: &mut Turn<'_>) {
+    fn ask_anew(&mut self, turn: &mut StepContext<'_>) {
         self.asking.asks += 1;
         self.asking.is_wanted_again = false;
         self.asking.token = Some(turn.prng.next_u64());
         self.send_ask(turn);
     }
 
-    fn send_ask(&mut self, turn: &mut Turn<'_>) {
+    fn send_ask(&mut self, turn: &mut StepContext<'_>) {
         let Some(token) = self.asking.token else { return };
         let span = turn.timeouts.resend;
         self.asking.resend = Some(turn.jittered(span));
@@ -111,7 +111,7 @@ impl VsrNode {
     }
 
     /// The last ask was not answered in time: it, the primary or the view may be lost.
-    pub(super) fn repeat_ask(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn repeat_ask(&mut self, turn: &mut StepContext<'_>) {
         if self.asking.resend.is_some_and(|at| at <= turn.now.monotonic) {
             turn.marks.hit(Mark::ReadAskedAgain);
             self.send_ask(turn);
@@ -120,7 +120,7 @@ impl VsrNode {
 
     pub(super) fn on_request_read_index(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         token: u64,
     ) -> Result<(), Discard> {
@@ -143,7 +143,7 @@ impl VsrNode {
         Ok(())
     }
 
-    fn begin_round(&mut self, turn: &mut Turn<'_>) {
+    fn begin_round(&mut self, turn: &mut StepContext<'_>) {
         let (commit, me) = (self.commit, self.members.me());
         let Status::Primary(primary) = &mut self.status else { return };
         let confirming = &mut primary.confirming;
@@ -161,7 +161,7 @@ impl VsrNode {
         self.end_round(turn);
     }
 
-    fn ask_voters(&self, turn: &mut Turn<'_>) {
+    fn ask_voters(&self, turn: &mut StepContext<'_>) {
         if let Status::Primary(primary) = &self.status {
             let message = VsrMessage::ConfirmView { view: self.view, round: primary.confirming.round };
             self.send_to_others(turn, &message);
@@ -170,7 +170,7 @@ impl VsrNode {
 
     pub(super) fn on_confirm_view(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         (view, round): (View, u64),
     ) -> Result<(), Discard> {
@@ -185,7 +185,7 @@ impl VsrNode {
 
     pub(super) fn on_view_confirmed(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         (view, round): (View, u64),
     ) -> Result<(), Discard> {
@@ -200,7 +200,7 @@ impl VsrNode {
     }
 
     /// Answers those that wait for the round once a quorum has confirmed it, and begins the next.
-    fn end_round(&mut self, turn: &mut Turn<'_>) {
+    fn end_round(&mut self, turn: &mut StepContext<'_>) {
         let quorum = u64::from(self.members.quorums().replication());
         let Status::Primary(primary) = &mut self.status else { return };
         let confirming = &mut primary.confirming;
@@ -228,7 +228,7 @@ impl VsrNode {
 
     pub(super) fn on_read_index(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         token: u64,
         index: Op,
     ) -> Result<(), Discard> {

@@ -16,7 +16,7 @@ use super::members::Members;
 use super::reads::Asking;
 use super::{Backup, Phase, Primary, Status, Timers, ViewChange, VsrNode, Wish};
 use crate::codec::{self, CodecError};
-use crate::consensus::Turn;
+use crate::consensus::StepContext;
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{EntryHeader, EntryKind, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op};
 
@@ -146,7 +146,7 @@ impl VsrNode {
     }
 
     /// The first input: the disk was read, the node takes part.
-    pub fn begin(&mut self, turn: &mut Turn<'_>) {
+    pub fn begin(&mut self, turn: &mut StepContext<'_>) {
         if self.durable != (self.view, self.log_view) {
             self.promise(turn, None);
         }

@@ -6,13 +6,13 @@
 use alloc::vec::Vec;
 
 use super::{Phase, Status, ViewChange, VsrNode};
-use crate::consensus::{Discard, Turn, VsrMessage};
+use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::engine::Record;
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op, Ordinal, View, u64_of, usize_of};
 
 impl VsrNode {
     /// Arms the timer of repetitions, if it is not armed: what is missing may still be on its way.
-    pub(super) fn ask_later(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn ask_later(&mut self, turn: &mut StepContext<'_>) {
         if self.timers.resend.is_none() {
             let span = turn.timeouts.resend;
             self.timers.resend = Some(turn.jittered(span));
@@ -21,7 +21,7 @@ impl VsrNode {
 
     /// The record of the entry at `op` rotted on the disk: what memory holds of it is written once more. What is on its way
     /// to the disk anyway, or not here, is not.
-    pub fn write_again(&mut self, turn: &mut Turn<'_>, op: Op) {
+    pub fn write_again(&mut self, turn: &mut StepContext<'_>, op: Op) {
         if let Some(entry) = self.log.entry(op).filter(|_| self.log.is_durable(op)) {
             turn.marks.hit(Mark::RottenWrittenAgain);
             let ordinal = self.record(turn, entry);
@@ -31,7 +31,7 @@ impl VsrNode {
 
     /// Writes once more all whose newest record has an ordinal above the first of these, up to the second, and the promise, which
     /// may be one of them.
-    pub fn write_again_all(&mut self, turn: &mut Turn<'_>, (above, to): (Ordinal, Ordinal)) {
+    pub fn write_again_all(&mut self, turn: &mut StepContext<'_>, (above, to): (Ordinal, Ordinal)) {
         let ops = (self.log.base_op().next().get()..=self.log.head_op().get()).map(Op::new);
         let is_one = |op: &Op| self.log.recorded(*op).is_some_and(|ordinal| above < ordinal && ordinal <= to);
         for op in ops.filter(is_one).collect::<Vec<_>>() {
@@ -41,7 +41,7 @@ impl VsrNode {
     }
 
     /// Asks for what is missing, now, and again later.
-    pub(super) fn ask(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn ask(&mut self, turn: &mut StepContext<'_>) {
         let Some((from, to)) = self.wanted(turn) else { return };
         turn.marks.hit(Mark::EntriesAskedFor);
         let peer = self.next_peer();
@@ -51,7 +51,7 @@ impl VsrNode {
     }
 
     /// The ops to ask for: payloads of the log first, then what lies above it.
-    fn wanted(&self, turn: &Turn<'_>) -> Option<(Op, Op)> {
+    fn wanted(&self, turn: &StepContext<'_>) -> Option<(Op, Op)> {
         let most = u64::from(turn.limits.repair_entries_max).max(1) - 1;
         if self.is_behind() {
             let from = self.commit.next();
@@ -99,7 +99,7 @@ impl VsrNode {
         self.members.node(if peer == me { (peer + 1) % members } else { peer })
     }
 
-    pub(super) fn on_request_entries(&mut self, turn: &mut Turn<'_>, from: usize, first: Op, to: Op) {
+    pub(super) fn on_request_entries(&mut self, turn: &mut StepContext<'_>, from: usize, first: Op, to: Op) {
         let mut entries = Vec::new();
         let mut bytes = 0_u64;
         let most = usize_of(u64::from(turn.limits.repair_entries_max));
@@ -145,7 +145,7 @@ impl VsrNode {
 
     pub(super) fn on_entries(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: NodeId,
         (log_view, commit): (View, CommitIndex),
         entries: Vec<Entry>,
@@ -205,7 +205,7 @@ impl VsrNode {
 
     /// While messages of a view change are being collected, the log stays as this replica's own message tells it; what
     /// rotted of it is taken, and counts as present once it is durable again.
-    fn take_faulty(&mut self, turn: &mut Turn<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
+    fn take_faulty(&mut self, turn: &mut StepContext<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
         let mut useful = false;
         for entry in entries {
             self.check_entry(&entry)?;
@@ -220,7 +220,7 @@ impl VsrNode {
 
     /// Takes an entry that is known to be committed; whether it was news. It replaces whatever contradicts it: what
     /// lies there was never committed, and never will be.
-    fn take_committed(&mut self, turn: &mut Turn<'_>, entry: Entry) -> Result<bool, Discard> {
+    fn take_committed(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<bool, Discard> {
         let op = entry.op();
         if op <= self.log.base_op() {
             return Ok(false);
@@ -256,7 +256,7 @@ impl VsrNode {
     }
 
     /// Something that was missing is here.
-    fn go_on_after_repair(&mut self, turn: &mut Turn<'_>) {
+    fn go_on_after_repair(&mut self, turn: &mut StepContext<'_>) {
         self.timers.resend = None;
         if self.is_behind() {
             return self.ask(turn);

@@ -4,12 +4,12 @@ use alloc::vec::Vec;
 
 use super::choose::{Choice, ChosenLog, chains, choose};
 use super::{Backup, Phase, Primary, Status, ViewChange, VsrNode, Wish};
-use crate::consensus::{Discard, DoViewChange, SuffixEntry, Turn, VsrMessage};
+use crate::consensus::{Discard, DoViewChange, StepContext, SuffixEntry, VsrMessage};
 use crate::types::{EntryHeader, Mark, Monotonic, Op, View};
 
 impl VsrNode {
     /// The patience timer has fired.
-    pub(super) fn lose_patience(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn lose_patience(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         match &self.status {
             Status::Primary(primary) => {
@@ -30,7 +30,7 @@ impl VsrNode {
     }
 
     /// Arms the patience timer for what the replica is doing.
-    pub(super) fn arm_patience(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn arm_patience(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         if !self.votes() {
             self.timers.patience = None;
@@ -54,7 +54,7 @@ impl VsrNode {
     }
 
     /// Wishes for the next view, and says so until it comes or the primary speaks.
-    pub(super) fn wish(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn wish(&mut self, turn: &mut StepContext<'_>) {
         if !self.votes() {
             return self.ask_later(turn);
         }
@@ -67,7 +67,7 @@ impl VsrNode {
     }
 
     /// A wish for view v + 1 says that view v exists: it waits until v is durable here.
-    fn say_wish(&self, turn: &mut Turn<'_>) {
+    fn say_wish(&self, turn: &mut StepContext<'_>) {
         let (durable_view, _) = self.durable;
         let view = self.wishes[self.members.me()].view;
         if durable_view == self.view && view > self.view {
@@ -76,7 +76,7 @@ impl VsrNode {
     }
 
     /// Repeats the own wish; takes it back when the primary has spoken since.
-    fn repeat_wish(&mut self, turn: &mut Turn<'_>) {
+    fn repeat_wish(&mut self, turn: &mut StepContext<'_>) {
         let me = self.members.me();
         if self.wishes[me].view <= self.view {
             return;
@@ -93,14 +93,14 @@ impl VsrNode {
     }
 
     /// When the primary was last heard of: what it said of this group, or a heartbeat while it is known to lead.
-    fn last_heard(&self, backup: &Backup, turn: &Turn<'_>) -> Monotonic {
+    fn last_heard(&self, backup: &Backup, turn: &StepContext<'_>) -> Monotonic {
         let pair = turn.heard.get(&self.primary()).copied().filter(|_| backup.led).unwrap_or_default();
         pair.max(backup.last_word)
     }
 
     pub(super) fn on_start_view_change(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         view: View,
     ) -> Result<(), Discard> {
@@ -152,7 +152,7 @@ impl VsrNode {
     }
 
     /// Enters the highest view that a quorum wishes for. A wish that was not repeated for a while does not count.
-    fn count_wishes(&mut self, turn: &mut Turn<'_>) {
+    fn count_wishes(&mut self, turn: &mut StepContext<'_>) {
         let (now, lasts) = (turn.now.monotonic, turn.timeouts.resend.times(WISH_LASTS_RESENDS));
         let expired = |wish: &Wish| wish.view > self.view && now.since(wish.at) > lasts;
         if self.wishes.iter().any(expired) {
@@ -170,7 +170,7 @@ impl VsrNode {
     }
 
     /// Leaves all views below `view`. Its log goes out once that is durable.
-    pub(super) fn enter(&mut self, turn: &mut Turn<'_>, view: View) {
+    pub(super) fn enter(&mut self, turn: &mut StepContext<'_>, view: View) {
         assert!(view > self.view, "views only grow");
         assert!(view.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
         self.view = view;
@@ -198,7 +198,7 @@ impl VsrNode {
     }
 
     /// Does what the phase of the view change allows, once view and log view are durable or something was repaired.
-    pub(super) fn go_on_with_view_change(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn go_on_with_view_change(&mut self, turn: &mut StepContext<'_>) {
         let durable = self.durable == (self.view, self.log_view);
         let Status::ViewChange(change) = &self.status else { return };
         match &change.phase {
@@ -217,7 +217,7 @@ impl VsrNode {
 
     /// Tells the primary of this view, which may be this replica, what its log is. Writes that have become durable
     /// since the last time are told as present.
-    fn tell_log(&mut self, turn: &mut Turn<'_>) {
+    fn tell_log(&mut self, turn: &mut StepContext<'_>) {
         let Status::ViewChange(change) = &self.status else { return };
         let mut message = change.message.clone();
         for slot in &mut message.suffix {
@@ -237,7 +237,7 @@ impl VsrNode {
 
     pub(super) fn on_do_view_change(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         message: DoViewChange,
     ) -> Result<(), Discard> {
@@ -272,7 +272,7 @@ impl VsrNode {
 
     /// On the primary of the view: takes the log as soon as the messages tell which. Its own message counts once it
     /// is durable.
-    fn choose_log(&mut self, turn: &mut Turn<'_>) {
+    fn choose_log(&mut self, turn: &mut StepContext<'_>) {
         let Status::ViewChange(ViewChange { phase: Phase::Collecting(messages), .. }) = &self.status else {
             return;
         };
@@ -290,7 +290,7 @@ impl VsrNode {
 
     pub(super) fn on_start_view(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         from: usize,
         view: View,
         start: ChosenLog,
@@ -321,7 +321,7 @@ impl VsrNode {
 
     /// Adopts the known log of the view once it joins onto what is committed here; until then asks for the entries
     /// between. Nothing of the old log is cut before the new one is there to replace it.
-    fn try_adopt(&mut self, turn: &mut Turn<'_>) {
+    fn try_adopt(&mut self, turn: &mut StepContext<'_>) {
         let Status::ViewChange(ViewChange { phase: Phase::CatchingUp(chosen), .. }) = &self.status else {
             return;
         };
@@ -369,7 +369,7 @@ impl VsrNode {
     /// Replaces everything above `joint` by the headers above it; the op above which something was cut. Catching up may
     /// have brought entries that were committed after the view had started with these headers: they follow the last of
     /// them, and stay.
-    fn adopt(&mut self, turn: &mut Turn<'_>, headers: &[EntryHeader], joint: Op) -> Option<Op> {
+    fn adopt(&mut self, turn: &mut StepContext<'_>, headers: &[EntryHeader], joint: Op) -> Option<Op> {
         let whole = headers.last().is_some_and(|head| head.op() == joint);
         let keep = if whole { joint.max(self.commit) } else { joint };
         if keep > joint {
@@ -391,7 +391,7 @@ impl VsrNode {
     }
 
     /// The new primary starts its view once its log is whole and its log view durable.
-    fn try_start(&mut self, turn: &mut Turn<'_>, durable: bool) {
+    fn try_start(&mut self, turn: &mut StepContext<'_>, durable: bool) {
         if self.log.first_missing_above(self.applied).is_some() {
             turn.marks.hit(Mark::StartWaitsForPayloads);
             self.ask(turn);
@@ -411,13 +411,13 @@ impl VsrNode {
         self.arm_patience(turn);
     }
 
-    fn send_start_view(&self, turn: &mut Turn<'_>, to: usize) {
+    fn send_start_view(&self, turn: &mut StepContext<'_>, to: usize) {
         let (view, commit, headers) = (self.view, self.commit, self.suffix_headers());
         self.send(turn, to, VsrMessage::StartView { view, commit, headers });
     }
 
     /// What was asked for has not come: asks again.
-    pub(super) fn resend(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn resend(&mut self, turn: &mut StepContext<'_>) {
         self.repeat_wish(turn);
         match &self.status {
             Status::Primary(_) | Status::Outside => self.ask(turn),

@@ -82,7 +82,7 @@ notation_enum!(At { "op" => Op(op), "time" => Time(time) });
 /// What is looked for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub struct Sought {
+pub struct LogLookup {
     /// Which entry.
     pub at: At,
     /// Entries that follow it in the log come along while they have no more bytes than this together: readers go on from where
@@ -90,9 +90,9 @@ pub struct Sought {
     pub room: u32,
 }
 
-notation_struct!("sought" => Sought { at, room });
+notation_struct!("sought" => LogLookup { at, room });
 
-impl From<At> for Sought {
+impl From<At> for LogLookup {
     /// One entry alone.
     fn from(at: At) -> Self {
         Self { at, room: 0 }
@@ -272,8 +272,8 @@ impl ChunkHead {
 
     /// Where the entry lies that is sought, and those behind it for which there is room, when `file` begins with head and index;
     /// the op of the first. `None` when the index is not as it was sealed.
-    pub(in crate::engine) fn find(&self, sought: Sought, file: &[u8]) -> Option<(Op, Vec<Range<u64>>)> {
-        let Sought { at, room } = sought;
+    pub(in crate::engine) fn find(&self, sought: LogLookup, file: &[u8]) -> Option<(Op, Vec<Range<u64>>)> {
+        let LogLookup { at, room } = sought;
         let lines = self.lines(file)?;
         let index = match at {
             At::Op(op) => usize_of(op.get().checked_sub(self.first_op.get())?),

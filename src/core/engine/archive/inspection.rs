@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{ArchiveMeta, archive_file, open};
 use crate::engine::disk::FileId;
-use crate::engine::findings::ReadFile;
+use crate::engine::disk::ReadFile;
 use crate::types::{GroupId, Op, Timestamp};
 
 /// A chunk that an archive is to have.

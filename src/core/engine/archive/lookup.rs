@@ -5,7 +5,7 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::chunk::{ChunkHead, ChunkName, HEAD_BYTES, Sought, entry_in};
+use super::chunk::{ChunkHead, ChunkName, HEAD_BYTES, LogLookup, entry_in};
 use super::{ArchiveMeta, GroupId, archive_file};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut};
@@ -14,7 +14,7 @@ use crate::types::{Entry, Op, u64_of, usize_of};
 /// What became of looking an entry up.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub enum Found {
+pub enum LookupResult {
     /// The one that was sought, and those behind it that came along.
     Entries(Vec<Entry>),
     /// It was committed later than anything that is known here.
@@ -27,7 +27,7 @@ pub enum Found {
     Refused,
 }
 
-notation_enum!(Found {
+notation_enum!(LookupResult {
     "entries" => Entries(entries),
     "later" => Later,
     "gone" => Gone,
@@ -39,7 +39,7 @@ notation_enum!(Found {
 pub(super) struct Lookup {
     pub token: u64,
     pub group: GroupId,
-    sought: Sought,
+    sought: LogLookup,
     chunk: ChunkName,
     step: Step,
     /// What is being read was read before, and was not as it was sealed.
@@ -63,7 +63,7 @@ impl Lookup {
     pub(super) fn begin(
         token: u64,
         meta: &ArchiveMeta,
-        sought: Sought,
+        sought: LogLookup,
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Self {
@@ -90,13 +90,13 @@ impl Lookup {
         first: u64,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
-    ) -> Option<Found> {
+    ) -> Option<LookupResult> {
         if self.chunk.number < first {
-            return Some(Found::Gone);
+            return Some(LookupResult::Gone);
         }
         let Some(next) = self.take(bytes) else {
             if core::mem::replace(&mut self.again, true) {
-                return Some(Found::Unreadable);
+                return Some(LookupResult::Unreadable);
             }
             self.id = ids();
             self.read(out);
@@ -104,8 +104,8 @@ impl Lookup {
         };
         self.again = false;
         match next {
-            Next::Entries(entries) => return Some(Found::Entries(entries)),
-            Next::Read(..) if self.chunk.number < first => return Some(Found::Gone),
+            Next::Entries(entries) => return Some(LookupResult::Entries(entries)),
+            Next::Read(..) if self.chunk.number < first => return Some(LookupResult::Gone),
             Next::Read(step, bytes) => {
                 (self.step, self.wanted, self.id) = (step, bytes, ids());
                 self.read(out);

@@ -22,14 +22,14 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 use chunk::names_after;
-pub use chunk::{At, ChunkName, Sealed, Sought, archived_bytes};
+pub use chunk::{At, ChunkName, LogLookup, Sealed, archived_bytes};
 pub(in crate::engine) use chunk::{ChunkHead, HEAD_BYTES, open};
 pub(in crate::engine) use inspection::inspect_archive;
 pub use inspection::{InspectedChunk, InspectedRun};
 pub(in crate::engine) use length::Lengths;
 pub use length::Overlong;
-pub use lookup::Found;
 use lookup::Lookup;
+pub use lookup::LookupResult;
 use release::Release;
 use writes::{ChunkWrites, WritingChunk};
 
@@ -308,7 +308,7 @@ impl ArchiveStore {
         &mut self,
         token: u64,
         meta: &ArchiveMeta,
-        sought: Sought,
+        sought: LogLookup,
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> bool {
@@ -364,7 +364,7 @@ impl ArchiveStore {
             self.lookups.push(lookup);
             return Some(None);
         };
-        if found == Found::Unreadable {
+        if found == LookupResult::Unreadable {
             out.marks.hit(Mark::ChunkRottenFoundByLookup);
             self.mark_rotten(group, lookup.chunk());
         }

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::Running;
 use super::changes::Changes;
 use crate::engine::EngineConfig;
-use crate::engine::archive::{ArchiveMeta, At, Overlong, Sealed, Sought, meta_of, reaches};
+use crate::engine::archive::{ArchiveMeta, At, LogLookup, Overlong, Sealed, meta_of, reaches};
 use crate::engine::disk::{DiskOpId, DiskOut};
 use crate::engine::manifest::ManifestBody;
-use crate::engine::manifest_store::ManifestStore;
+use crate::engine::manifest::store::ManifestStore;
 use crate::types::{Archiving, GroupId, Mark, Marks, NodeId, Op, u64_of};
 
 /// Chunks that the manifest which is written next may have more than the one before; and the same in a hurry.
@@ -212,7 +212,7 @@ impl Running {
         &mut self,
         token: u64,
         group: GroupId,
-        sought: Sought,
+        sought: LogLookup,
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> bool {

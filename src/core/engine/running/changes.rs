@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::engine::archive::ArchiveMeta;
 use crate::engine::boots::Amnesia;
 use crate::engine::manifest::{ManifestBody, SegmentMeta};
-use crate::engine::snapshot_file::SnapshotMeta;
+use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::GroupId;
 
 /// Differences between two manifests.

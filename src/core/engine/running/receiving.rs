@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use super::Running;
 use crate::engine::SnapshotChunk;
 use crate::engine::disk::{DiskOpId, DiskOut};
-use crate::engine::incoming_snapshot::IncomingSnapshot;
-use crate::engine::snapshot_file::{SnapshotMeta, SnapshotName};
+use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
+use crate::engine::snapshot::incoming::IncomingSnapshot;
 use crate::types::GroupId;
 
 impl Running {

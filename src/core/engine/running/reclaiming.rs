@@ -9,7 +9,7 @@ use super::Running;
 use super::changes::Changes;
 use crate::engine::archive::{ArchiveMeta, Overlong};
 use crate::engine::disk::{DiskOpId, DiskOut, FileId};
-use crate::engine::snapshot_file::SnapshotMeta;
+use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::{GroupId, Monotonic, Op};
 
 /// Unreferenced chunks that an archive may keep during the grace period.

@@ -6,8 +6,8 @@ use alloc::vec;
 use super::Running;
 use crate::engine::EngineConfig;
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
+use crate::engine::journal::retention::{Pins, SegmentContents};
 use crate::engine::manifest::SegmentMeta;
-use crate::engine::retention::{Pins, SegmentContents};
 use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 
 /// Slots behind the highest one in use that may have been used before.

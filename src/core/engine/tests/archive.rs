@@ -314,7 +314,7 @@ fn a_start_removes_a_whole_archive_that_was_skipped_right_before_a_crash() {
 
 /// An engine with a long segment, and the writes of these chunks, none of which the disk has seen.
 fn sealing_at_once(chunks: &[Vec<Sealed>]) -> (Bench, Vec<DiskOp>) {
-    let (mut bench, _) = Bench::open_with(super::hurry::hurrying(), archiving(1000));
+    let (mut bench, _) = Bench::open_with(super::large_segments::hurrying(), archiving(1000));
     bench.write_entries(40);
     let mut puts = Vec::new();
     for chunk in chunks {

@@ -5,8 +5,10 @@ use alloc::string::String;
 use proptest::prelude::*;
 
 use super::*;
-use crate::engine::flush::{BuiltFlush, Directory, FlushPlan, Found, build, flush_bytes_bound, read_head};
-use crate::engine::log_writer::LogWriter;
+use crate::engine::journal::flush::{
+    BuiltFlush, Directory, FlushPlan, Found, build, flush_bytes_bound, read_head,
+};
+use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::manifest::{AREA_BYTES, COPY_BYTES, Manifest, places};
 use crate::types::{Archiving, CommitIndex, Hash};
 

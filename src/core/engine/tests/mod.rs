@@ -1,10 +1,10 @@
 //! The engine on a disk that does at once what it is asked, and on one whose bytes were changed.
 
 mod archive;
-mod hurry;
+mod corruption;
 mod journal;
+mod large_segments;
 mod layouts;
-mod rot;
 mod scrub;
 mod snapshots;
 mod space;

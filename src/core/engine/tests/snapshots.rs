@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::SnapshotBody;
 use crate::engine::manifest::{Manifest, places};
-use crate::engine::snapshot_file::{SnapshotMeta, SnapshotName};
+use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
 use crate::types::usize_of;
 
 fn body(bytes: usize) -> Bytes {

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use super::EventStatus;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
-use crate::events::answer::{EventsAnswer, Published};
-use crate::events::command::{
-    Due, GrantPlace, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
+use crate::events::api::answer::{EventsAnswer, Published};
+use crate::events::api::command::{
+    Due, GrantId, MemberId, NewEvent, PastName, RestoredEvent, Rule, Settlement,
 };
 use crate::events::name::EventName;
 use crate::types::Op;
@@ -32,7 +32,7 @@ pub enum ExtendedCommand {
         /// At most 4,096. `true` marks an `Ack` for an event that no consumer saw.
         settlements: Vec<(Settlement, bool)>,
         /// The answer lists the member's grants after this one.
-        after: Option<GrantPlace>,
+        after: Option<GrantId>,
     },
     /// Cancels the scheduled events of a name, at most 4,096 of them.
     Cancel {

@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use super::{EventStatus, ExtendedAnswer, ExtendedCommand};
 use crate::events::agenda::Agenda;
-use crate::events::answer::{EventsAnswer, Published};
-use crate::events::command::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
-use crate::events::error::EventsError;
+use crate::events::api::answer::{EventsAnswer, Published};
+use crate::events::api::command::{Due, Expires, NewEvent, PastEnd, PastName, Stored};
+use crate::events::api::error::EventsError;
 use crate::events::group::Moment;
 use crate::events::ids::{Fate, Named};
 use crate::events::in_place::EventInPlace;

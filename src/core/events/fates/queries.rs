@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use super::EventStatus;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::command::Stored;
+use crate::events::api::command::Stored;
+use crate::events::api::view::{EventView, EventsQuery, EventsView};
 use crate::events::name::EventName;
-use crate::events::view::{EventView, EventsQuery, EventsView};
 
 /// A query about fates. It works under both schemas; schema 1 has recorded less.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use super::status::delivery_status;
 use super::{EventStatus, FateQuery, FateReport, FateView, NamedEvents, Statuses};
 use crate::events::EventsState;
+use crate::events::api::view::{EventsQuery, EventsView};
 use crate::events::ids::{Fate, Named};
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
-use crate::events::view::{EventsQuery, EventsView};
 
 impl EventsState {
     /// Answers a query about fates.

@@ -1,12 +1,12 @@
 //! Derives statuses from the state of a partition, and records what that state would forget.
 
 use super::EventStatus;
+use crate::events::api::view::DeliveryState;
 use crate::events::backlog::Ready;
 use crate::events::group::{Group, Unsettled};
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
-use crate::events::view::DeliveryState;
-use crate::events::views::delivery_state;
+use crate::events::query::delivery_state;
 
 impl Partition {
     /// Returns the status of an event, given the fate that its name has.

@@ -5,7 +5,7 @@ use core::ops::Bound;
 use super::members::Member;
 use super::{Group, Moment, Open, Place};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::command::{GrantPlace, MemberId, Mode};
+use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::types::u64_of;
 
 /// What is to be known of an event before it is granted.
@@ -181,7 +181,7 @@ impl Group {
         self.open.insert(seq, Open { member, attempt, granted, until, key });
         agenda.set(until, Alarm::Unsettled { topic, group, seq });
         if let Some(known) = self.members.get_mut(&member) {
-            known.open.insert(GrantPlace { op: granted, seq });
+            known.open.insert(GrantId { op: granted, seq });
         }
     }
 }

@@ -7,8 +7,8 @@ use core::ops::Bound;
 use super::{Group, Moment, Place};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::command::{GrantPlace, MemberId};
-use crate::events::error::EventsError;
+use crate::events::api::command::{GrantId, MemberId};
+use crate::events::api::error::EventsError;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
 /// A member, and what is open with it.
@@ -20,7 +20,7 @@ pub(in crate::events) struct Member {
     /// It is a member until then, if it says nothing.
     pub until: Timestamp,
     /// By grant.
-    pub open: BTreeSet<GrantPlace>,
+    pub open: BTreeSet<GrantId>,
     /// It has not settled a delivery in time, and none since.
     pub is_late: bool,
 }
@@ -31,7 +31,7 @@ impl Member {
         u64::from(self.credits).saturating_sub(u64_of(self.open.len()))
     }
 
-    pub(super) fn granted_after(&self, after: GrantPlace) -> impl Iterator<Item = u64> {
+    pub(super) fn granted_after(&self, after: GrantId) -> impl Iterator<Item = u64> {
         self.open.range((Bound::Excluded(after), Bound::Unbounded)).map(|grant| grant.seq)
     }
 }
@@ -77,7 +77,7 @@ impl Group {
         (member, count, lease): (MemberId, u32, Nanos),
         moment: Moment,
         agenda: &mut Agenda,
-    ) -> Result<BTreeSet<GrantPlace>, EventsError> {
+    ) -> Result<BTreeSet<GrantId>, EventsError> {
         let open = self.members.get(&member).map(|known| known.open.clone()).unwrap_or_default();
         let held = u32::try_from(open.len()).unwrap_or(u32::MAX);
         self.attach(place, (member, held.saturating_add(count), lease), moment, agenda)?;
@@ -88,7 +88,7 @@ impl Group {
     pub(in crate::events) fn takes_no_more(
         &mut self,
         member: MemberId,
-        before: &BTreeSet<GrantPlace>,
+        before: &BTreeSet<GrantId>,
     ) -> Vec<u64> {
         let Some(known) = self.members.get_mut(&member) else { return Vec::new() };
         known.credits = 0;
@@ -120,7 +120,7 @@ impl Group {
     pub(in crate::events) fn detach(
         &mut self,
         place: Place,
-        (member, begun): (MemberId, GrantPlace),
+        (member, begun): (MemberId, GrantId),
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<(), EventsError> {
@@ -206,7 +206,7 @@ impl Group {
     /// A delivery is not open with its member any more.
     pub(super) fn take_from_member(&mut self, member: MemberId, granted: Op, seq: u64) {
         if let Some(known) = self.members.get_mut(&member) {
-            known.open.remove(&GrantPlace { op: granted, seq });
+            known.open.remove(&GrantId { op: granted, seq });
         }
     }
 }

@@ -12,7 +12,7 @@
 //! one that leaves (`leaving.rs`), and in the first case another one in its place.
 
 mod grant;
-mod leaving;
+mod lifecycle;
 mod members;
 mod outcomes;
 mod saved;
@@ -23,15 +23,15 @@ use alloc::string::String;
 use core::ops::Bound;
 
 pub(in crate::events) use grant::Candidate;
-pub(in crate::events) use leaving::Leaves;
+pub(in crate::events) use lifecycle::Leaves;
 pub(in crate::events) use members::Member;
 pub(in crate::events) use saved::{GroupRow, RowPlace};
 pub(in crate::events) use settle::Ended;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
-use crate::events::command::{DeadLetter, GrantPlace, GroupOptions, MemberId};
-use crate::events::error::EventsError;
+use crate::events::api::command::{DeadLetter, GrantId, GroupOptions, MemberId};
+use crate::events::api::error::EventsError;
 use crate::events::status::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
@@ -239,7 +239,7 @@ impl Group {
     pub(in crate::events) fn in_flight_of(
         &self,
         member: MemberId,
-        after: GrantPlace,
+        after: GrantId,
     ) -> impl Iterator<Item = u64> {
         let member = self.members.get(&member);
         member.into_iter().flat_map(move |member| member.granted_after(after))

@@ -6,7 +6,7 @@ use super::{DeadLetter, Group, Member, Open, Place, Rests, Unsettled};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::command::MemberId;
+use crate::events::api::command::MemberId;
 use crate::events::status::EventStatus;
 
 /// A row, and with it its place.

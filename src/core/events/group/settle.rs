@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 
 use super::{DeadLetter, Group, Moment, Open, Place, Rests, Unsettled};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::command::{Disposition, MemberId, Mode, Settlement};
+use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
 use crate::events::topic::WHY_BYTES_MAX;
 use crate::types::{Nanos, u64_of};
 

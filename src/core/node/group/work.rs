@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::kernel::{Caller, ChrApplication, Pace, Recorded};
-use crate::node::door::{Effect, Effects, Route, Wish, WorkAnswer};
+use crate::node::io::{Effect, Effects, Route, WorkAnswer, WorkerRequest};
 use crate::types::{Mark, Marks, Monotonic};
 
 impl<A: ChrApplication> Group<A> {
@@ -11,11 +11,12 @@ impl<A: ChrApplication> Group<A> {
         &mut self,
         (now, pace): (Monotonic, Pace),
         caller: Caller,
-        wish: Wish,
+        wish: WorkerRequest,
         marks: &mut dyn Marks,
     ) -> Option<WorkAnswer> {
         // Leases need no state, and run out while the group stands still.
-        let is_of_a_lease = !matches!(wish, Wish::Claim { .. }) && self.side_effects.token().is_some();
+        let is_of_a_lease =
+            !matches!(wish, WorkerRequest::Claim { .. }) && self.side_effects.token().is_some();
         if let Some(halt) = self.halted.as_ref().filter(|_| !is_of_a_lease) {
             return Some(WorkAnswer::Halted(halt.clone()));
         }
@@ -27,15 +28,17 @@ impl<A: ChrApplication> Group<A> {
             return Some(WorkAnswer::Busy);
         }
         let done = match wish {
-            Wish::Claim { queue, most, lease } => {
+            WorkerRequest::Claim { queue, most, lease } => {
                 let of = (self.executor.init(), self.executor.outbox());
                 let granted = self.side_effects.claim((now, lease), (&queue, most), of);
                 return Some(WorkAnswer::Granted(granted));
             }
-            Wish::Renew { held, lease } => {
+            WorkerRequest::Renew { held, lease } => {
                 self.side_effects.renew((now, lease), held).map(|()| Some(WorkAnswer::Renewed))
             }
-            Wish::End { held, result } => self.side_effects.end(held, result, caller, pace).map(|()| None),
+            WorkerRequest::End { held, result } => {
+                self.side_effects.end(held, result, caller, pace).map(|()| None)
+            }
         };
         done.unwrap_or_else(|why| {
             marks.hit(Mark::LeaseStale);

@@ -1,0 +1,6 @@
+//! Oracles of sessions, side effects and state digests.
+
+pub(super) mod digests;
+pub(super) mod effect_history;
+pub(super) mod sessions;
+pub(super) mod side_effects;

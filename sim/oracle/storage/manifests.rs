@@ -1,0 +1,86 @@
+//! ManifestFresh (38): a start goes on from the newest manifest that was durable, or from a later one.
+//!
+//! Each start writes a manifest, whose sequence is one more than that of the one it opened. A manifest is durable for sure once its
+//! writer has read it back and does not go on to write it elsewhere: however many copies rot after that, no older one may come back.
+
+use std::collections::BTreeMap;
+
+use chronon_core::engine::{DiskOp, DiskOutcome, FileId};
+use chronon_core::types::{Blob, NodeId};
+
+use crate::oracle::decode::journal;
+use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
+use crate::time::WorldTime;
+
+/// The oracle.
+#[derive(Clone, Debug, Default)]
+pub struct ManifestFresh {
+    disks: BTreeMap<NodeId, Manifests>,
+    compared: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Manifests {
+    /// The sequence of the newest one that was read back.
+    durable: u64,
+    /// And of the one before.
+    before: u64,
+    /// The one that this process wrote last.
+    written: Option<(u64, Blob)>,
+    /// This process has not written any yet.
+    is_starting: bool,
+}
+
+impl Oracle for ManifestFresh {
+    fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
+        match seen {
+            Observed::Start { node, .. } => {
+                let disk = self.disks.entry(*node).or_default();
+                (disk.written, disk.is_starting) = (None, true);
+            }
+            Observed::DiskSubmitted { node, op: DiskOp::Write { file: FileId::Manifest, data, .. } } => {
+                let data = Blob(data.joined());
+                let Some(sequence) = journal::manifest_sequence(data.as_slice()) else { return };
+                let disk = self.disks.entry(*node).or_default();
+                disk.written = Some((sequence, data));
+                if !std::mem::take(&mut disk.is_starting) {
+                    if sequence == disk.durable {
+                        disk.durable = disk.before;
+                    }
+                    return;
+                }
+                self.compared += 1;
+                if sequence <= disk.durable {
+                    let what =
+                        format!("a start writes manifest {sequence}, and {} was durable", disk.durable);
+                    found.push(Violation::new("ManifestFresh", what).at(*node));
+                }
+            }
+            Observed::DiskCompleted { node, done } => {
+                if let DiskOutcome::Read(read) = &done.outcome
+                    && let Some(disk) = self.disks.get_mut(node)
+                    && let Some((sequence, _)) = disk.written.take_if(|(_, written)| written == read)
+                {
+                    (disk.before, disk.durable) = (disk.durable, sequence);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn wants(&self, kind: Kind) -> bool {
+        matches!(kind, Kind::Disk | Kind::Rest)
+    }
+
+    fn invariants(&self) -> &'static [&'static str] {
+        &["ManifestFresh"]
+    }
+
+    fn count(&self, counts: &mut Counts) {
+        counts.add("ManifestFresh", self.compared);
+    }
+
+    fn fork(&self) -> Box<dyn Oracle> {
+        Box::new(self.clone())
+    }
+}

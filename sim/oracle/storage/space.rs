@@ -1,0 +1,191 @@
+//! SpaceReturned: a node returns the space that nothing refers to, and then accepts writes again.
+//!
+//! Both rules apply to a node that has run without a restart, a pause or a disk stall for
+//! [`SLACK_NS`]:
+//!
+//! * Its disk holds no chunk that was unreferenced at the start of that time, except the newest.
+//!   The references come from the world's own execution of the committed log, at the op that the
+//!   node had applied. The chunks come from the completed disk operations.
+//! * It does not report a full disk, unless an allocation failed during that time.
+
+use std::collections::BTreeMap;
+
+use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
+use chronon_core::node::{GroupStatus, NodeStatus};
+use chronon_core::types::{GroupId, NodeId, Op};
+
+use crate::oracle::decode::archive;
+use crate::oracle::{Counts, Observed, Oracle, Violation};
+use crate::time::{SECOND, WorldTime};
+
+/// The grace period of six seconds at most, and time for head reads, a manifest and the removal.
+const SLACK_NS: u64 = 12 * SECOND;
+/// A longer gap between two steps is a pause; a longer disk operation is a stall.
+const DISTURBANCE_NS: u64 = 2 * SECOND;
+const SAMPLE_EVERY_NS: u64 = SECOND;
+
+/// The oracle.
+#[derive(Clone, Debug, Default)]
+pub(in crate::oracle) struct SpaceReturned {
+    /// The first needed op of each group, by the op from which that holds.
+    needed: BTreeMap<(GroupId, Op), Op>,
+    disks: BTreeMap<NodeId, Disk>,
+    compared: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Disk {
+    /// The last op of each chunk that the disk holds.
+    chunks: BTreeMap<(GroupId, u64), u64>,
+    in_flight: BTreeMap<DiskOpId, (WorldTime, Change)>,
+    stepped_at: WorldTime,
+    sampled_at: WorldTime,
+    /// The last disturbance or failed allocation.
+    excused_at: WorldTime,
+    samples: Vec<Sample>,
+}
+
+/// A replica's progress at one time.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    since: WorldTime,
+    group: GroupId,
+    applied: Op,
+    archived: Op,
+}
+
+/// The effect of a disk operation on the chunks.
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    None,
+    Put { chunk: (GroupId, u64), last_op: u64 },
+    RemoveUpTo(GroupId, u64),
+}
+
+impl Disk {
+    fn disturbed(&mut self, at: WorldTime) {
+        self.samples.clear();
+        self.excused_at = at;
+    }
+
+    fn submitted(&mut self, at: WorldTime, op: &DiskOp) {
+        let change = match op {
+            DiskOp::Put { file: FileId::Archive { group, number }, data, .. } => {
+                // A file that is no chunk breaks ArchiveAgree.
+                let put = |last_op| Change::Put { chunk: (*group, *number), last_op };
+                archive::last_op(data.as_slice()).map_or(Change::None, put)
+            }
+            DiskOp::Allocate { file: FileId::Archive { group, number }, bytes: 0, .. } => {
+                Change::RemoveUpTo(*group, *number)
+            }
+            _ => Change::None,
+        };
+        self.in_flight.insert(op.id(), (at, change));
+    }
+
+    fn completed(&mut self, at: WorldTime, done: &DiskDone) {
+        let Some((since, change)) = self.in_flight.remove(&done.id) else { return };
+        if at.since(since) > DISTURBANCE_NS {
+            self.disturbed(at);
+        }
+        match (&done.outcome, change) {
+            (DiskOutcome::Full, _) => self.excused_at = at,
+            (DiskOutcome::Done, Change::Put { chunk, last_op }) => {
+                self.chunks.insert(chunk, last_op);
+            }
+            (DiskOutcome::Done, Change::RemoveUpTo(group, last)) => {
+                self.chunks.retain(|(other, number), _| *other != group || *number > last);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl SpaceReturned {
+    fn step(&mut self, at: WorldTime, node: NodeId, status: &NodeStatus, found: &mut Vec<Violation>) {
+        let disk = self.disks.entry(node).or_default();
+        if at.since(std::mem::replace(&mut disk.stepped_at, at)) > DISTURBANCE_NS {
+            disk.disturbed(at);
+        }
+        if at.since(disk.sampled_at) < SAMPLE_EVERY_NS {
+            return;
+        }
+        disk.sampled_at = at;
+        if disk.in_flight.values().any(|(since, _)| at.since(*since) > DISTURBANCE_NS) {
+            disk.disturbed(at);
+        }
+        self.compared += 1;
+        if status.full && at.since(disk.excused_at) > SLACK_NS {
+            let what =
+                format!("it reports a full disk, and no allocation has failed since {}", disk.excused_at);
+            found.push(Violation::new("SpaceReturned", what).at(node));
+        }
+        // A halted group has no state that could tell its references.
+        let running = || status.groups.iter().filter(|status| status.halted.is_none());
+        disk.samples.retain(|sample| running().any(|status| status.group == sample.group));
+        for sample in disk.samples.extract_if(.., |sample| at.since(sample.since) > SLACK_NS) {
+            let Sample { since, group, applied, archived } = sample;
+            let then = self.needed.range((group, Op::GENESIS)..=(group, applied)).next_back();
+            let Some((from, _)) = then else { continue };
+            // An application may round a later reference down, below what it needed then.
+            let later = self.needed.range(from..).take_while(|((other, _), _)| *other == group);
+            let below = later.map(|(_, needed)| *needed).fold(archived, Op::min);
+            self.compared += 1;
+            let mut chunks = disk.chunks.range((group, 0)..=(group, u64::MAX));
+            if let Some(((_, number), last)) = chunks.find(|(_, last)| **last < below.get()) {
+                let what = format!(
+                    "chunk {number}, which ends with op {last}, is still on its disk; nothing has referred \
+                     to an op below {below} since {since}"
+                );
+                found.push(Violation::new("SpaceReturned", what).at(node).of(group));
+            }
+        }
+        for &GroupStatus { group, applied, archived, .. } in running() {
+            disk.samples.push(Sample { since: at, group, applied, archived });
+        }
+    }
+}
+
+impl Oracle for SpaceReturned {
+    fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
+        match seen {
+            Observed::Start { node, .. } => {
+                let disk = self.disks.entry(*node).or_default();
+                disk.in_flight.clear();
+                disk.disturbed(at);
+            }
+            Observed::Crash { node, disk: image, .. } => {
+                let is_there = |group, number| {
+                    image.length(FileId::Archive { group, number }).is_some_and(|bytes| bytes > 0)
+                };
+                let chunks = &mut self.disks.entry(*node).or_default().chunks;
+                chunks.retain(|(group, number), _| is_there(*group, *number));
+            }
+            Observed::DiskSubmitted { node, op } => self.disks.entry(*node).or_default().submitted(at, op),
+            Observed::DiskCompleted { node, done } => {
+                self.disks.entry(*node).or_default().completed(at, done)
+            }
+            Observed::Step { node, status, .. } => self.step(at, *node, status, found),
+            _ => {}
+        }
+    }
+
+    fn observe_references(&mut self, group: GroupId, op: Op, needed: Op) {
+        let before = self.needed.range((group, Op::GENESIS)..=(group, op)).next_back();
+        if before.is_none_or(|(_, before)| *before != needed) {
+            self.needed.insert((group, op), needed);
+        }
+    }
+
+    fn invariants(&self) -> &'static [&'static str] {
+        &["SpaceReturned"]
+    }
+
+    fn count(&self, counts: &mut Counts) {
+        counts.add("SpaceReturned", self.compared);
+    }
+
+    fn fork(&self) -> Box<dyn Oracle> {
+        Box::new(self.clone())
+    }
+}

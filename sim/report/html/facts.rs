@@ -1,0 +1,178 @@
+//! What a page says in words, and the columns that it draws.
+
+use std::collections::BTreeSet;
+
+use chronon_core::types::{GroupId, NodeId};
+use serde_json::{Value, json};
+
+use super::bands::What;
+use super::columns::{Column, Columns};
+use super::recorder::Record;
+use crate::config::WorldConfig;
+use crate::env::net::Endpoint;
+use crate::faults::plan::{Fault, FaultKind};
+use crate::oracle::promise_of;
+use crate::report::explain::{NoReturn, Told, setup};
+use crate::run::{Cause, Report};
+use crate::world::Failure;
+
+/// All that a page knows beside its columns and texts.
+pub(super) struct Facts<'a> {
+    pub(super) name: &'a str,
+    pub(super) replay: &'a str,
+    pub(super) config: &'a WorldConfig,
+    pub(super) report: &'a Report,
+    pub(super) no_return: Option<&'a NoReturn>,
+    pub(super) record: &'a Record,
+    /// Steps of nodes before the first one that the page has.
+    pub(super) left_out: u64,
+    pub(super) story: &'a [Told],
+    pub(super) columns: Vec<Column>,
+}
+
+impl Facts<'_> {
+    pub(super) fn to_json(&self) -> Value {
+        let Self { config, report, record, .. } = self;
+        let nodes = config.nodes.iter().map(|node| json!({ "name": format!("node {node}"), "node": true }));
+        let clients =
+            config.client_ids().into_iter().map(|client| json!({ "name": format!("client {client}") }));
+        let groups = config.groups.iter().map(|init| json!({ "id": init.group.get(), "kind": init.kind }));
+        let story_left_out = self.story.len().saturating_sub(STORY_MAX);
+        let story = self.story.iter().skip(story_left_out).map(|Told { at, group, what, .. }| {
+            json!({ "at": at.as_nanos(), "group": group.map(GroupId::get), "what": what })
+        });
+        let end = report.simulated.as_nanos();
+        let spared = report.deviations.iter().filter(|deviation| deviation.is_spared);
+        let spared: BTreeSet<usize> = spared.map(|deviation| deviation.place).collect();
+        let faults = config.plan.iter().enumerate().filter(|(_, fault)| fault.at <= report.simulated);
+        // The story tells of those that were spared.
+        let faults = faults.filter(|(place, _)| !spared.contains(place));
+        json!({
+            "name": self.name,
+            "replay": self.replay,
+            "setup": setup(config),
+            "seed": config.seed.to_string(),
+            "end": end,
+            "healed": config.faults_ns,
+            "steps": report.steps,
+            "left_out": self.left_out,
+            "failure": report.cause.as_ref().map(|cause| self.failure(cause)),
+            "lanes": nodes.chain(clients).collect::<Vec<_>>(),
+            "groups": groups.collect::<Vec<_>>(),
+            "kinds": record.tape.words,
+            "bands": What::WORDS,
+            "faults": faults.map(|(_, fault)| self.fault(fault)).collect::<Vec<_>>(),
+            "story": story.collect::<Vec<_>>(),
+            "story_left_out": story_left_out,
+            "columns": self.columns,
+        })
+    }
+
+    /// Who broke what, where that is known.
+    fn failure(&self, cause: &Cause) -> Value {
+        let (lane, group, what) = match cause {
+            Cause::World(Failure::Violation(violation)) => {
+                (violation.node.map(|node| self.record.lane(node)), violation.group, violation.what.clone())
+            }
+            Cause::World(Failure::Halt { node, reason }) => {
+                (Some(self.record.lane(*node)), None, reason.clone())
+            }
+            Cause::World(Failure::Spins { node }) => (Some(self.record.lane(*node)), None, cause.to_string()),
+            Cause::Panic { message, .. } => (self.record.stepping, None, message.clone()),
+            _ => (None, None, cause.to_string()),
+        };
+        json!({
+            "word": cause.word(),
+            "breaks": matches!(cause, Cause::World(Failure::Violation(_))),
+            "promise": promise_of(cause.word()),
+            "lane": lane,
+            "group": group.map(GroupId::get),
+            "what": what,
+            "no_return": self.no_return.and_then(|no_return| self.door(no_return)),
+        })
+    }
+
+    /// The event that closed the door: a fault, or else the step of that time.
+    fn door(&self, no_return: &NoReturn) -> Option<Value> {
+        match no_return {
+            NoReturn::Always => Some(json!({ "at": null })),
+            NoReturn::After { at, event, .. } => {
+                let closes = |fault: &&Fault| fault.at <= *at && event.contains(&fault.what.to_string());
+                let fault = self.config.plan.iter().rev().find(closes);
+                let at = fault.map_or(*at, |fault| fault.at);
+                Some(json!({ "at": at.as_nanos(), "fault": fault.map(|fault| fault.what.to_string()) }))
+            }
+            NoReturn::Between(..) => None,
+        }
+    }
+
+    fn fault(&self, fault: &Fault) -> Value {
+        let at = fault.at.as_nanos();
+        let span = fault.what.clone().span_mut().copied().unwrap_or_default();
+        let heals = self.config.faults_ns.max(at);
+        let until = (at.saturating_add(span)).min(heals).min(self.report.simulated.as_nanos());
+        let meaning = FaultKind::WORDS.into_iter().find(|(word, _)| *word == fault.what.word());
+        let concerned = self.config.nodes.iter().filter(|node| concerns(&fault.what, **node));
+        json!({
+            "at": at,
+            "until": until,
+            "word": fault.what.word(),
+            "text": fault.what.to_string(),
+            "meaning": meaning.map(|(_, meaning)| meaning),
+            "lanes": concerned.map(|node| self.record.lane(*node)).collect::<Vec<_>>(),
+        })
+    }
+}
+
+/// Lines of a long story, from its end, that a page has.
+const STORY_MAX: usize = 5000;
+
+/// Whether the fault would be another one without the node.
+fn concerns(fault: &FaultKind, node: NodeId) -> bool {
+    let others = fault.clone().among(|end| end != Endpoint::Node(node));
+    others.as_ref() != Some(fault) || matches!(fault, FaultKind::PowerLoss { .. })
+}
+
+/// The numbers of a page. Steps are counted from the first that is left.
+pub(super) fn columns_of(record: &Record) -> Columns {
+    let (tape, bands) = (&record.tape, &record.bands.over);
+    let mut columns = Columns::default();
+    let steps = || tape.steps.iter();
+    columns.times("step_at", steps().map(|step| step.at));
+    columns.numbers("step_lane", steps().map(|step| step.lane.into()));
+    columns.numbers("step_kind", steps().map(|step| step.kind.into()));
+    columns.numbers("step_group", steps().map(|step| step.about.group.into()));
+    columns.numbers("step_op", steps().map(|step| step.about.ops[0]));
+    columns.numbers("step_op_last", steps().map(|step| step.about.ops[1]));
+    columns.numbers("step_version", steps().map(|step| step.about.version.into()));
+    columns.numbers("step_came", steps().map(|step| step.came.into()));
+
+    let sendings = || tape.sendings.iter();
+    columns.numbers("sending_step", sendings().map(|sending| sending.step.into()));
+    columns.numbers("sending_to", sendings().map(|sending| sending.to.into()));
+    columns.numbers("sending_kind", sendings().map(|sending| sending.kind.into()));
+    columns.numbers("sending_group", sendings().map(|sending| sending.about.group.into()));
+    columns.numbers("sending_op", sendings().map(|sending| sending.about.ops[0]));
+    columns.numbers("sending_op_last", sendings().map(|sending| sending.about.ops[1]));
+    columns.numbers("sending_version", sendings().map(|sending| sending.about.version.into()));
+
+    let changes = || tape.changes.iter();
+    columns.numbers("change_step", changes().map(|change| change.step.into()));
+    columns.numbers("change_lane", changes().map(|change| change.lane.into()));
+    let replicas = || changes().map(|change| &change.status);
+    columns.numbers("change_group", replicas().map(|replica| replica.group.get().into()));
+    columns.numbers("change_role", replicas().map(|replica| What::of(replica.role) as u64));
+    columns.times("change_view", replicas().map(|replica| replica.view.get()));
+    columns.numbers("change_head", replicas().map(|replica| replica.head.get()));
+    columns.numbers("change_commit", replicas().map(|replica| replica.commit.op_or_genesis().get()));
+    columns.numbers("change_applied", replicas().map(|replica| replica.applied.get()));
+    columns.numbers("change_saved", replicas().map(|replica| replica.saved.get()));
+
+    columns.times("band_from", bands.iter().map(|band| band.from));
+    columns.times("band_until", bands.iter().map(|band| band.until));
+    columns.times("band_view", bands.iter().map(|band| band.view));
+    columns.numbers("band_lane", bands.iter().map(|band| band.lane.into()));
+    columns.numbers("band_group", bands.iter().map(|band| band.group.into()));
+    columns.numbers("band_what", bands.iter().map(|band| band.what as u64));
+    columns
+}

@@ -1,0 +1,131 @@
+//! A run as a page to look at: one file, which needs no network and no server.
+//!
+//! ```text
+//! run -> recorder -> tape, bands --.
+//!    '-> narrator -> story --------+-> facts (JSON), columns, texts (packed) -> page.html, with its style and scripts
+//! ```
+//!
+//! The page has each number in a column and finds by halving what it shows; texts are unpacked when somebody wants to read them.
+//! A run that nobody wants to see is not watched, and costs what it did before. One that is goes twice: what matters is its end,
+//! and where that is nobody knows before.
+
+mod abridged;
+mod bands;
+mod columns;
+mod facts;
+mod recorder;
+mod tape;
+
+use std::sync::mpsc;
+
+use chronon_core::kernel::ChrApplication;
+
+use crate::config::WorldConfig;
+use crate::report::explain::{Narrator, NoReturn, Told, story_of};
+use crate::run::{Report, Simulation};
+use crate::workload::Workload;
+use facts::{Facts, columns_of};
+use recorder::Recorder;
+
+/// A run that was watched.
+#[derive(Debug)]
+pub struct Picture {
+    config: WorldConfig,
+    recorder: Recorder,
+    told: mpsc::Receiver<Told>,
+    left_out: u64,
+}
+
+/// Runs `config` to its end and watches it.
+pub fn watch<A, W>(simulation: &Simulation<A, W>, config: WorldConfig) -> (Report, Picture)
+where
+    A: ChrApplication,
+    W: Workload<A>,
+{
+    watch_last(simulation, config, STEPS_MAX)
+}
+
+/// The same, of whose steps only the last are kept, so many.
+fn watch_last<A, W>(simulation: &Simulation<A, W>, config: WorldConfig, steps_max: u64) -> (Report, Picture)
+where
+    A: ChrApplication,
+    W: Workload<A>,
+{
+    let steps = simulation.run(config.clone(), None).steps;
+    let left_out = steps.saturating_sub(steps_max);
+    let (listener, told) = mpsc::channel();
+    let recorder = Recorder::new(&config, left_out);
+    let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener)) as _];
+    let report = simulation.run_beside(config.clone(), watchers, None);
+    (report, Picture { config, recorder, told, left_out })
+}
+
+impl Picture {
+    /// The page of the run, which is called `name`, ended as `report` says, and is replayed by the command `replay`; of one that
+    /// failed it says when that could be escaped no more, if that is known.
+    pub fn page(self, name: &str, replay: &str, report: &Report, no_return: Option<&NoReturn>) -> String {
+        let Self { config, recorder, told, left_out } = self;
+        let mut record = recorder.record();
+        record.bands.finish(report.simulated.as_nanos());
+        let story = story_of(&config, told, report);
+        let (columns, numbers) = columns_of(&record).packed();
+        let facts = Facts {
+            name,
+            replay,
+            config: &config,
+            report,
+            no_return,
+            record: &record,
+            left_out,
+            story: &story,
+            columns,
+        };
+        // Within a page, the end of a script must not stand in a text of it.
+        let facts = facts.to_json().to_string().replace('<', "\\u003c");
+        let texts = record
+            .tape
+            .pages()
+            .map(|page| format!("<script type=\"text/plain\" class=\"texts\">{page}</script>\n"));
+        filled(&[("facts", &facts), ("numbers", &numbers), ("texts", &texts.collect::<String>())])
+    }
+}
+
+/// The page with its parts in their places, each of which is marked `{{name}}` once.
+fn filled(data: &[(&str, &str)]) -> String {
+    let scripts = SCRIPTS.concat();
+    let mut page = String::new();
+    let mut rest = PAGE;
+    while let Some((before, behind)) = rest.split_once("{{") {
+        let (name, behind) = behind.split_once("}}").expect("a mark has an end");
+        page.push_str(before);
+        page.push_str(match name {
+            "style" => STYLE,
+            "scripts" => &scripts,
+            _ => data
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map_or_else(|| panic!("{name}?"), |(_, text)| text),
+        });
+        rest = behind;
+    }
+    page + rest
+}
+
+/// Of a longer run a page has the last steps: a browser holds so many with ease.
+const STEPS_MAX: u64 = 200_000;
+
+const PAGE: &str = include_str!("page/page.html");
+const STYLE: &str = include_str!("page/page.css");
+const SCRIPTS: [&str; 8] = [
+    include_str!("page/run.js"),
+    include_str!("page/filter.js"),
+    include_str!("page/pen.js"),
+    include_str!("page/lanes.js"),
+    include_str!("page/arrows.js"),
+    include_str!("page/overview.js"),
+    include_str!("page/panel.js"),
+    include_str!("page/main.js"),
+];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,347 @@
+//! Watches a run beside the oracles, judges nothing, and writes down what a page shows.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use chronon_core::consensus::VsrMessage;
+use chronon_core::engine::{DiskOp, DiskOpId};
+use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus, Route};
+use chronon_core::types::{EntryHeader, GroupId, Hash, NodeId, Op};
+
+use super::abridged::abridged;
+use super::bands::{Bands, What};
+use super::columns::NONE;
+use super::tape::{About, Step, Tape};
+use crate::config::WorldConfig;
+use crate::env::net::{MessageKind, Subject};
+use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
+use crate::time::WorldTime;
+use crate::workload::client::Session;
+
+/// What was written down. Whoever runs the world keeps one end of it, also when the world panics.
+#[derive(Debug)]
+pub(super) struct Record {
+    /// Ascending; their lanes come first.
+    nodes: Vec<NodeId>,
+    /// Ascending.
+    clients: Vec<u32>,
+    pub(super) tape: Tape,
+    pub(super) bands: Bands,
+    /// Steps of nodes that are still to be passed over: of these there is no more than who led and who died.
+    passed_over: u64,
+    /// Replicas as they are until then, by lane and group.
+    known: BTreeMap<(u32, GroupId), GroupStatus>,
+    /// What disks were asked to do, by lane: the word for what their nodes hear then, and the operation.
+    disk_ops: BTreeMap<(u32, DiskOpId), (&'static str, String)>,
+    /// The entries that were seen at each op of a group, in the order in which they came up.
+    versions: HashMap<(u32, u64), Vec<Hash>>,
+    /// The lane of a node that has begun a step and has not ended it.
+    pub(super) stepping: Option<u32>,
+}
+
+/// The other end of it.
+#[derive(Clone, Debug)]
+pub(super) struct Recorder(Arc<Mutex<Record>>);
+
+impl Recorder {
+    /// One for a run of `config`, that passes over the first steps of nodes, so many.
+    pub(super) fn new(config: &WorldConfig, passed_over: u64) -> Self {
+        let (nodes, clients) = (config.nodes.clone(), config.client_ids());
+        let (tape, bands) = (Tape::default(), Bands::default());
+        let (known, disk_ops) = (BTreeMap::new(), BTreeMap::new());
+        let (versions, stepping) = (HashMap::new(), None);
+        let record = Record { nodes, clients, tape, bands, passed_over, known, disk_ops, versions, stepping };
+        Self(Arc::new(Mutex::new(record)))
+    }
+
+    /// What was written down so far.
+    pub(super) fn record(&self) -> MutexGuard<'_, Record> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Oracle for Recorder {
+    fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, _found: &mut Vec<Violation>) {
+        let (at, mut record) = (at.as_nanos(), self.record());
+        if record.passed_over > 0 { record.pass_over(at, seen) } else { record.see(at, seen) }
+    }
+
+    fn wants(&self, _kind: Kind) -> bool {
+        true
+    }
+
+    fn invariants(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    fn count(&self, _counts: &mut Counts) {}
+
+    fn fork(&self) -> Box<dyn Oracle> {
+        Box::new(self.clone())
+    }
+}
+
+impl Record {
+    /// The lane of a node.
+    pub(super) fn lane(&self, node: NodeId) -> u32 {
+        let place = self.nodes.binary_search(&node);
+        place.unwrap_or_else(|_| panic!("node {node} is not in this run")) as u32
+    }
+
+    fn lane_of_client(&self, route: u64) -> Option<u32> {
+        let place = self.clients.binary_search(&Session::asks_on(Route(route)).client).ok()?;
+        Some((self.nodes.len() + place) as u32)
+    }
+
+    fn pass_over(&mut self, at: u64, seen: &Observed<'_>) {
+        match seen {
+            Observed::Start { node, .. } => self.bands.start(at, self.lane(*node)),
+            Observed::Crash { node, .. } => self.bands.crash(at, self.lane(*node)),
+            Observed::Step { node, status, changed, .. } => {
+                let lane = self.lane(*node);
+                self.bands.stepped(at, lane, status.phase, changed);
+                self.known.extend(changed.iter().map(|status| ((lane, status.group), *status)));
+                self.passed_over -= 1;
+                if self.passed_over == 0 {
+                    let known = std::mem::take(&mut self.known);
+                    known.into_iter().for_each(|((lane, _), status)| self.tape.change(lane, status));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn see(&mut self, at: u64, seen: &Observed<'_>) {
+        match seen {
+            Observed::Start { node, boot } => {
+                let lane = self.lane(*node);
+                self.bands.start(at, lane);
+                self.befalls(at, lane, "start", &format!("node {node} boot {boot}"));
+            }
+            Observed::Crash { node, boot, .. } => {
+                let lane = self.lane(*node);
+                self.bands.crash(at, lane);
+                self.disk_ops.retain(|(of, _), _| *of != lane);
+                self.befalls(at, lane, "crash", &format!("node {node} boot {boot}"));
+            }
+            Observed::Rot { node, file, offset, harmed, .. } => {
+                let text = format!("{file} at {offset}: {} bytes of a flush", harmed.len());
+                self.befalls(at, self.lane(*node), "rot", &text);
+            }
+            Observed::DiskLost { node } => {
+                self.befalls(at, self.lane(*node), "disk-lost", &format!("node {node}"));
+            }
+            Observed::Input { node, input, .. } => self.input(at, self.lane(*node), input),
+            Observed::Step { node, effects, status, changed } => {
+                self.stepped(at, self.lane(*node), effects, status, changed);
+            }
+            Observed::DiskSubmitted { node, op } => {
+                let lane = self.lane(*node);
+                self.bands.submitted(at, lane, op);
+                self.disk_ops.insert((lane, op.id()), (answer_to(op), abridged(op)));
+            }
+            Observed::DiskCompleted { node, done } => self.bands.completed(at, self.lane(*node), done.id),
+            Observed::Invoke { operation, process, group, command } => {
+                let Some(lane) = self.lane_of_client(*process) else { return };
+                let about = About { group: group.get(), ..About::default() };
+                self.bands.asks(at, (lane, about.group), *operation);
+                self.add(at, lane, "asks", about, NONE, &abridged(command));
+                self.tape.send(
+                    NONE,
+                    MessageKind::Request.word(),
+                    about,
+                    ("ask", process, command.number.get()),
+                );
+            }
+            Observed::Return { operation, process, group, command, answer } => {
+                self.bands.settles(at, *operation, What::Waiting);
+                let whose = (*process, group.get(), command.number.get());
+                self.hears(at, whose, answer);
+            }
+            Observed::Repeated { process, group, command, answer, .. } => {
+                let whose = (*process, group.get(), command.number.get());
+                self.hears(at, whose, answer);
+            }
+            Observed::Abandoned { operation, process } => {
+                self.bands.settles(at, *operation, What::Abandoned);
+                if let Some(lane) = self.lane_of_client(*process) {
+                    let about =
+                        About { group: Session::asks_on(Route(*process)).group.get(), ..About::default() };
+                    self.add(at, lane, "gives-up", about, NONE, &format!("operation {operation}"));
+                }
+            }
+            // Told in words, or part of what a step says.
+            Observed::Begin { .. }
+            | Observed::Epoch { .. }
+            | Observed::Asked { .. }
+            | Observed::Told { .. }
+            | Observed::Applied { .. }
+            | Observed::ToldOfTheDead { .. }
+            | Observed::Recorded { .. }
+            | Observed::Executed { .. }
+            | Observed::Healed
+            | Observed::Stalled { .. }
+            | Observed::End => {}
+        }
+    }
+
+    fn input(&mut self, at: u64, lane: u32, input: &Input) {
+        let mut text = abridged(input);
+        let (word, about, came) = match input {
+            Input::Message { from, message } => {
+                let came = self.tape.sending_of((self.lane(*from), lane, said(&text)));
+                (Subject::of_message(message).kind.word(), self.about(message), came)
+            }
+            Input::Client { route, request } => {
+                let came = self.tape.sending_of(("ask", route.0, request.command.number.get()));
+                let about = About { group: request.group.get(), ..About::default() };
+                (MessageKind::Request.word(), about, came)
+            }
+            Input::Query { query, .. } => (first_word(&text), About::of(query.group.get()), NONE),
+            Input::Order { order, .. } => (first_word(&text), About::of(order.group.get()), NONE),
+            Input::Work { work, .. } => (first_word(&text), About::of(work.group.get()), NONE),
+            Input::SideEffectDone { group, .. } | Input::LookUp { group, .. } => {
+                (first_word(&text), About::of(group.get()), NONE)
+            }
+            Input::Disk(done) => {
+                let (word, op) = self.disk_ops.remove(&(lane, done.id)).unwrap_or(("disk", String::new()));
+                text = format!("{text} {op}");
+                (word, About::default(), NONE)
+            }
+            Input::Timeout | Input::Leave => (first_word(&text), About::default(), NONE),
+        };
+        self.add(at, lane, word, about, came, &text);
+        self.stepping = Some(lane);
+    }
+
+    fn stepped(
+        &mut self,
+        at: u64,
+        lane: u32,
+        effects: &[Effect],
+        status: &NodeStatus,
+        changed: &[GroupStatus],
+    ) {
+        self.stepping = None;
+        self.bands.stepped(at, lane, status.phase, changed);
+        changed.iter().for_each(|status| self.tape.change(lane, *status));
+        for effect in effects {
+            let text = abridged(effect);
+            self.tape.add_line(&text);
+            match effect {
+                Effect::Send { to, message } => {
+                    // To write to somebody who does not exist is a failure like others.
+                    let to = self.nodes.binary_search(to).map_or(NONE, |place| place as u32);
+                    let word = Subject::of_message(message).kind.word();
+                    let about = self.about(message);
+                    self.tape.send(to, word, about, (lane, to, said(&text)));
+                }
+                Effect::Reply { route, reply } => {
+                    let Some(to) = self.lane_of_client(route.0) else { continue };
+                    let about = About { ops: ops_of(&reply.answer), ..About::of(reply.group.get()) };
+                    let letter = ("answer", route.0, reply.number.get());
+                    self.tape.send(to, MessageKind::Reply.word(), about, letter);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// What a message is about.
+    fn about(&mut self, message: &Message) -> About {
+        let Message::Group { group, body } = message else {
+            return About::of(Subject::of_message(message).group);
+        };
+        let named = |header: &EntryHeader| (header.op().get(), Some(header.hash()));
+        let unnamed = |op: &Op| (op.get(), None);
+        let between = |first: Option<&EntryHeader>, last: Option<&EntryHeader>| {
+            [first, last].map(|header| header.map_or((0, None), named))
+        };
+        let mut ends = match body {
+            VsrMessage::Prepare { entry, .. } => [named(entry.header()); 2],
+            VsrMessage::PrepareOk { from, to, hash, .. } => [unnamed(from), (to.get(), Some(*hash))],
+            VsrMessage::RequestEntries { from, to } => [from, to].map(unnamed),
+            VsrMessage::Entries { entries, .. } => between(
+                entries.first().map(|entry| entry.header()),
+                entries.last().map(|entry| entry.header()),
+            ),
+            VsrMessage::StartView { headers, .. } => between(headers.first(), headers.last()),
+            VsrMessage::DoViewChange(message) => {
+                let (first, last) = (message.suffix.first(), message.suffix.last());
+                between(first.map(|entry| &entry.header), last.map(|entry| &entry.header))
+            }
+            VsrMessage::Covered { to } => [unnamed(to); 2],
+            VsrMessage::ReadIndex { index, .. } => [unnamed(index); 2],
+            VsrMessage::StartViewChange { .. }
+            | VsrMessage::RequestReadIndex { .. }
+            | VsrMessage::ConfirmView { .. }
+            | VsrMessage::ViewConfirmed { .. }
+            | VsrMessage::HandOver { .. } => [(0, None); 2],
+        };
+        ends.sort_by_key(|(op, _)| *op);
+        let [(first, _), (last, hash)] = ends;
+        let version = hash.map_or(0, |hash| self.version((group.get(), last), hash));
+        About { group: group.get(), ops: [first, last], version }
+    }
+
+    /// Which of the entries of this place it is.
+    fn version(&mut self, place: (u32, u64), hash: Hash) -> u32 {
+        let known = self.versions.entry(place).or_default();
+        let number = known.iter().position(|other| *other == hash).unwrap_or_else(|| {
+            known.push(hash);
+            known.len() - 1
+        });
+        number as u32
+    }
+
+    /// A client hears an answer.
+    fn hears(&mut self, at: u64, (process, group, number): (u64, u32, u64), answer: &Answer) {
+        let Some(lane) = self.lane_of_client(process) else { return };
+        let came = self.tape.sending_of(("answer", process, number));
+        let about = About { ops: ops_of(answer), ..About::of(group) };
+        self.add(at, lane, "hears", about, came, &abridged(answer));
+    }
+
+    /// Something happens to a node that is no step of it.
+    fn befalls(&mut self, at: u64, lane: u32, word: &str, text: &str) {
+        self.add(at, lane, word, About::default(), NONE, &format!("{word} {text}"));
+    }
+
+    fn add(&mut self, at: u64, lane: u32, word: &str, about: About, came: u32, text: &str) {
+        let kind = self.tape.kind(word);
+        self.tape.step(Step { at, lane, kind, about, came }, text);
+    }
+}
+
+impl About {
+    fn of(group: u32) -> Self {
+        Self { group, ..Self::default() }
+    }
+}
+
+fn ops_of(answer: &Answer) -> [u64; 2] {
+    match answer {
+        Answer::Committed { op, .. } => [op.get(); 2],
+        _ => [0; 2],
+    }
+}
+
+/// What a message says, out of the text of what carries it: the same where it leaves and where it arrives.
+fn said(text: &str) -> &str {
+    text.split_once(" message=").map_or(text, |(_, said)| said)
+}
+
+/// The word for what a node hears once its disk has done this.
+fn answer_to(op: &DiskOp) -> &'static str {
+    match op {
+        DiskOp::Read { .. } => "disk-read",
+        DiskOp::Write { .. } => "disk-write",
+        DiskOp::Barrier { .. } => "disk-barrier",
+        DiskOp::Allocate { .. } | DiskOp::Put { .. } => "disk-file",
+    }
+}
+
+/// The word with which a text of the notation begins.
+fn first_word(text: &str) -> &str {
+    text.split(['{', '(']).next().unwrap_or(text)
+}

@@ -1,0 +1,66 @@
+use std::{env, fs};
+
+use serde_json::Value;
+
+use super::{watch, watch_last};
+use crate::forgetful::failing;
+use crate::report::explain::point_of_no_return;
+use crate::run::ALL_HELD;
+
+/// What stands between `before` and `after` in a page.
+fn between<'a>(page: &'a str, before: &str, after: &str) -> &'a str {
+    let (_, rest) = page.split_once(before).unwrap_or_else(|| panic!("{before} is missing"));
+    rest.split_once(after).unwrap_or_else(|| panic!("{after} is missing")).0
+}
+
+fn facts_of(page: &str) -> Value {
+    let facts = between(page, "<script type=\"application/json\" id=\"facts\">", "</script>");
+    serde_json::from_str(facts).expect("JSON")
+}
+
+/// How many numbers the column has.
+fn count(facts: &Value, column: &str) -> u64 {
+    let columns = facts["columns"].as_array().expect("columns");
+    columns.iter().find(|found| found[0] == column).and_then(|found| found[2].as_u64()).expect("a column")
+}
+
+#[test]
+fn a_watched_run_goes_the_same_way_and_its_page_says_who_broke_what() {
+    let (simulation, config) = failing();
+    let unwatched = simulation.run(config.clone(), None);
+    let (report, picture) = watch(&simulation, config.clone());
+    assert_eq!((report.hash, &report.cause), (unwatched.hash, &unwatched.cause));
+    assert_ne!(report.exit_code(), ALL_HELD);
+    let no_return = point_of_no_return(&simulation, &config, &report, 2);
+    let page = picture.page("a </script> name", "replay it", &report, no_return.as_ref());
+    let facts = facts_of(&page);
+    let fault = facts["failure"]["no_return"]["fault"].as_str().expect("what closed the door");
+    assert!(fault.contains("crash node 3"), "{fault}");
+    assert_eq!(facts["name"], "a </script> name");
+    let cause = report.cause.expect("it fails");
+    assert_eq!(facts["failure"]["word"], cause.word());
+    assert!(cause.to_string().ends_with(facts["failure"]["what"].as_str().expect("a text")));
+    let crash = facts["faults"].as_array().expect("faults").iter().find(|fault| fault["word"] == "crash");
+    assert_eq!(crash.expect("a crash")["lanes"], serde_json::json!([2]));
+    // `./check` looks at it in a browser.
+    if let Some(path) = env::var_os("CHRONON_PICTURE") {
+        fs::write(&path, page).unwrap_or_else(|error| panic!("{path:?}: {error}"));
+    }
+}
+
+#[test]
+fn of_a_long_run_a_page_has_the_end_and_who_led_before() {
+    let (simulation, config) = failing();
+    let page = |steps_max| {
+        let (report, picture) = watch_last(&simulation, config.clone(), steps_max);
+        facts_of(&picture.page("a run", "", &report, None))
+    };
+    let (whole, end) = (page(u64::MAX), page(500));
+    assert_eq!((&whole["left_out"], &whole["steps"]), (&0.into(), &end["steps"]));
+    assert_eq!(end["left_out"].as_u64().expect("a number") + 500, end["steps"].as_u64().expect("a number"));
+    assert!((500..1000).contains(&count(&end, "step_at")), "{}", count(&end, "step_at"));
+    assert!(count(&whole, "step_at") > 2 * count(&end, "step_at"));
+    // What replicas were before the first step, and since when, is there all the same.
+    assert_eq!(whole["story"], end["story"]);
+    assert!(count(&end, "band_from") > 0 && count(&end, "change_step") > 0);
+}

@@ -1,0 +1,236 @@
+//! Carries the fault plan out.
+
+pub(super) mod archive_corruption;
+pub(super) mod corruption;
+pub(super) mod corruption_points;
+pub(super) mod crash_points;
+pub(super) mod disk_loss;
+pub(super) mod skipped;
+
+use std::sync::Arc;
+
+use chronon_core::kernel::ChrApplication;
+use chronon_core::node::{Input, Role};
+
+use super::faults::skipped::Carried;
+use super::machine::Process;
+use super::{Item, World};
+use crate::faults::plan::FaultKind;
+use crate::oracle::Observed;
+use crate::record::trace::Entity;
+use crate::time::{MILLISECOND, WorldTime};
+use crate::workload::Workload;
+
+impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    pub(super) fn fault_begins(&mut self, index: usize) {
+        let config = Arc::clone(&self.config);
+        let fault = &config.plan[index];
+        self.trace.note(self.now, Entity::World, "fault", [index as u64, 0], &fault.what);
+        let carried = self.begin_fault(index, &fault.what);
+        self.note_fault(index, carried);
+        if let Some(for_ns) = lasts_ns(&fault.what) {
+            self.agenda.put(self.now.after(for_ns), Item::FaultEnd(index));
+        }
+    }
+
+    fn begin_fault(&mut self, index: usize, what: &FaultKind) -> Carried {
+        match what {
+            FaultKind::Crash { node, down_ns } => {
+                if !self.crash(self.machine_of(*node), *down_ns) {
+                    return Carried::Spared(format!("no process runs on node {node}"));
+                }
+            }
+            FaultKind::CrashAtDiskOp { node, nth, aim, down_ns } => {
+                self.machine_mut(*node).die_at_disk_op(index, *nth, *aim, *down_ns);
+                return Carried::Later;
+            }
+            FaultKind::DiskError { node, nth, aim, down_ns } => {
+                self.machine_mut(*node).fail_at_disk_op(index, *nth, *aim, *down_ns);
+                return Carried::Later;
+            }
+            FaultKind::Install { node, protocol, .. } => {
+                // Once a schema is activated, nobody goes back to a build that does not know it.
+                let activates =
+                    self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
+                if *protocol < self.machine(*node).speaks && activates {
+                    return Carried::Spared(
+                        "a schema may be in force that this build does not know".to_owned(),
+                    );
+                }
+                let ends_by = self.now.after(LEAVES_WITHIN_NS).as_nanos().min(self.config.faults_ns);
+                self.install(index, WorldTime::from_nanos(ends_by.saturating_sub(1)));
+            }
+            FaultKind::PowerLoss { down_ns, apart_ns } => {
+                let mut died = false;
+                for machine in 0..self.machines.len() {
+                    // By its number, so that it comes back at the same moment whoever else exists.
+                    let before = self.nodes[machine].get() - 1;
+                    died |= self.crash(machine, down_ns + before * apart_ns);
+                }
+                if !died {
+                    return Carried::Spared("no process runs".to_owned());
+                }
+            }
+            FaultKind::Pause { node, .. } => {
+                let machine = self.machine_mut(*node);
+                if machine.process.is_none() {
+                    return Carried::Spared(format!("no process runs on node {node}"));
+                }
+                machine.pause();
+            }
+            FaultKind::Cut { links, .. } => links.iter().for_each(|(from, to)| self.net.cut(*from, *to)),
+            FaultKind::Lossy { links, loss_ppm, .. } => {
+                links.iter().for_each(|(from, to)| self.net.set_loss(*from, *to, *loss_ppm));
+            }
+            FaultKind::Clog { links, for_ns } => {
+                let until = self.now.after(*for_ns);
+                links.iter().for_each(|(from, to)| self.net.clog(*from, *to, until));
+            }
+            FaultKind::Echo { links, .. } => {
+                links.iter().for_each(|(from, to)| self.echoes.begin(*from, *to));
+            }
+            FaultKind::Drop { rule, .. } => self.net.add_rule(index as u64, *rule),
+            FaultKind::DiskStall { node, for_ns } => {
+                let until = self.now.after(*for_ns);
+                let machine = self.machine_mut(*node);
+                machine.stalled_until = machine.stalled_until.max(until);
+            }
+            FaultKind::Rot { node, how, nth } => return self.rot(*node, *how, *nth),
+            FaultKind::DiskFull { node, room, .. } => self.machine_mut(*node).disk.fill(Some(*room)),
+            FaultKind::Misread { node, nth, aim, gives } => {
+                self.machine_mut(*node).misread(Some(index), *nth, *aim, *gives);
+                return Carried::Later;
+            }
+            FaultKind::RotManifest { node, copy, how } => return self.rot_manifest(*node, *copy, *how),
+            FaultKind::RotSnapshot { node, how, nth } => return self.rot_snapshot(*node, *how, *nth),
+            FaultKind::RotArchive { node, how, nth } => return self.rot_archive(*node, *how, *nth),
+            FaultKind::Wipe { node, down_ns } => return self.wipe(*node, *down_ns),
+            FaultKind::PutBack { node, .. } => {
+                self.keep_image(index, *node);
+                return Carried::Later;
+            }
+            FaultKind::ClockJump { node, by_ns } => self.machine_mut(*node).clock.jump(*by_ns),
+            FaultKind::ClockFreeze { node, for_ns } => {
+                let (now, until) = (self.now, self.now.after(*for_ns));
+                self.machine_mut(*node).clock.freeze(now, until);
+            }
+        }
+        Carried::Out
+    }
+
+    pub(super) fn fault_ends(&mut self, index: usize) {
+        let config = Arc::clone(&self.config);
+        match &config.plan[index].what {
+            FaultKind::Pause { node, .. } => self.resume(self.machine_of(*node)),
+            FaultKind::Cut { links, .. } => links.iter().for_each(|(from, to)| self.net.mend(*from, *to)),
+            FaultKind::Lossy { links, .. } => {
+                links.iter().for_each(|(from, to)| self.net.set_loss(*from, *to, 0))
+            }
+            FaultKind::Echo { links, .. } => links.iter().for_each(|(from, to)| self.echoes.end(*from, *to)),
+            FaultKind::DiskFull { node, .. } => self.machine_mut(*node).disk.fill(None),
+            FaultKind::ClockFreeze { node, .. } => {
+                let now = self.now;
+                self.machine_mut(*node).clock.go_on(now);
+            }
+            FaultKind::DiskStall { node, .. } => self.release_disk(self.machine_of(*node)),
+            FaultKind::Drop { .. } => self.net.remove_rule(index as u64),
+            FaultKind::PutBack { node, down_ns, .. } => {
+                let carried = self.put_back(index, *node, *down_ns);
+                self.note_fault(index, carried);
+            }
+            FaultKind::Crash { .. }
+            | FaultKind::CrashAtDiskOp { .. }
+            | FaultKind::DiskError { .. }
+            | FaultKind::Install { .. }
+            | FaultKind::PowerLoss { .. }
+            | FaultKind::Clog { .. }
+            | FaultKind::Rot { .. }
+            | FaultKind::Misread { .. }
+            | FaultKind::RotManifest { .. }
+            | FaultKind::RotSnapshot { .. }
+            | FaultKind::RotArchive { .. }
+            | FaultKind::Wipe { .. }
+            | FaultKind::ClockJump { .. } => {}
+        }
+    }
+
+    /// Puts another build in the place of a process, as an operator does it who has planned that: the process is told to leave, and
+    /// ends once it leads nothing, or when it is time.
+    pub(super) fn install(&mut self, fault: usize, ends_by: WorldTime) {
+        let FaultKind::Install { node, protocol, down_ns } = self.config.plan[fault].what else { return };
+        let index = self.machine_of(node);
+        self.step_node(index, Input::Leave);
+        let leads =
+            |process: &Process<A>| process.status.groups.iter().any(|group| group.role == Role::Primary);
+        if self.now < ends_by && self.machines[index].process.as_ref().is_some_and(leads) {
+            let again = self.now.after(LEAVES_AGAIN_NS).min(ends_by);
+            self.agenda.put(again, Item::Install { fault, ends_by });
+            return;
+        }
+        self.machines[index].speaks = protocol;
+        self.crash(index, down_ns);
+    }
+
+    /// The process of a machine dies, unless none runs, and another one starts later; whether one ran.
+    pub(super) fn crash(&mut self, index: usize, down_ns: u64) -> bool {
+        let machine = &mut self.machines[index];
+        if machine.process.is_none() {
+            return false;
+        }
+        machine.die();
+        let (node, boot) = (machine.node, machine.boot);
+        self.stop_waiting_for(node);
+        self.tally.crashes += 1;
+        let line = format_args!("node {node} boot {boot}");
+        self.trace.note(self.now, Entity::Node(node), "crash", [node.get(), boot], line);
+        let disk = self.machines[index].disk.durable();
+        self.judges.see(self.now, &Observed::Crash { node, boot, disk });
+        self.agenda.put(self.now.after(down_ns), Item::Start { machine: index });
+        true
+    }
+
+    /// A paused process runs again, with everything that waited for it.
+    pub(super) fn resume(&mut self, index: usize) {
+        if !self.machines[index].is_paused() {
+            return;
+        }
+        let node = self.machines[index].node;
+        self.trace.note(self.now, Entity::Node(node), "resume", [node.get(), 0], format_args!("node {node}"));
+        for input in self.machines[index].resume() {
+            self.step_node(index, input);
+        }
+        self.put_timeout(index);
+    }
+}
+
+/// After how long something is to be done about a fault again; `None` of what is over at once, or by itself.
+fn lasts_ns(what: &FaultKind) -> Option<u64> {
+    match what {
+        FaultKind::Pause { for_ns, .. }
+        | FaultKind::Cut { for_ns, .. }
+        | FaultKind::Lossy { for_ns, .. }
+        | FaultKind::Echo { for_ns, .. }
+        | FaultKind::Drop { for_ns, .. }
+        | FaultKind::DiskStall { for_ns, .. }
+        | FaultKind::DiskFull { for_ns, .. }
+        | FaultKind::PutBack { for_ns, .. }
+        | FaultKind::ClockFreeze { for_ns, .. } => Some(*for_ns),
+        FaultKind::Crash { .. }
+        | FaultKind::CrashAtDiskOp { .. }
+        | FaultKind::DiskError { .. }
+        | FaultKind::Install { .. }
+        | FaultKind::PowerLoss { .. }
+        | FaultKind::Clog { .. }
+        | FaultKind::Rot { .. }
+        | FaultKind::Misread { .. }
+        | FaultKind::RotManifest { .. }
+        | FaultKind::RotSnapshot { .. }
+        | FaultKind::RotArchive { .. }
+        | FaultKind::Wipe { .. }
+        | FaultKind::ClockJump { .. } => None,
+    }
+}
+
+/// How long a process that is told to leave may take for that, and when it is told again.
+const LEAVES_WITHIN_NS: u64 = 500 * MILLISECOND;
+const LEAVES_AGAIN_NS: u64 = 20 * MILLISECOND;

@@ -1,0 +1,405 @@
+//! One replica, one input: a group that is handed over, and learners beside the voters.
+
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{Stage, follow, init, kinds, log_of, prepare};
+use crate::codec;
+use crate::consensus::vsr::{Beat, NoHandOver, NoOutliving, NotNow, VsrNode};
+use crate::consensus::{Discard, DoViewChange, Limits, SuffixEntry, VsrMessage};
+use crate::engine::{Record, RecoveredEntry, RecoveredLog};
+use crate::types::{
+    CommitIndex, Entry, EntryKind, Membership, MembershipChange, Monotonic, NoMarks, NodeId, Op, Ordinal,
+    View, usize_of,
+};
+
+/// A primary of three that has prepared an entry and hears of both others; what acknowledges the entry.
+fn primary() -> (Stage, VsrMessage) {
+    let mut primary = Stage::begun(1);
+    let (op, messages) = primary.propose("x");
+    primary.sync();
+    let Some((_, VsrMessage::Prepare { entry, .. })) = messages.into_iter().next() else {
+        panic!("no prepare")
+    };
+    let now = Monotonic::from_nanos(primary.now);
+    primary.heard.extend([2, 3].map(|node| (NodeId::new(node), now)));
+    (primary, VsrMessage::PrepareOk { view: View::new(1), from: op, to: op, hash: entry.hash() })
+}
+
+impl Stage {
+    fn hand_over(&mut self, to: u64) -> (Result<(), NoHandOver>, Vec<(u64, VsrMessage)>) {
+        self.turn(|replica, turn| replica.hand_over(turn, NodeId::new(to)))
+    }
+
+    fn proposes(&self) -> bool {
+        self.replica.can_propose(&Limits::default())
+    }
+}
+
+#[test]
+fn a_group_is_handed_over_once_the_target_holds_the_whole_log_and_nothing_is_prepared_meanwhile() {
+    let (mut primary, ok) = primary();
+    let (asked, messages) = primary.hand_over(3);
+    assert_eq!((asked, kinds(&messages)), (Ok(()), vec![(3, "prepare")]));
+    assert!(!primary.proposes());
+    let (_, messages) = primary.hear(2, ok.clone());
+    assert_eq!(kinds(&messages), [], "somebody else holds it");
+    assert_eq!(primary.replica.commit(), CommitIndex::At(Op::new(1)));
+    let (_, messages) = primary.hear(3, ok);
+    assert_eq!(kinds(&messages), [(2, "hand-over"), (3, "hand-over")]);
+    assert_eq!(primary.replica.views(), (View::new(3), View::new(1)));
+    assert_eq!(kinds(&primary.sync()), [(3, "do-view-change")]);
+}
+
+#[test]
+fn who_is_told_of_the_view_that_follows_enters_it_and_an_old_word_changes_nothing() {
+    let mut backup = Stage::begun(2);
+    let word = || VsrMessage::HandOver { view: View::new(3) };
+    assert_eq!(backup.hear(1, word()).0, Ok(()));
+    assert_eq!(kinds(&backup.sync()), [(3, "do-view-change")]);
+    assert_eq!(backup.hear(1, word()).0, Err(Discard::OldView));
+    assert_eq!(backup.hear(9, VsrMessage::HandOver { view: View::new(7) }).0, Err(Discard::Stranger));
+
+    let mut target = Stage::begun(3);
+    assert_eq!(target.hear(1, word()).0, Ok(()));
+    target.sync();
+    let genesis = SuffixEntry { header: init(3).genesis(), present: true, nack: false };
+    let (view, log_view, commit) = (View::new(3), View::new(1), Op::GENESIS);
+    let told = DoViewChange { view, log_view, commit, suffix: vec![genesis] };
+    target.hear(1, VsrMessage::DoViewChange(told)).0.expect("it counts");
+    assert_eq!(kinds(&target.sync()), [(1, "start-view"), (2, "start-view")]);
+    assert!(target.replica.leads(), "two of three are enough");
+}
+
+#[test]
+fn a_target_that_does_not_come_to_hold_the_log_in_time_is_not_waited_for() {
+    let (mut primary, ok) = primary();
+    primary.hand_over(3).0.expect("it hears of node 3");
+    primary.wait();
+    assert!(primary.proposes(), "it goes on as if nobody had asked");
+    let (_, messages) = primary.hear(3, ok);
+    assert_eq!(kinds(&messages), [], "it is too late");
+    primary.heard.insert(NodeId::new(3), Monotonic::from_nanos(primary.now));
+    assert_eq!(primary.hand_over(3).0, Err(NoHandOver::Rests));
+}
+
+#[test]
+fn an_acknowledgement_is_repeated_for_a_prepare_that_comes_again() {
+    let mut backup = Stage::begun(2);
+    let entry = follow(&init(3).genesis(), 1);
+    let (view, commit) = (View::new(1), CommitIndex::At(Op::new(1)));
+    let prepare = || VsrMessage::Prepare { view, commit, entry: entry.clone() };
+    let (_, messages) = backup.hear(1, prepare());
+    assert_eq!(kinds(&messages), []);
+    let (_, messages) = backup.hear(1, prepare());
+    assert_eq!(kinds(&messages), [], "it is not durable yet");
+    assert_eq!(kinds(&backup.sync()), [(1, "prepare-ok")]);
+    let (_, messages) = backup.hear(1, prepare());
+    assert_eq!(kinds(&messages), [(1, "prepare-ok")]);
+}
+
+#[test]
+fn what_cannot_be_handed_over_is_named() {
+    let (mut primary, _) = primary();
+    assert_eq!(primary.hand_over(9).0, Err(NoHandOver::NoVoter));
+    assert_eq!(primary.hand_over(1).0, Err(NoHandOver::Leads));
+    for _ in 0..20 {
+        let (op, messages) = primary.propose("x");
+        primary.sync();
+        let Some((_, VsrMessage::Prepare { entry, .. })) = messages.into_iter().next() else {
+            panic!("no prepare")
+        };
+        let ok = VsrMessage::PrepareOk { view: View::new(1), from: Op::new(1), to: op, hash: entry.hash() };
+        primary.hear(2, ok).0.expect("it counts");
+    }
+    assert_eq!(primary.hand_over(3).0, Err(NoHandOver::Lags { ops: 21 }));
+    primary.heard.clear();
+    primary.now += 1_000_000_000;
+    assert_eq!(primary.hand_over(2).0, Err(NoHandOver::Silent));
+    assert!(primary.proposes(), "nothing of it keeps the group from its work");
+}
+
+fn a_learner() -> Membership {
+    let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
+    let founding = Membership::founding(&init(3));
+    founding.changed(&change, Op::new(1), NodeId::new(1)).expect("there is room")
+}
+
+/// Of three voters and a learner, node 4, by the entry at op 1.
+fn with_a_learner(node: u64) -> Stage {
+    let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
+    let mut stage = Stage::restored(node, (*entry.header(), a_learner()), &log, Ordinal::new(0));
+    stage.turn(|replica, turn| replica.begin(turn));
+    stage.sync();
+    stage
+}
+
+#[test]
+fn what_a_learner_says_in_a_view_change_counts_for_nothing_and_harms_nobody() {
+    // Node 2 is to start the second view of the epoch: it has room for what three voters say, and the learner is the fourth member.
+    let mut primary = with_a_learner(2);
+    let first = primary.replica.views().0;
+    primary.hear(3, VsrMessage::HandOver { view: first.next() }).0.expect("it goes there");
+    primary.sync();
+    let view = primary.replica.views().0;
+    assert_eq!(primary.replica.primary(), NodeId::new(2));
+    for wish in [first, view, view.next(), view.next().next()] {
+        let (said, messages) = primary.hear(4, VsrMessage::StartViewChange { view: wish });
+        assert!(said.is_err() && messages.is_empty(), "{said:?} {messages:?}");
+    }
+    let header = *follow(&init(3).genesis(), 1).header();
+    let suffix = vec![SuffixEntry { header, present: true, nack: false }];
+    let told = |view| DoViewChange { view, log_view: first, commit: Op::new(1), suffix: suffix.clone() };
+    for view in [view, view.next()] {
+        let said = primary.hear(4, VsrMessage::DoViewChange(told(view))).0;
+        assert_eq!(said, Err(Discard::OutOfPlace));
+    }
+    assert_eq!(primary.hear(4, VsrMessage::HandOver { view: view.next() }).0, Err(Discard::OutOfPlace));
+    assert_eq!(primary.replica.views(), (view, first));
+    primary.hear(3, VsrMessage::DoViewChange(told(view))).0.expect("a voter's word counts");
+    primary.sync();
+    assert!(primary.replica.leads());
+}
+
+#[test]
+fn a_learner_goes_along_with_no_hand_over() {
+    let mut learner = with_a_learner(4);
+    let first = learner.replica.views().0;
+    assert_eq!(learner.hear(1, VsrMessage::HandOver { view: first.next() }).0, Err(Discard::OutOfPlace));
+    assert_eq!(learner.hand_over(4).0, Err(NoHandOver::NoVoter));
+}
+
+#[test]
+fn a_new_voter_says_nothing_as_one_before_a_quorum_knows_its_start() {
+    let mut learner = with_a_learner(4);
+    let change = MembershipChange::Promote { node: NodeId::new(4) };
+    let next = a_learner().changed(&change, Op::new(2), NodeId::new(1)).expect("a learner");
+    let (view, first) = (learner.replica.views().0, next.first_view);
+    let header = *follow(&init(3).genesis(), 1).header();
+    let (kind, time) = (EntryKind::Membership, header.timestamp().next());
+    let entry = Entry::next(&header, kind, view, time, Bytes::from(codec::encode(&next)));
+    let commit = CommitIndex::At(Op::new(2));
+    learner.hear(1, VsrMessage::Prepare { view, commit, entry: entry.clone() }).0.expect("it follows");
+    assert_eq!(learner.replica.views(), (first, first));
+    assert!(learner.replica.votes() && learner.replica.waits_to_vote());
+    assert_eq!(kinds(&learner.sync()), [], "it acknowledges nothing");
+    let third = Entry::next(entry.header(), EntryKind::Commands, first, time.next(), Bytes::new());
+    let prepare = || VsrMessage::Prepare { view: first, commit, entry: third.clone() };
+    assert_eq!(learner.hear(1, prepare()).0, Err(Discard::OutOfPlace));
+    assert_eq!(
+        learner.hear(2, VsrMessage::StartViewChange { view: first.next() }).0,
+        Err(Discard::OutOfPlace)
+    );
+    assert_eq!(learner.hear(2, VsrMessage::HandOver { view: first.next() }).0, Err(Discard::OutOfPlace));
+
+    let ((), messages) = learner.turn(|replica, turn| replica.take_part(turn));
+    assert_eq!(kinds(&messages), [(1, "prepare-ok")]);
+    assert!(learner.replica.follows());
+    learner.hear(1, prepare()).0.expect("it follows");
+    assert_eq!(kinds(&learner.sync()), [(1, "prepare-ok")]);
+}
+
+#[test]
+fn a_sole_voter_asks_learners_for_what_it_lacks() {
+    let founding = Membership::founding(&init(1));
+    let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
+    let members = founding.changed(&change, Op::new(1), NodeId::new(1)).expect("there is room");
+    let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
+    let mut voter = Stage::restored(1, (*entry.header(), members), &log, Ordinal::new(0));
+    let asked: Vec<NodeId> = (0..4).map(|_| voter.replica.next_peer()).collect();
+    assert_eq!(asked, [NodeId::new(4); 4]);
+}
+
+#[test]
+fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
+    let mut voter = with_a_learner(2);
+    let view = voter.replica.views().0;
+    let last = |log: &RecoveredLog| VsrNode::last_membership(&init(3), log);
+    assert_eq!(last(&RecoveredLog::default()), Membership::founding(&init(3)));
+    voter.hear(1, VsrMessage::HandOver { view: view.next() }).0.expect("it goes there");
+    let staged = usize_of(voter.journal.last().get());
+    let log = log_of(voter.journal.take(staged).collect());
+    assert_eq!(last(&log), a_learner());
+    // One that the journal's last entry makes, which may not be committed yet.
+    let mut primary = Stage::begun(1);
+    let payload = Bytes::from(codec::encode(&a_learner()));
+    let (genesis, view) = (init(3).genesis(), primary.replica.views().0);
+    let entry = Entry::next(&genesis, EntryKind::Membership, view, genesis.timestamp().next(), payload);
+    primary.journal.append(Record::Entry(entry));
+    let staged = usize_of(primary.journal.last().get());
+    assert_eq!(last(&log_of(primary.journal.take(staged).collect())), a_learner());
+}
+
+/// The entry that makes the learner one is known to be committed.
+fn enter_epoch_of_a_learner(backup: &mut Stage) {
+    let genesis = init(3).genesis();
+    let (kind, time) = (EntryKind::Membership, genesis.timestamp().next());
+    let payload = Bytes::from(codec::encode(&a_learner()));
+    let entry = Entry::next(&genesis, kind, View::new(1), time, payload);
+    let commit = CommitIndex::At(Op::new(1));
+    let entries = VsrMessage::Entries { log_view: View::new(1), commit, entries: vec![entry] };
+    backup.hear(1, entries).0.expect("it is committed");
+    assert_eq!(backup.replica.views().0, a_learner().first_view);
+}
+
+#[test]
+fn what_a_member_has_on_its_disk_is_known_though_it_said_so_in_a_later_epoch() {
+    let mut backup = Stage::begun(3);
+    let (view, head) = (a_learner().first_view, Op::new(1));
+    let (commit, released) = (CommitIndex::At(head), Op::GENESIS);
+    let beat = Beat { view, leads: false, commit, head, released, complete_to: head };
+    for node in [2, 4] {
+        backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(node), beat));
+    }
+    enter_epoch_of_a_learner(&mut backup);
+    assert_eq!(backup.replica.complete, [Op::GENESIS, head, Op::GENESIS, head], "nobody says it again");
+}
+
+#[test]
+fn what_a_primary_said_of_a_later_epoch_outlives_a_wish_to_leave_its_view() {
+    let mut backup = Stage::begun(3);
+    let (next, op) = (a_learner(), Op::new);
+    let first = next.first_view;
+    let (commit, head) = (CommitIndex::At(op(3)), op(3));
+    let (released, complete_to) = (Op::GENESIS, Op::GENESIS);
+    let beat = Beat { view: first, leads: true, commit, head, released, complete_to };
+    backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(1), beat));
+    backup.hear(2, VsrMessage::StartViewChange { view: first.next() }).0.expect("it is heard");
+    enter_epoch_of_a_learner(&mut backup);
+    let messages = backup.wait();
+    let asks = |(_, message): &(u64, VsrMessage)| matches!(message, VsrMessage::RequestEntries { from, to } if (*from, *to) == (op(2), op(3)));
+    assert!(messages.iter().any(asks), "{messages:?}");
+}
+
+/// Node 2 of two voters, after an entry at op 2 that nobody knows to be committed: whole, or rotten.
+fn one_of_two(is_rotten: bool) -> Stage {
+    let change = MembershipChange::Remove { node: NodeId::new(3) };
+    let two = Membership::founding(&init(3)).changed(&change, Op::new(1), NodeId::new(1)).expect("three");
+    let first = follow(&init(3).genesis(), 1);
+    let second = follow(first.header(), two.first_view.get());
+    let header = *second.header();
+    let entry = if is_rotten { RecoveredEntry::Faulty(header) } else { RecoveredEntry::Whole(second) };
+    let mut log = RecoveredLog::default();
+    log.entries.insert(Op::new(2), (Ordinal::new(1), entry));
+    let mut stage = Stage::restored(2, (*first.header(), two), &log, Ordinal::new(1));
+    stage.turn(|replica, turn| replica.begin(turn));
+    stage.sync();
+    stage
+}
+
+#[test]
+fn the_survivor_of_two_commits_all_that_it_has() {
+    let mut survivor = one_of_two(false);
+    let lost = NodeId::new(1);
+    assert_eq!(survivor.replica.check_outliving(lost, &mut NoMarks), Ok(()));
+    survivor.turn(|replica, turn| replica.outlive(turn, lost));
+    assert!(!survivor.replica.leads(), "its view is not durable yet");
+    let end = CommitIndex::At(Op::new(3));
+    let mut was_committed_before = false;
+    for _ in 0..5 {
+        survivor.sync();
+        let replica = &survivor.replica;
+        was_committed_before |= replica.commit() == end && replica.membership().voters.len() == 2;
+    }
+    assert!(was_committed_before, "it enters the next epoch once a start would know that this one is over");
+    assert!(survivor.replica.leads());
+    assert_eq!(survivor.replica.membership().voters, [NodeId::new(2)]);
+    assert_eq!(survivor.replica.commit(), end, "behind all that it had");
+}
+
+#[test]
+fn the_survivor_of_two_stays_when_what_rotted_may_be_committed() {
+    let survivor = one_of_two(true);
+    let lost = NodeId::new(1);
+    let why = NoOutliving::Lacks { op: Op::new(2), node: 1 };
+    assert_eq!(survivor.replica.check_outliving(lost, &mut NoMarks), Err(why));
+}
+
+/// The primary of three voters that has taken up a learner, node 4.
+fn leader_of_a_learner() -> Stage {
+    let mut primary = Stage::begun(1);
+    let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
+    let (proposed, messages) = primary.changes(&change);
+    let Some((_, VsrMessage::Prepare { entry, .. })) = messages.into_iter().next() else {
+        panic!("{proposed:?}")
+    };
+    primary.sync();
+    let (view, op) = (View::new(1), entry.op());
+    primary
+        .hear(2, VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash() })
+        .0
+        .expect("it counts");
+    primary.sync();
+    primary
+}
+
+impl Stage {
+    fn changes(&mut self, change: &MembershipChange) -> (Result<Op, NotNow>, Vec<(u64, VsrMessage)>) {
+        self.agree();
+        let now = Monotonic::from_nanos(self.now);
+        self.heard.extend(self.replica.membership().members().map(|node| (node, now)));
+        self.turn(|replica, turn| {
+            let timestamp = replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
+            replica.propose_change(turn, timestamp.expect("a majority of clocks agrees"), change)
+        })
+    }
+}
+
+#[test]
+fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
+    let mut primary = leader_of_a_learner();
+    let (op, messages) = primary.propose("x");
+    let Some((_, VsrMessage::Prepare { view, entry, .. })) = messages.into_iter().next() else {
+        panic!("no prepare")
+    };
+    primary.sync();
+    for peer in [2, 4] {
+        let ok = VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash() };
+        primary.hear(peer, ok).0.expect("it counts");
+    }
+    let learner = NodeId::new(4);
+    let mut asks_when_complete_to = |complete_to| {
+        let (commit, released) = (CommitIndex::None, Op::GENESIS);
+        let beat = Beat { view, leads: false, commit, head: op, released, complete_to };
+        primary.turn(|replica, turn| replica.on_beat(turn, learner, beat));
+        primary.changes(&MembershipChange::Promote { node: learner }).0
+    };
+    // A snapshot took the place of the last entry there, and that may be on its way to its archive from a voter that leaves.
+    assert_eq!(asks_when_complete_to(Op::new(1)), Err(NotNow::Lacks { node: learner }));
+    assert_eq!(asks_when_complete_to(op), Ok(op.next()));
+}
+
+#[test]
+fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
+    let mut primary = Stage::begun(1);
+    let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
+    let Some((_, VsrMessage::Prepare { entry, .. })) = primary.changes(&change).1.into_iter().next() else {
+        panic!("no prepare")
+    };
+    primary.sync();
+    let (next, to) = (a_learner(), entry.op());
+    let installs =
+        |stage: &mut Stage| stage.turn(|replica, turn| replica.install(turn, *entry.header(), &next)).0;
+    assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Err(Discard::OutOfPlace));
+    assert!(!installs(&mut primary));
+
+    primary.hear(2, VsrMessage::StartViewChange { view: next.first_view.next() }).0.expect("it is heard");
+    assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Ok(()));
+    assert_eq!(primary.replica.needs_snapshot(), Some((NodeId::new(2), to)));
+    assert!(installs(&mut primary));
+    assert_eq!(primary.replica.membership(), &next);
+    assert!(!primary.replica.leads(), "its promise is not durable yet");
+}
+
+#[test]
+fn a_backup_takes_nothing_behind_the_end_of_its_epoch() {
+    let (mut backup, genesis) = (Stage::begun(2), init(3).genesis());
+    let payload = Bytes::from(codec::encode(&a_learner()));
+    let end = Entry::next(&genesis, EntryKind::Membership, View::new(1), genesis.timestamp().next(), payload);
+    assert_eq!(backup.hear(1, prepare(1, &end)).0, Ok(()));
+    assert_eq!(backup.hear(1, prepare(1, &follow(end.header(), 1))).0, Err(Discard::OutOfPlace));
+    assert_eq!(backup.replica.head(), end.op());
+}

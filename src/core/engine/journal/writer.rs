@@ -1,0 +1,461 @@
+//! The journal while the node runs: group commit into segments that roll.
+//!
+//! ```text
+//! staged records -> flush (write, barrier) -> durable, in journal order
+//!                     |
+//!                     +- does not fit: footer, on to the spare segment, which was made ahead of time
+//! ```
+//!
+//! While the disk is busy records wait, so that one flush takes many. Once they are enough for a long flush they wait no more: the
+//! disk would stand idle while that is laid out, and a device makes several durable at once in less time than one after the other.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::engine::EngineConfig;
+use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut, FileId};
+use crate::engine::journal::findings::RecordName;
+use crate::engine::journal::flush::{
+    Directory, DirectoryLine, FlushPlan, build, directory_bytes, flush_bytes_bound,
+};
+use crate::engine::journal::flush_buffers::FlushBuffers;
+use crate::engine::journal::footer::{Footer, footer_bytes};
+use crate::engine::journal::large_segments::LargeSegments;
+use crate::engine::journal::log_writer::{LogWriter, Measure};
+use crate::engine::journal::record::Record;
+use crate::engine::journal::retention::{FlushPlace, SegmentContents};
+use crate::engine::manifest::SegmentMeta;
+use crate::types::{GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
+
+/// A long flush starts while fewer than so many are on their way.
+const LONG_FLUSHES_MAX: usize = 8;
+
+/// The open end of the journal.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct Journal {
+    config: EngineConfig,
+    groups: usize,
+    segment: OpenSegment,
+    /// What the segments before it hold, oldest first.
+    sealed: VecDeque<SegmentContents>,
+    /// The newest durable promise of each group.
+    promised: BTreeMap<GroupId, Ordinal>,
+    first_flush: u64,
+    spare: Option<SegmentMeta>,
+    hurry: LargeSegments,
+    /// The last flush built.
+    number: u64,
+    hash: Hash,
+    directory: Directory,
+    /// Every flush up to this one is durable.
+    barrier: u64,
+    /// The last one of these that holds records, as far as is known: the loss of a mark loses nothing.
+    durable: u64,
+    in_flight: VecDeque<InFlight>,
+    buffers: FlushBuffers,
+    /// When the journal fell idle behind a flush of records that no barrier mark follows yet.
+    idle_since: Option<Monotonic>,
+    /// Since when the next flush has not fitted the segment, and no spare one has been there.
+    blocked_since: Option<Monotonic>,
+    /// Bytes of all flushes since the start.
+    written: u64,
+}
+
+#[derive(Clone, Debug)]
+struct OpenSegment {
+    meta: SegmentMeta,
+    at: u64,
+    last: BTreeMap<GroupId, (Op, Ordinal, Hash)>,
+    contents: SegmentContents,
+    fresh: bool,
+}
+
+#[derive(Clone, Debug)]
+struct InFlight {
+    number: u64,
+    /// The memory of all but its long payloads.
+    copied: Bytes,
+    last_ordinal: Option<Ordinal>,
+    promises: Vec<(GroupId, Ordinal)>,
+    started: Monotonic,
+    write: DiskOpId,
+    barrier: DiskOpId,
+    written: bool,
+    synced: bool,
+}
+
+/// The chain's end, and what the segments before it hold.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct JournalLog {
+    pub tail: Option<Tail>,
+    /// Oldest first; segments without a flush are left out.
+    pub segments: Vec<SegmentContents>,
+    /// The newest promise of each group.
+    pub promised: BTreeMap<GroupId, Ordinal>,
+}
+
+/// The last flush of the chain.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct Tail {
+    pub number: u64,
+    pub hash: Hash,
+    pub directory: Vec<DirectoryLine>,
+}
+
+impl Journal {
+    /// A journal that goes on after what `log` holds, in the fresh segment `meta`.
+    pub(in crate::engine) fn open(
+        config: EngineConfig,
+        groups: usize,
+        log: JournalLog,
+        first_flush: u64,
+        meta: SegmentMeta,
+    ) -> Self {
+        let named = log.tail.is_some();
+        let holds_records = log.tail.as_ref().is_some_and(|tail| !tail.directory.is_empty());
+        let (number, hash, directory) = match log.tail {
+            Some(tail) => {
+                let bytes = directory_bytes(&tail.directory);
+                (tail.number, tail.hash, Directory::of(tail.directory.into_iter(), bytes))
+            }
+            None => (first_flush - 1, Hash::ZERO, Directory::default()),
+        };
+        Self {
+            config,
+            groups,
+            segment: OpenSegment::behind(number, meta),
+            sealed: log.segments.into(),
+            promised: log.promised,
+            first_flush,
+            spare: None,
+            hurry: LargeSegments::at_start(&config, meta.bytes),
+            number,
+            hash,
+            directory,
+            barrier: number,
+            durable: number.saturating_sub(u64::from(!holds_records)),
+            in_flight: VecDeque::new(),
+            buffers: FlushBuffers::default(),
+            // A mark at once: until something follows the last flush of the run before, nothing names it.
+            idle_since: named.then(Monotonic::default),
+            blocked_since: None,
+            written: 0,
+        }
+    }
+
+    /// What the segments before the open one hold, oldest first.
+    pub(in crate::engine) fn sealed(&self) -> &VecDeque<SegmentContents> {
+        &self.sealed
+    }
+
+    /// What every segment holds, oldest first.
+    pub(in crate::engine) fn segments(&self) -> impl Iterator<Item = &SegmentContents> {
+        self.sealed.iter().chain([&self.segment.contents])
+    }
+
+    /// Every flush up to this one is durable.
+    pub(in crate::engine) fn barrier(&self) -> u64 {
+        self.barrier
+    }
+
+    /// The number of the last durable flush that holds records, or of one before it.
+    pub(in crate::engine) fn durable(&self) -> u64 {
+        self.durable
+    }
+
+    /// These flushes of the segment of this generation were found rotten.
+    pub(in crate::engine) fn mark_rotten(
+        &mut self,
+        generation: u64,
+        is_rotten: impl Fn(&FlushPlace) -> bool,
+    ) {
+        let segments = self.sealed.iter_mut().chain([&mut self.segment.contents]);
+        for contents in segments.filter(|contents| contents.meta.generation == generation) {
+            contents.mark_rotten(&is_rotten);
+        }
+    }
+
+    /// The newest durable promise of each group.
+    pub(in crate::engine) fn promised(&self) -> &BTreeMap<GroupId, Ordinal> {
+        &self.promised
+    }
+
+    /// The number of the oldest flush once `freed` of the oldest segments are gone.
+    pub(in crate::engine) fn first_flush_after(&self, freed: usize) -> u64 {
+        let last_freed = freed.checked_sub(1).and_then(|index| self.sealed.get(index));
+        last_freed.map_or(self.first_flush, |segment| segment.last_number + 1)
+    }
+
+    /// The oldest segments are gone.
+    pub(in crate::engine) fn forget_sealed(&mut self, freed: usize) {
+        self.first_flush = self.first_flush_after(freed);
+        self.sealed.drain(..freed);
+    }
+
+    /// Whether a flush of what `writer` holds could start now.
+    pub(in crate::engine) fn wants_flush(&self, writer: &LogWriter) -> bool {
+        !writer.is_empty() && self.threshold().is_some_and(|bytes| bytes <= writer.staged_bytes())
+    }
+
+    /// How many bytes of records it takes for a flush to start now; `None` when none can.
+    pub(in crate::engine) fn threshold(&self) -> Option<usize> {
+        if self.is_blocked() {
+            return None;
+        }
+        if self.has_room_in_flight() {
+            return Some(0);
+        }
+        (self.in_flight.len() < LONG_FLUSHES_MAX).then(|| usize_of(u64::from(self.config.long_flush_bytes)))
+    }
+
+    /// Whether the next flush waits for a spare segment.
+    pub(in crate::engine) fn is_blocked(&self) -> bool {
+        self.blocked_since.is_some()
+    }
+
+    /// Since when the disk has owed the oldest of what it was given, or room for more.
+    pub(in crate::engine) fn owed_since(&self) -> Option<Monotonic> {
+        self.in_flight.front().map(|flush| flush.started).or(self.blocked_since)
+    }
+
+    /// When the idle journal wants its barrier mark.
+    pub(in crate::engine) fn mark_due(&self) -> Option<Monotonic> {
+        self.idle_since.filter(|_| !self.is_blocked()).map(|since| since.after(self.config.idle_mark_after))
+    }
+
+    /// Bytes of all flushes since the start.
+    pub(in crate::engine) fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Bytes that can be written without an allocation.
+    pub(in crate::engine) fn room(&self) -> u64 {
+        self.segment.meta.bytes - self.segment.at + self.spare.map_or(0, |spare| spare.bytes)
+    }
+
+    /// The file of the open segment.
+    pub(in crate::engine) fn open_slot(&self) -> u32 {
+        self.segment.meta.slot
+    }
+
+    /// Whether a spare segment is wanted.
+    pub(in crate::engine) fn wants_spare(&self) -> bool {
+        self.spare.is_none()
+    }
+
+    /// Bytes that the next spare segment should have.
+    pub(in crate::engine) fn spare_bytes(&self) -> u64 {
+        self.hurry.segment_bytes(&self.config)
+    }
+
+    pub(in crate::engine) fn add_spare(&mut self, meta: SegmentMeta) {
+        self.spare = Some(meta);
+        self.blocked_since = None;
+    }
+
+    /// Starts a flush if one may be in flight; a barrier mark when the journal has been idle for long enough.
+    pub(in crate::engine) fn flush(
+        &mut self,
+        now: Monotonic,
+        writer: &mut LogWriter,
+        mut ids: impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
+        let mark = writer.is_empty() && self.mark_due().is_some_and(|due| due <= now);
+        if mark && self.has_room_in_flight() {
+            out.marks.hit(Mark::IdleBarrier);
+            self.idle_since = None;
+            self.start(now, Measure::default(), writer, &mut ids, out);
+        } else if self.wants_flush(writer) {
+            self.idle_since = None;
+            let bytes_max = usize_of(u64::from(self.config.flush_bytes_max));
+            let measure = writer.measure(bytes_max, self.config.long_payload_bytes());
+            self.start(now, measure, writer, &mut ids, out);
+        }
+    }
+
+    /// Whether this is the write or the barrier of a flush.
+    pub(in crate::engine) fn awaits(&self, id: DiskOpId) -> bool {
+        self.in_flight.iter().any(|flush| flush.write == id || flush.barrier == id)
+    }
+
+    /// Takes a completed write or barrier; the ordinal up to which all is durable, if that grew.
+    pub(in crate::engine) fn on_done(
+        &mut self,
+        now: Monotonic,
+        id: DiskOpId,
+        marks: &mut dyn Marks,
+    ) -> Option<Ordinal> {
+        for flush in &mut self.in_flight {
+            flush.written |= flush.write == id;
+            flush.synced |= flush.barrier == id;
+        }
+        if self.in_flight.iter().skip(1).any(|flush| flush.barrier == id && flush.written) {
+            marks.hit(Mark::FlushCompletedEarly);
+        }
+        let mut through = None;
+        while self.in_flight.front().is_some_and(|flush| flush.written && flush.synced) {
+            let Some(flush) = self.in_flight.pop_front() else { break };
+            self.barrier = flush.number;
+            if flush.last_ordinal.is_some() {
+                self.durable = flush.number;
+            }
+            through = flush.last_ordinal.or(through);
+            self.promised.extend(flush.promises);
+            self.buffers.put_back(flush.copied, LONG_FLUSHES_MAX);
+            let idle = self.in_flight.is_empty() && flush.last_ordinal.is_some();
+            self.idle_since = idle.then_some(now);
+        }
+        through
+    }
+
+    fn has_room_in_flight(&self) -> bool {
+        u64_of(self.in_flight.len()) < u64::from(self.config.flushes_in_flight_max)
+    }
+
+    fn start(
+        &mut self,
+        now: Monotonic,
+        measure: Measure,
+        writer: &mut LogWriter,
+        ids: &mut impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
+        let lines = measure.lines + self.directory.bytes();
+        let bound = flush_bytes_bound(writer.commits_known(), lines, measure.body, measure.doubled);
+        if !self.make_room(now, u64_of(bound), ids, out) {
+            return;
+        }
+        // What is committed may be told by a flush that holds, or follows, everything staged before it was committed.
+        let whole = measure.records == writer.staged();
+        let commits = if whole { writer.take_commits(self.segment.fresh) } else { Vec::new() };
+        if !whole {
+            out.marks.hit(Mark::FlushSplit);
+        }
+        if !self.in_flight.is_empty() {
+            out.marks.hit(Mark::FlushesOverlap);
+        }
+        if !self.has_room_in_flight() {
+            out.marks.hit(Mark::LongFlushWaitsForNone);
+        }
+        if measure.lent > 0 {
+            out.marks.hit(Mark::PayloadLent);
+        }
+        let records: Vec<_> = writer.take(measure.records).collect();
+        let plan = FlushPlan {
+            generation: self.segment.meta.generation,
+            at: self.segment.at,
+            number: self.number + 1,
+            previous: self.hash,
+            barrier: self.barrier,
+            commits: &commits,
+            records: &records,
+            previous_directory: &self.directory,
+            long_payload_bytes: self.config.long_payload_bytes(),
+        };
+        let longest = usize_of(u64::from(self.config.flush_bytes_max)) + 2 * BLOCK_BYTES;
+        let built = build(&plan, self.buffers.take(bound - measure.lent, longest));
+        let (write, barrier) = (ids(), ids());
+        self.number = plan.number;
+        self.in_flight.push_back(InFlight {
+            number: self.number,
+            copied: built.copied,
+            last_ordinal: records.last().map(|(ordinal, _)| *ordinal),
+            promises: promises(&records),
+            started: now,
+            write,
+            barrier,
+            written: false,
+            synced: false,
+        });
+        let (file, offset) = (FileId::Segment(self.segment.meta.slot), self.segment.at);
+        self.segment.note(self.number, u64_of(built.data.bytes()), &records);
+        self.written += u64_of(built.data.bytes());
+        self.segment.fresh &= !whole;
+        self.hash = built.hash;
+        self.directory = built.directory;
+        out.push(DiskOp::Write { id: write, file, offset, data: built.data });
+        out.push(DiskOp::Barrier { id: barrier });
+    }
+
+    /// Rolls to the spare segment when `bytes` do not fit; false when there is none.
+    fn make_room(
+        &mut self,
+        now: Monotonic,
+        bytes: u64,
+        ids: &mut impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) -> bool {
+        let copy_bytes = footer_bytes(self.groups);
+        let footers_at = self.segment.meta.bytes - u64_of(2 * copy_bytes);
+        if self.segment.at + bytes <= footers_at {
+            return true;
+        }
+        let Some(spare) = self.spare.take() else {
+            self.blocked_since = Some(now);
+            out.marks.hit(Mark::RollBlocked);
+            return false;
+        };
+        let footer = Footer {
+            generation: self.segment.meta.generation,
+            last_number: self.number,
+            last_hash: self.hash,
+            end: self.segment.at,
+            groups: self
+                .segment
+                .last
+                .iter()
+                .map(|(group, (op, ordinal, hash))| (*group, *op, *ordinal, *hash))
+                .collect(),
+        };
+        let (file, data) = (FileId::Segment(self.segment.meta.slot), footer.to_layout(copy_bytes).into());
+        out.push(DiskOp::Write { id: ids(), file, offset: footers_at, data });
+        let full = core::mem::replace(&mut self.segment, OpenSegment::behind(self.number, spare));
+        self.sealed.push_back(full.contents);
+        self.hurry.rolled(&self.config, now, out.marks);
+        out.marks.hit(Mark::SegmentRolled);
+        assert!(
+            bytes <= spare.bytes - u64_of(2 * copy_bytes),
+            "the configuration was checked: a flush fits a segment"
+        );
+        true
+    }
+}
+
+impl OpenSegment {
+    fn behind(last_number: u64, meta: SegmentMeta) -> Self {
+        let contents = SegmentContents::behind(last_number, meta);
+        Self { meta, at: meta.from, last: BTreeMap::new(), contents, fresh: true }
+    }
+
+    /// A flush of so many bytes goes to the open end.
+    fn note(&mut self, number: u64, bytes: u64, records: &[(Ordinal, Record)]) {
+        let names = records.iter().map(|(ordinal, record)| (*ordinal, RecordName::of_record(record)));
+        let last_ordinal = Ordinal::default();
+        let place = FlushPlace { from: self.at, to: self.at + bytes, is_rotten: false, last_ordinal };
+        self.contents.note(number, place, names);
+        self.at = place.to;
+        self.note_last(records);
+    }
+
+    fn note_last(&mut self, records: &[(Ordinal, Record)]) {
+        for (ordinal, record) in records {
+            let header = match record {
+                Record::Entry(entry) => entry.header(),
+                Record::FaultyEntry(header) => header,
+                Record::Truncation { .. } | Record::HardState { .. } => continue,
+            };
+            self.last.insert(header.group(), (header.op(), *ordinal, header.hash()));
+        }
+    }
+}
+
+fn promises(records: &[(Ordinal, Record)]) -> Vec<(GroupId, Ordinal)> {
+    let promise = |(ordinal, record): &(Ordinal, Record)| match record {
+        Record::HardState { group, .. } => Some((*group, *ordinal)),
+        Record::Entry(_) | Record::FaultyEntry(_) | Record::Truncation { .. } => None,
+    };
+    records.iter().filter_map(promise).collect()
+}

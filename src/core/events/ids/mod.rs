@@ -1,0 +1,339 @@
+//! The names of events that a partition remembers: what is published twice is accepted once, and who knows a name can ask for the
+//! fate of its event.
+//!
+//! A name is remembered while its event is open, and for a window of time after it was accepted. What is kept of it is 128 bits of
+//! a hash over partition key and message id.
+
+mod duplicates;
+mod keyed;
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use self::duplicates::Duplicates;
+use self::keyed::KeyedEvents;
+use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use crate::collections::{PersistentMap, RadixMap};
+use crate::events::api::command::{PastEnd, PastName};
+use crate::events::api::error::EventsError;
+use crate::events::api::view::EventState;
+use crate::events::name::{EventName, NameHash, NameTag};
+use crate::events::schedule::Slot;
+use crate::events::status::EventStatus;
+use crate::events::topic::TopicConfig;
+use crate::types::{Nanos, Timestamp, u64_of};
+
+/// The same, as the partition keeps it: of what is scheduled it knows where.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) enum Fate {
+    Scheduled {
+        due_ms: i64,
+    },
+    Ready {
+        seq: u64,
+    },
+    Settled,
+    Cancelled,
+    Expired {
+        seq: u64,
+    },
+    /// The event has left the backlog with a status other than processed. Only schema 2 writes it.
+    Unprocessed(EventStatus),
+}
+
+impl Fate {
+    pub(in crate::events) fn seen(self) -> EventState {
+        match self {
+            Self::Scheduled { .. } => EventState::Scheduled,
+            Self::Ready { seq } => EventState::Ready { seq },
+            Self::Settled | Self::Unprocessed(_) => EventState::Settled,
+            Self::Cancelled => EventState::Cancelled,
+            Self::Expired { seq } => EventState::Expired { seq },
+        }
+    }
+
+    pub(in crate::events) fn is_end(self) -> bool {
+        self.end().is_some()
+    }
+
+    fn end(self) -> Option<PastEnd> {
+        match self {
+            Self::Scheduled { .. } | Self::Ready { .. } => None,
+            Self::Settled | Self::Unprocessed(_) => Some(PastEnd::Settled),
+            Self::Cancelled => Some(PastEnd::Cancelled),
+            Self::Expired { .. } => Some(PastEnd::Expired),
+        }
+    }
+}
+
+/// What is known of a name.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub(in crate::events) struct Named {
+    pub offset: u64,
+    pub accepted_at: Timestamp,
+    pub fate: Fate,
+}
+
+impl Named {
+    /// Whether it is known for so long that another event may have the name.
+    pub(in crate::events) fn is_over(&self, now: Timestamp, window: Nanos) -> bool {
+        self.accepted_at.as_nanos().saturating_add(window.as_nanos()) <= now.as_nanos()
+    }
+
+    /// Returns the event's slot in the schedule.
+    ///
+    /// # Errors
+    /// [`EventsError::NotScheduled`].
+    pub(in crate::events) fn slot(&self) -> Result<Slot, EventsError> {
+        let state = match self.fate {
+            Fate::Scheduled { due_ms } => return Ok(Slot { due_ms, offset: self.offset }),
+            Fate::Ready { .. } => "ready",
+            Fate::Settled | Fate::Unprocessed(_) => "settled",
+            Fate::Cancelled => "cancelled",
+            Fate::Expired { .. } => "expired",
+        };
+        Err(EventsError::NotScheduled(state.to_string()))
+    }
+}
+
+/// All names that are remembered.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(in crate::events) struct Ids {
+    names: RadixMap<NameHash, Named>,
+    /// Those whose events have ended, in the order in which they were accepted.
+    ended: PersistentMap<u64, NameHash>,
+    /// Empty under schema 1.
+    pub(in crate::events) duplicates: Duplicates,
+    /// Empty under schema 1.
+    pub(in crate::events) keyed: KeyedEvents,
+}
+
+impl Ids {
+    pub(in crate::events) fn len(&self) -> u64 {
+        u64_of(self.names.len())
+    }
+
+    pub(in crate::events) fn get(&self, name: NameHash) -> Option<&Named> {
+        self.names.get(&name)
+    }
+
+    /// Returns the event at `offset`, whether it holds its name or shares it.
+    pub(in crate::events) fn event(&self, tag: NameTag, offset: u64) -> Option<&Named> {
+        let holder = self.name_of(tag, offset).and_then(|name| self.get(name));
+        holder.or_else(|| self.duplicates.get(tag, offset))
+    }
+
+    /// Returns the event that holds the name with this tag.
+    pub(in crate::events) fn holder(&self, tag: NameTag) -> Option<&Named> {
+        let (first, last) = tag.names();
+        self.names.find(&first, &last, |_, _| true).map(|(_, named)| named)
+    }
+
+    /// Returns the event of a name that was accepted last.
+    pub(in crate::events) fn newest(&self, name: NameHash) -> Option<&Named> {
+        let candidates = self.get(name).into_iter().chain(self.duplicates.of(name.tag()).next());
+        candidates.max_by_key(|named| named.offset)
+    }
+
+    /// Returns the slots of all scheduled events of a name.
+    pub(in crate::events) fn scheduled(&self, name: NameHash) -> impl Iterator<Item = Slot> {
+        let events = self.get(name).into_iter().chain(self.duplicates.scheduled(name.tag()));
+        events.filter_map(|named| named.slot().ok())
+    }
+
+    /// Returns the name that the finished event at `offset` holds.
+    pub(in crate::events) fn finished_name(&self, offset: u64) -> Option<NameHash> {
+        self.ended.get(&offset).copied()
+    }
+
+    /// Makes the duplicate at `offset` the holder of its name, and the former holder a duplicate.
+    pub(in crate::events) fn give_name_to(&mut self, name: NameHash, offset: u64) {
+        let Some(named) = self.duplicates.remove(name.tag(), offset) else { return };
+        if let Some(former) = self.names.remove(&name) {
+            self.ended.remove(&former.offset);
+            self.duplicates.put(name.tag(), former);
+        }
+        self.add(name, named);
+    }
+
+    /// These names are to be added, one after the other; each may push an old one out.
+    pub(in crate::events) fn prefetch(&self, names: &[NameHash], now: Timestamp, config: &TopicConfig) {
+        self.names.prefetch(names);
+        if self.len() >= config.dedup_ids_max || self.is_oldest_over(now, config.dedup_window) {
+            self.names.prefetch(&self.ended.values().take(names.len()).copied().collect::<Vec<_>>());
+        }
+    }
+
+    /// The events whose names have these tags are to have other fates, one after the other.
+    pub(in crate::events) fn foresee_fates(&self, tags: impl Iterator<Item = NameTag>) {
+        self.names.prefetch(&tags.map(|tag| tag.names().0).collect::<Vec<_>>());
+    }
+
+    /// Adds a name that is not known.
+    pub(in crate::events) fn add(&mut self, name: NameHash, named: Named) {
+        self.note_end(name, &named);
+        self.names.add(name, named);
+    }
+
+    /// Adds the name of an event of a backup, of which there is nothing else; whether that is of any use.
+    pub(in crate::events) fn remember(
+        &mut self,
+        past: &PastName,
+        offset: u64,
+        now: Timestamp,
+        config: &TopicConfig,
+    ) -> bool {
+        let fate = match past.end {
+            PastEnd::Settled => Fate::Settled,
+            PastEnd::Cancelled => Fate::Cancelled,
+            PastEnd::Expired => Fate::Expired { seq: NOWHERE },
+        };
+        let named = Named { offset, accepted_at: past.accepted_at.min(now), fate };
+        let is_news = !named.is_over(now, config.dedup_window) && self.get(past.name).is_none();
+        if !is_news || !self.make_room(config) {
+            return false;
+        }
+        self.add(past.name, named);
+        true
+    }
+
+    /// The names whose events have ended, behind this offset, in the order in which they were accepted.
+    pub(in crate::events) fn past(&self, after: Option<u64>) -> impl Iterator<Item = (u64, PastName)> {
+        let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        self.ended.range(from).filter_map(|(offset, name)| {
+            let named = self.names.get(name)?;
+            Some((*offset, PastName { name: *name, accepted_at: named.accepted_at, end: named.fate.end()? }))
+        })
+    }
+
+    /// What a snapshot holds.
+    pub(in crate::events) fn restore(&mut self, name: NameHash, named: Named) {
+        self.note_end(name, &named);
+        self.names.insert(name, named);
+    }
+
+    /// The event at `offset`, whose name has this tag, has another fate from here on. Of one that has no name, or whose name is
+    /// another's by now, nothing is known.
+    pub(in crate::events) fn moved(&mut self, tag: NameTag, offset: u64, fate: Fate) {
+        self.keyed.set_fate(offset, fate);
+        let Some(name) = self.name_of(tag, offset) else {
+            return self.duplicates.set_fate(tag, offset, fate);
+        };
+        if fate.is_end() {
+            self.ended.insert(offset, name);
+        }
+        if let Some(named) = self.names.get_mut(&name) {
+            named.fate = fate;
+        }
+    }
+
+    /// Gives an event that leaves the backlog its last fate, unless it has expired.
+    pub(in crate::events) fn kept_no_more(&mut self, tag: NameTag, offset: u64, fate: Fate) {
+        let Some(name) = self.name_of(tag, offset) else {
+            if self.duplicates.get(tag, offset).is_some_and(|named| !named.fate.is_end()) {
+                self.duplicates.set_fate(tag, offset, fate);
+            }
+            return;
+        };
+        if let Some(named) = self.names.get_mut(&name)
+            && matches!(named.fate, Fate::Ready { .. })
+        {
+            named.fate = fate;
+            self.ended.insert(offset, name);
+        }
+    }
+
+    /// An event that was taken back is no reason any more not to accept another of this name.
+    pub(in crate::events) fn forget_cancelled(&mut self, name: &EventName) {
+        let name = NameHash::of(name);
+        if let Some(known) = self.names.get(&name).filter(|known| matches!(known.fate, Fate::Cancelled)) {
+            let offset = known.offset;
+            self.ended.remove(&offset);
+            self.names.remove(&name);
+        }
+    }
+
+    /// Another event may have the name of one that is ready.
+    pub(in crate::events) fn free(&mut self, name: NameHash) {
+        self.names.remove(&name);
+    }
+
+    /// Whether the event of this name is not due yet.
+    pub(in crate::events) fn is_scheduled(&self, name: &EventName) -> bool {
+        self.names.get(&NameHash::of(name)).is_some_and(|named| matches!(named.fate, Fate::Scheduled { .. }))
+    }
+
+    /// Forgets names whose window is over, `most` at a time.
+    pub(in crate::events) fn forget_old(&mut self, now: Timestamp, window: Nanos, most: usize) {
+        for _ in 0..most {
+            if !self.is_oldest_over(now, window) {
+                return;
+            }
+            self.forget_oldest();
+        }
+    }
+
+    /// Forgets a name, of a topic that is no more; whether there was one.
+    pub(in crate::events) fn forget_any(&mut self) -> bool {
+        let ended = self.ended.pop_first();
+        self.names.pop_first().is_some()
+            || ended.is_some()
+            || self.duplicates.forget_any()
+            || self.keyed.forget_any()
+    }
+
+    /// Makes room for one more name; whether there is some.
+    pub(in crate::events) fn make_room(&mut self, config: &TopicConfig) -> bool {
+        if self.len() < config.dedup_ids_max {
+            return true;
+        }
+        !config.strict && self.forget_oldest()
+    }
+
+    /// The names behind `after`, ascending, as a snapshot holds them.
+    pub(in crate::events) fn saved(
+        &self,
+        after: Option<NameHash>,
+    ) -> impl Iterator<Item = (NameHash, Named)> {
+        self.names.behind(after.as_ref()).map(|(name, named)| (*name, *named))
+    }
+
+    /// When the name was accepted that the next one pushes out, if that does.
+    pub(in crate::events) fn crowded_since(&self, config: &TopicConfig) -> Option<Timestamp> {
+        let is_crowded = self.len() >= config.dedup_ids_max && !config.strict;
+        self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
+    }
+
+    fn oldest(&self) -> Option<&Named> {
+        self.ended.first().and_then(|(_, name)| self.names.get(name))
+    }
+
+    fn is_oldest_over(&self, now: Timestamp, window: Nanos) -> bool {
+        self.oldest().is_some_and(|named| named.is_over(now, window))
+    }
+
+    fn name_of(&self, tag: NameTag, offset: u64) -> Option<NameHash> {
+        let (first, last) = tag.names();
+        let found = self.names.find(&first, &last, |_, named| named.offset == offset);
+        found.map(|(name, _)| *name)
+    }
+
+    fn note_end(&mut self, name: NameHash, named: &Named) {
+        if named.fate.is_end() {
+            self.ended.insert(named.offset, name);
+        }
+    }
+
+    fn forget_oldest(&mut self) -> bool {
+        let Some((_, name)) = self.ended.pop_first() else { return false };
+        self.names.remove(&name).is_some()
+    }
+}
+
+/// Names that are foreseen together: the first is in the caches still when the last has come.
+pub(in crate::events) const PREFETCH_MAX: usize = 64;
+/// The place in the ready sequence of what was ready in another cluster alone: no event has it.
+const NOWHERE: u64 = u64::MAX;

@@ -1,0 +1,109 @@
+//! Events that are written to the log once more. One that waits for long would hold up the whole length of the group's archive. So whoever
+//! leads the group has the log have such events again ([`EventsCommand::Carry`](crate::events::EventsCommand::Carry)), as a log-structured store
+//! cleans its segments (Rosenblum and Ousterhout 1991): the event stays what it is, and its payload lies elsewhere.
+
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use crate::events::EventsState;
+use crate::events::agenda::Agenda;
+use crate::events::api::command::{Carried, Holder, Stored};
+use crate::events::api::view::{Held, HeldPlace};
+use crate::events::backlog::Ready;
+use crate::events::partition::Partition;
+use crate::events::schedule::Slot;
+use crate::types::Op;
+
+impl EventsState {
+    /// The log is needed from here on.
+    pub(in crate::events) fn oldest_referenced_op(&self) -> Option<Op> {
+        let open = self.partitions.values().filter(|partition| partition.closes.is_none());
+        open.filter_map(|partition| partition.references.first()).min()
+    }
+
+    /// What lies below an op in the log, behind `after`; and where to go on, unless that was all. No more is looked at than one
+    /// question may.
+    pub(in crate::events) fn held_below(
+        &self,
+        below: Op,
+        after: Option<HeldPlace>,
+    ) -> (Vec<Held>, Option<HeldPlace>) {
+        let (topic, last) = after.map_or((0, None), |(topic, holder)| (topic, Some(holder)));
+        let (mut held, mut looked_at) = (Vec::new(), 0);
+        for partition in self.partitions.range(Bound::Included(&topic)).map(|(_, known)| known) {
+            let is_concerned = partition.references.first().is_some_and(|first| first < below);
+            if partition.closes.is_some() || !is_concerned {
+                continue;
+            }
+            let last = last.filter(|_| partition.number == topic);
+            for (holder, stored, bytes, ended) in partition.holders(last) {
+                if stored.op < below {
+                    let (topic, id) = (partition.name.clone(), partition.id);
+                    held.push(Held { topic, id, holder, stored, bytes, ended });
+                }
+                looked_at += 1;
+                if looked_at >= LOOKED_AT_MAX || held.len() >= HELD_MAX {
+                    return (held, Some((partition.number, holder)));
+                }
+            }
+        }
+        (held, None)
+    }
+}
+
+impl Partition {
+    /// All that refer to the log, behind `after`.
+    fn holders(&self, after: Option<Holder>) -> impl Iterator<Item = (Holder, Stored, u32, bool)> {
+        let is_behind = move |holder: &Holder| after.is_none_or(|after| *holder > after);
+        let recurring = self.recurring.iter().map(|(schedule, known)| {
+            (Holder::Recurring { schedule: *schedule, revision: known.revision }, known.made, 0, false)
+        });
+        let recurring = recurring.filter(move |(holder, ..)| is_behind(holder));
+        let slot = match after {
+            Some(Holder::Scheduled { due_ms, offset }) => Some(Slot { due_ms, offset }),
+            _ => None,
+        };
+        let scheduled = (!matches!(after, Some(Holder::Ready { .. }))).then(|| self.schedule.saved(slot));
+        let scheduled = scheduled.into_iter().flatten().map(|record| {
+            let (due_ms, offset) = (record.due_ms, record.offset);
+            (Holder::Scheduled { due_ms, offset }, record.stored, record.bytes, false)
+        });
+        let seq = if let Some(Holder::Ready { seq }) = after { Some(seq) } else { None };
+        let ready = self.backlog.saved(seq);
+        let ready = ready.map(|(seq, ready)| {
+            let Ready { record, ended, .. } = ready;
+            (Holder::Ready { seq }, record.stored, record.bytes, *ended)
+        });
+        recurring.chain(scheduled).chain(ready)
+    }
+
+    /// The log has an event once more: whether anybody still holds it there.
+    pub(in crate::events) fn carry(&mut self, carried: &Carried, stored: Stored) -> bool {
+        let before = match carried.holder {
+            Holder::Recurring { schedule, revision } => {
+                let known = self.recurring.get_mut(&schedule).filter(|known| known.revision == revision);
+                known.map(|known| core::mem::replace(&mut known.made, stored))
+            }
+            Holder::Scheduled { due_ms, offset } => self.schedule.carry(Slot { due_ms, offset }, stored),
+            Holder::Ready { seq } => self.backlog.carry(seq, stored),
+        };
+        if let Some(before) = before {
+            self.references.add(stored.op);
+            self.references.remove(before.op);
+        }
+        before.is_some()
+    }
+
+    /// Lets go of an event that has ended and is kept for others, unless one of these has come.
+    pub(in crate::events) fn let_go_of(&mut self, seq: u64, agenda: &mut Agenda) {
+        let holders = self.groups_that_hold(seq);
+        if let Some(ready) = self.backlog.drop_ended(seq, holders) {
+            self.forget(seq, &ready, agenda);
+        }
+    }
+}
+
+/// What one question looks at.
+const LOOKED_AT_MAX: usize = 50_000;
+/// What it tells.
+const HELD_MAX: usize = 1000;

@@ -1,0 +1,202 @@
+//! From topic to topic: whatever goes wrong on the way, an event arrives once.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use proptest::prelude::*;
+
+use super::{Lone, event, nack, options, settlement};
+use crate::events::api::command::EventsCommand as Command;
+use crate::events::{
+    Delivery, Disposition, Due, EventsAnswer, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent,
+    Published, Settled, Settlement, Source, Start, TopicConfig,
+};
+use crate::types::{Blob, Nanos, Op};
+
+/// What is told of an event that comes.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Came {
+    /// It is accepted.
+    New,
+    /// There is nothing to do.
+    Known,
+    Refused,
+}
+
+impl Lone {
+    /// The event of this delivery comes; one that is too long is refused.
+    fn comes(&mut self, settled: GrantId, grant: GrantId, is_long: bool) -> Came {
+        let source = Source { partition: 9, group: "endpoint:copies".to_string() };
+        let payload = Blob::from(vec![b'x'; if is_long { 9 } else { 1 }]);
+        let event = NewEvent { payload, ..event(&format!("9:{}", grant.seq), "", Due::In(0)) };
+        let events = vec![Forwarded { grant, event }];
+        let came = match self.ask(Command::Forward { topic: "t".to_string(), source, settled, events }) {
+            Ok(EventsAnswer::Forwarded(results)) => match results.as_slice() {
+                [None | Some(Published::Duplicate { .. })] => Came::Known,
+                [Some(Published::Accepted { .. })] => Came::New,
+                [Some(Published::Refused(_))] => Came::Refused,
+                other => panic!("{other:?}"),
+            },
+            other => panic!("{other:?}"),
+        };
+        // Whatever came is consumed at once: no name is remembered for its event's sake.
+        self.attach("g", 1, 1, options(Mode::Shared));
+        let acked = |open: Delivery| settlement(open.grant.seq, open.attempt, Disposition::Ack);
+        let settlements = self.deliveries("g", 1).into_iter().map(acked).collect();
+        self.settle("g", 1, settlements).expect("a member");
+        came
+    }
+
+    /// Of whoever forwards: settles a delivery; whether it was done, and how far the source says that it is.
+    fn forwarded(&mut self, delivery: &Delivery, disposition: Disposition) -> (bool, GrantId) {
+        let GrantId { op: granted, seq } = delivery.grant;
+        let settlement = Settlement { granted, ..settlement(seq, delivery.attempt, disposition) };
+        let (topic, group, member) = ("t".to_string(), "f".to_string(), MemberId(1));
+        let settle = Command::Settle { topic, group, member, settlements: vec![settlement], after: None };
+        match self.ask(settle) {
+            Ok(EventsAnswer::Settled { results, in_hand, .. }) => (results == [Settled::Done], in_hand),
+            _ => (false, GrantId::default()),
+        }
+    }
+}
+
+fn place(op: u64, seq: u64) -> GrantId {
+    GrantId { op: Op::new(op), seq }
+}
+
+/// Names are as good as not remembered at all.
+fn forgetful() -> TopicConfig {
+    let dedup_window = Nanos::from_nanos(0);
+    TopicConfig { dedup_window, dedup_ids_max: 2, payload_bytes_max: 8, ..TopicConfig::default() }
+}
+
+#[test]
+fn what_has_come_is_known_when_its_name_is_forgotten() {
+    let mut target = Lone::new(forgetful());
+    let nothing = GrantId::default();
+    assert_eq!(target.comes(nothing, place(1, 0), false), Came::New);
+    (1..20).for_each(|seq| assert_eq!(target.comes(nothing, place(2, seq), false), Came::New));
+    assert_eq!(target.comes(nothing, place(3, 0), false), Came::Known, "its answer was lost");
+    // Everything below 20 is settled: nothing has to be kept for that, and what still comes of it is too late.
+    (20..26).for_each(|seq| assert_eq!(target.comes(place(9, 20), place(10, seq), false), Came::New));
+    assert_eq!(target.comes(nothing, place(3, 0), false), Came::Known);
+    assert_eq!(target.comes(nothing, place(9, 19), false), Came::Known);
+    let kept = |target: &Lone| {
+        let (_, partition) = target.state.partitions.last().expect("the topic");
+        partition
+            .sources
+            .values()
+            .flat_map(|source| source.saved(None).map(|(seq, _)| seq))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(kept(&target), (20..26).collect::<Vec<_>>());
+    // Somebody wants it again: that is another delivery than those that were over.
+    assert_eq!(target.comes(nothing, place(11, 0), false), Came::New);
+    assert_eq!(target.comes(place(9, 20), place(12, 0), false), Came::Known);
+    assert_eq!(target.restored(), target.state);
+}
+
+#[test]
+fn a_delivery_from_before_a_refusal_does_not_arrive() {
+    let mut target = Lone::new(forgetful());
+    let nothing = GrantId::default();
+    assert_eq!(target.comes(nothing, place(5, 3), true), Came::Refused);
+    assert_eq!(target.comes(nothing, place(5, 3), true), Came::Refused, "its answer was lost");
+    assert_eq!(target.comes(nothing, place(4, 3), false), Came::Known, "nobody waits for this one");
+    assert_eq!(target.comes(nothing, place(9, 3), false), Came::New, "it was redriven");
+}
+
+/// What happens on the way.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Publish,
+    /// The forwarder takes what it is granted; it may have done so before.
+    Take,
+    /// One of all the deliveries that it ever had goes to the other topic, and says how far the source was at some time.
+    Forward {
+        which: u16,
+        said: u16,
+        is_long: bool,
+    },
+    /// Of the same one the source hears how that ended, if the answer came.
+    Settle {
+        which: u16,
+        is_heard: bool,
+    },
+    /// Dead letters are none any more.
+    Redrive,
+    /// What the source does next it does in the same entry.
+    Stay,
+    Pass {
+        ms: u64,
+    },
+}
+
+fn steps() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        2 => Just(Step::Publish),
+        3 => Just(Step::Take),
+        8 => (any::<(u16, u16)>(), prop::bool::weighted(0.2))
+            .prop_map(|((which, said), is_long)| Step::Forward { which, said, is_long }),
+        6 => (any::<u16>(), prop::bool::weighted(0.8))
+            .prop_map(|(which, is_heard)| Step::Settle { which, is_heard }),
+        1 => Just(Step::Redrive),
+        2 => Just(Step::Stay),
+        2 => (0..400_u64).prop_map(|ms| Step::Pass { ms }),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn an_event_arrives_once(course in prop::collection::vec(steps(), 1..300), is_ordered in any::<bool>()) {
+        let (mut source, mut target) = (Lone::new(TopicConfig::default()), Lone::new(forgetful()));
+        let mode = if is_ordered { Mode::Ordered } else { Mode::Shared };
+        let options = GroupOptions { attempts_max: 0, start: Start::Earliest, ..options(mode) };
+        source.attach("f", 1, 4, options.clone());
+        let (mut deliveries, mut said) = (Vec::<Delivery>::new(), vec![GrantId::default()]);
+        let (mut arrived, mut told) = (BTreeSet::new(), BTreeMap::new());
+        for (number, step) in course.into_iter().enumerate() {
+            let pick = |which: u16, of: usize| usize::from(which) % of.max(1);
+            match step {
+                Step::Publish => {
+                    let key = format!("k{}", number % 3);
+                    source.publish(&format!("{number}"), &key, Due::In(0));
+                }
+                Step::Take => {
+                    source.attach("f", 1, 4, options.clone());
+                    deliveries.extend(source.deliveries("f", 1));
+                }
+                Step::Forward { which, said: at, is_long } => {
+                    let Some(delivery) = deliveries.get(pick(which, deliveries.len())) else { continue };
+                    let came = target.comes(said[pick(at, said.len())], delivery.grant, is_long);
+                    let is_first = came != Came::New || arrived.insert(delivery.grant.seq);
+                    prop_assert!(is_first, "{delivery:?} is accepted twice");
+                    told.insert(delivery.grant, came);
+                }
+                Step::Settle { which, is_heard } => {
+                    let Some(delivery) = deliveries.get(pick(which, deliveries.len())) else { continue };
+                    let disposition = match told.get(&delivery.grant).filter(|_| is_heard) {
+                        Some(Came::New | Came::Known) => Disposition::Ack,
+                        Some(Came::Refused) => Disposition::Term { why: "no".to_string() },
+                        None => nack(),
+                    };
+                    let is_acked = disposition == Disposition::Ack;
+                    let (is_done, in_hand) = source.forwarded(delivery, disposition);
+                    let is_lost = is_done && is_acked && !arrived.contains(&delivery.grant.seq);
+                    prop_assert!(!is_lost, "{delivery:?} is acknowledged, and never arrived");
+                    said.push(in_hand);
+                }
+                Step::Redrive => {
+                    let (topic, group, letters) = ("t".to_string(), "f".to_string(), (0..200).collect());
+                    let revived = source.ask(Command::Redrive { topic, group, letters });
+                    prop_assert!(matches!(revived, Ok(EventsAnswer::Revived(_))), "{revived:?}");
+                }
+                Step::Stay => source.stay(),
+                Step::Pass { ms } => source.pass(ms),
+            }
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! The node's use of its storage engine: recovery, snapshots, archives and disk space.
+
+pub(super) mod archives;
+pub(super) mod journal_length;
+pub(super) mod reclaiming;
+pub(super) mod recovery;
+pub(super) mod snapshots;
+pub(super) mod writing_snapshot;

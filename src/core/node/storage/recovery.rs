@@ -1,0 +1,109 @@
+//! From what a disk holds to groups that take part.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::consensus::vsr::{Beat, VsrNode};
+use crate::engine::{Opened, RecoveredLog};
+use crate::kernel::{ChrApplication, Executor};
+use crate::node::{Effects, Group, HaltReason, Heartbeats, Life, Node, Running, Waiting};
+use crate::types::{GroupInit, Mark, Marks, NodeId};
+
+impl<A: ChrApplication, M: Marks> Node<A, M> {
+    /// The disk was read: the node takes part from here on.
+    pub(in crate::node) fn run(&mut self, mut opened: Opened, effects: &mut Effects) {
+        let me = self.config.node;
+        let mut groups = Vec::new();
+        let mut waiting = BTreeMap::new();
+        let mut peers = BTreeSet::new();
+        for init in opened.identity.groups {
+            peers.extend(&init.voters);
+            let log = opened.logs.remove(&init.group).unwrap_or_default();
+            if let Some(at_least) = opened.lost.remove(&init.group) {
+                let last = VsrNode::last_membership(&init, &log);
+                if last.members().all(|member| member == me) {
+                    let what = format!(
+                        "group {}: its snapshot, which goes up to op {at_least}, is not as it was written, and no other node is a \
+                         member that could have one",
+                        init.group
+                    );
+                    return self.halt(HaltReason::Storage { what }, effects);
+                }
+                let members: BTreeSet<NodeId> = init.voters.iter().copied().chain(last.members()).collect();
+                peers.extend(&members);
+                waiting.insert(init.group, Waiting { init, members, log, at_least, beats: BTreeMap::new() });
+                continue;
+            }
+            let snapshot = opened.snapshots.remove(&init.group);
+            match self.recover_group(init, snapshot, log, BTreeMap::new()) {
+                Ok(group) => {
+                    let membership = group.replica.membership();
+                    peers.extend(membership.members().chain(membership.former.iter().copied()));
+                    groups.push(group);
+                }
+                Err(what) => return self.halt(HaltReason::Storage { what }, effects),
+            }
+        }
+        peers.remove(&me);
+        let noted = |peer| (peer, opened.witnessed.get(&peer).copied().unwrap_or_default());
+        let heartbeats = Heartbeats::new(opened.boot, peers.into_iter().map(noted));
+        let running = Running {
+            groups,
+            waiting,
+            writing: None,
+            transfer: None,
+            last_in_round: None,
+            fetch: None,
+            fetches: 0,
+            chunk_senders: BTreeMap::new(),
+            resting_chunks: BTreeMap::new(),
+            keeps_fetched: false,
+            last_rotten: Default::default(),
+            heartbeats,
+            next_beat: self.now.monotonic,
+            amnesia: opened.amnesia,
+        };
+        self.life = Life::Running(Box::new(running));
+        self.let_groups_arrive(effects);
+    }
+
+    /// A group as its snapshot and its journal tell it.
+    pub(in crate::node) fn recover_group(
+        &mut self,
+        init: GroupInit,
+        snapshot: Option<Bytes>,
+        log: RecoveredLog,
+        beats: BTreeMap<NodeId, Beat>,
+    ) -> Result<Group<A>, String> {
+        let named = |error: &dyn ToString| format!("group {}: {}", init.group, error.to_string());
+        let application = self.application.clone();
+        let (executor, last) = match snapshot {
+            Some(bytes) => {
+                self.marks.hit(Mark::SnapshotRestored);
+                Executor::restore(application, init.clone(), &bytes).map_err(|error| named(&error))?
+            }
+            None => (Executor::new(application, init.clone()), init.genesis()),
+        };
+        let executor = executor.guarded(self.guard);
+        let base = (last, executor.membership().clone());
+        let replica = VsrNode::recover(init.clone(), self.config.node, base, &log, &mut self.marks)
+            .map_err(|error| named(&error))?;
+        Ok(Group::new(replica, executor, beats))
+    }
+
+    /// A group has its snapshot again.
+    pub(in crate::node) fn add_group(&mut self, group: Group<A>, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let id = group.id();
+        let Err(index) = running.groups.binary_search_by_key(&id, Group::id) else {
+            panic!("group {id} takes part already");
+        };
+        running.groups.insert(index, group);
+        self.let_groups_arrive(effects);
+    }
+}

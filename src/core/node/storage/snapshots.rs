@@ -1,0 +1,274 @@
+//! Snapshots of groups: taking them, giving them to peers, fetching them from peers.
+
+use alloc::format;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::writing_snapshot::WritingSnapshot;
+use crate::engine::{DiskOut, SnapshotChunk};
+use crate::kernel::{ChrApplication, Executor};
+use crate::node::transfer::snapshot::{CHUNKS_AT_ONCE, RequestSnapshot, Transfer};
+use crate::node::{Effects, HaltReason, Life, Message, Node, Running};
+use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
+
+impl<A: ChrApplication, M: Marks> Node<A, M> {
+    /// Whether what a group holds here concerns `node`.
+    pub(in crate::node) fn concerns(&self, id: GroupId, node: NodeId) -> bool {
+        self.group(id).is_some_and(|group| group.replica.membership().concerns(node))
+    }
+
+    pub(in crate::node) fn save_snapshot(&mut self, id: GroupId) {
+        // Who stands still has no state: what its snapshot in force holds is what it has.
+        let Some(group) = self.group(id).filter(|group| group.halted().is_none()) else { return };
+        let is_wanted =
+            |last: &EntryHeader| last.op() > self.engine.saved(id) || self.engine.is_snapshot_rotten(id);
+        let news = group.replica.last_applied().filter(is_wanted);
+        let Some(last) = news else { return };
+        let is_writing = matches!(&self.life, Life::Running(running) if running.writing.is_some());
+        if is_writing || !self.engine.can_save_snapshot() {
+            self.marks.hit(Mark::SnapshotWaits);
+            return;
+        }
+        let writer = group.executor().snapshot(last);
+        let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
+        if let Life::Running(running) = &mut self.life {
+            running.writing = Some(WritingSnapshot::new(now, id, writer, chunk_bytes));
+        }
+    }
+
+    /// Writes a piece of the snapshot that is being written, if one is due; the last one lets it go to the disk.
+    pub(in crate::node) fn write_snapshot_on(&mut self, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
+        let Some(writing) = running.writing.as_mut().filter(|writing| writing.due() <= now) else { return };
+        if !writing.go_on(now, chunk_bytes) {
+            self.marks.hit(Mark::SnapshotPiece);
+            return;
+        }
+        // There was space when it began.
+        if !self.engine.can_save_snapshot() {
+            writing.wait(now, self.config.timeouts.heartbeat);
+            self.marks.hit(Mark::SnapshotWaits);
+            return;
+        }
+        let Some(WritingSnapshot { group, writer, body, .. }) = running.writing.take() else { return };
+        // One of a peer may have come meanwhile that goes farther.
+        let (op, saved) = (writer.op(), self.engine.saved(group));
+        if op > saved || op == saved && self.engine.is_snapshot_rotten(group) {
+            self.marks.hit(Mark::SnapshotTaken);
+            let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+            self.engine.save_snapshot(group, op, body, out);
+            self.emit_disk_ops(effects);
+        }
+    }
+
+    /// A peer wants a snapshot. Where there is none that goes far enough, one is taken: the peer will ask again.
+    pub(in crate::node) fn on_request_snapshot(
+        &mut self,
+        from: NodeId,
+        ask: RequestSnapshot,
+        effects: &mut Effects,
+    ) {
+        let RequestSnapshot { group: id, at_least, name, mut chunks } = ask;
+        if !self.concerns(id, from) {
+            return;
+        }
+        let in_force = self.engine.snapshot(id).filter(|name| name.op >= at_least);
+        let known = name.filter(|name| self.engine.has_snapshot(id, name));
+        let Some(name) = known.or(in_force) else {
+            if self.group(id).is_some_and(|group| group.replica.applied() >= at_least) {
+                self.save_snapshot(id);
+                self.emit_disk_ops(effects);
+            }
+            return;
+        };
+        if known.is_none() {
+            chunks = Vec::from([0]);
+        }
+        let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+        for index in chunks.into_iter().take(CHUNKS_AT_ONCE) {
+            self.engine.read_chunk(self.now.monotonic, from, (id, name, index), out);
+        }
+        self.emit_disk_ops(effects);
+    }
+
+    /// A peer sends a chunk of a snapshot.
+    pub(in crate::node) fn on_chunk(&mut self, from: NodeId, chunk: SnapshotChunk, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let Some(transfer) = &mut running.transfer else { return };
+        let is_wanted =
+            transfer.group == chunk.group && transfer.peers.has(from) && chunk.name.op >= transfer.at_least;
+        if !is_wanted {
+            return;
+        }
+        let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+        let coming = self.engine.incoming(0);
+        let is_another = coming.is_some_and(|(group, name, _)| (group, name) != (chunk.group, chunk.name));
+        let begins_anew = is_another && transfer.takes_another();
+        let result = if begins_anew {
+            transfer.peers.turn_to(from);
+            out.marks.hit(Mark::TransferBegunAnew);
+            self.engine.forsake_incoming(out).map(|()| false)
+        } else {
+            self.engine.take_chunk(chunk, out)
+        };
+        let is_over = *result.as_ref().unwrap_or(&false) && transfer.took(self.now.monotonic);
+        self.emit_disk_ops(effects);
+        match result {
+            Err(error) => self.halt_over(error, effects),
+            Ok(_) if is_over || begins_anew => self.ask_for_snapshot(effects),
+            Ok(_) => {}
+        }
+    }
+
+    /// A snapshot that came from a peer is in force.
+    pub(in crate::node) fn on_received(&mut self, id: GroupId, body: Bytes, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        running.transfer.take_if(|transfer| transfer.group == id);
+        if let Some(waiting) = running.waiting.remove(&id) {
+            self.marks.hit(Mark::GroupBackByTransfer);
+            match self.recover_group(waiting.init, Some(body), waiting.log, waiting.beats) {
+                Ok(group) => self.add_group(group, effects),
+                Err(what) => self.halt(HaltReason::Storage { what }, effects),
+            }
+            return;
+        }
+        let Some(group) = self.group_mut(id) else { return };
+        group.lost_snapshot = None;
+        let init = group.replica.init().clone();
+        match Executor::restore(self.application.clone(), init, &body) {
+            Ok((executor, last)) => {
+                let executor = executor.guarded(self.guard);
+                self.with_group(id, effects, |group, turn| group.install(turn, executor, last));
+            }
+            Err(error) => {
+                self.halt(HaltReason::Storage { what: format!("group {id}: {error}") }, effects);
+            }
+        }
+    }
+
+    /// Begins to fetch a snapshot when one is lacking, asks again, and ends it when it is not needed any more.
+    pub(in crate::node) fn see_to_transfer(&mut self, effects: &mut Effects) {
+        let Life::Running(running) = &self.life else { return };
+        let Some(transfer) = &running.transfer else { return self.begin_transfer(None, effects) };
+        if !running.lacks(transfer.group, transfer.at_least) {
+            self.end_transfer(effects);
+            return self.begin_transfer(None, effects);
+        }
+        if !transfer.peers.is_overdue(self.now.monotonic, self.config.timeouts.resend) {
+            return;
+        }
+        // Groups take turns by their numbers.
+        let others = running.wanted().filter(|(group, ..)| *group != transfer.group);
+        let next = others.min_by_key(|(group, ..)| (*group < transfer.group, *group));
+        if next.is_some() && self.is_hopeless(running, transfer) {
+            self.marks.hit(Mark::TransferGivesWay);
+            self.end_transfer(effects);
+            return self.begin_transfer(next, effects);
+        }
+        self.ask_somebody_else(effects);
+    }
+
+    /// Whether nobody gives the snapshot. What has come of one is not given up lightly: while any of its peers is heard, only when
+    /// the rest is overdue by more than a slow disk explains. The peer may have lost it.
+    fn is_hopeless(&self, running: &Running<A>, transfer: &Transfer) -> bool {
+        let (now, timeouts) = (self.now.monotonic, &self.config.timeouts);
+        let is_lately = |at: &Monotonic| now.since(*at) < timeouts.abdicate;
+        let is_heard = |peer| running.heartbeats.heard().get(peer).is_some_and(is_lately);
+        transfer.is_in_vain()
+            && self.engine.incoming(1).is_none_or(|(.., lacking)| {
+                let is_overdue = !lacking.is_empty() && now.since(transfer.came_at) >= timeouts.disk_patience;
+                is_overdue || !transfer.peers.all().iter().any(is_heard)
+            })
+    }
+
+    fn end_transfer(&mut self, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        running.transfer = None;
+        let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
+        let result = self.engine.forsake_incoming(out);
+        self.emit_disk_ops(effects);
+        if let Err(error) = result {
+            self.halt_over(error, effects);
+        }
+    }
+
+    /// Unless it is the turn of `next`, fetches first what was being fetched before a start.
+    fn begin_transfer(&mut self, next: Option<Wanted>, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let me = self.config.node;
+        let coming = self.engine.incoming(0).map(|(group, name, _)| (group, name.op, None));
+        let coming = coming.filter(|(group, op, _)| running.lacks(*group, *op));
+        // A round of turns goes on to its end: to begin anew would make each group wait for all that gave way once more.
+        let last = running.last_in_round.take();
+        let later = running.wanted().filter(|(group, ..)| last.is_some_and(|last| *group > last));
+        let next = next.or_else(|| later.min_by_key(|(group, ..)| *group));
+        let Some((id, at_least, first)) = next.or(coming).or_else(|| running.wanted().next()) else { return };
+        running.last_in_round = next.map(|(group, ..)| group);
+        let mut peers = running.peers(id, me);
+        // Who joins may hear of it from a member that it does not know as one yet.
+        peers.extend(first.filter(|first| !peers.contains(first)));
+        running.transfer = Some(Transfer::new(self.now.monotonic, id, at_least, peers, first));
+        self.marks.hit(Mark::TransferBegun);
+        self.ask_for_snapshot(effects);
+    }
+
+    fn ask_somebody_else(&mut self, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let Some(transfer) = &mut running.transfer else { return };
+        self.marks.hit(Mark::TransferAskedAgain);
+        transfer.peers.give_up();
+        self.ask_for_snapshot(effects);
+    }
+
+    fn ask_for_snapshot(&mut self, effects: &mut Effects) {
+        let Life::Running(running) = &mut self.life else { return };
+        let Some(transfer) = &mut running.transfer else { return };
+        let coming = self.engine.incoming(CHUNKS_AT_ONCE);
+        let coming = coming.filter(|(group, ..)| *group == transfer.group);
+        let chunks = coming.map(|(_, name, chunks)| (name, chunks));
+        // All of it is here, and on its way to be in force.
+        if chunks.as_ref().is_some_and(|(_, chunks)| chunks.is_empty()) {
+            return;
+        }
+        if let Some((to, ask)) = transfer.ask(self.now.monotonic, chunks) {
+            self.send(to, Message::RequestSnapshot(ask), effects);
+        }
+    }
+}
+
+/// A group, the op that its snapshot is to cover at least, and who is known to have one.
+type Wanted = (GroupId, Op, Option<NodeId>);
+
+impl<A: ChrApplication> Running<A> {
+    /// First the snapshots that groups cannot run without, then those in the place of what peers have let go of.
+    fn wanted(&self) -> impl Iterator<Item = Wanted> {
+        let waiting = self.waiting.iter().map(|(id, waiting)| (*id, waiting.at_least, None));
+        let halted = self.groups.iter().filter_map(|group| Some((group.id(), group.lost_snapshot?, None)));
+        waiting.chain(halted).chain(self.groups.iter().filter_map(|group| {
+            let (peer, to) = group.replica.needs_snapshot()?;
+            Some((group.id(), to, Some(peer)))
+        }))
+    }
+
+    /// Whether a group has no state here, or one of less than `op`.
+    fn lacks(&self, group: GroupId, op: Op) -> bool {
+        let known = self.groups.binary_search_by_key(&group, crate::node::Group::id);
+        let lacks =
+            |group: &crate::node::Group<A>| group.lost_snapshot.is_some() || group.replica.applied() < op;
+        known.map_or(self.waiting.contains_key(&group), |index| lacks(&self.groups[index]))
+    }
+
+    /// The members of a group, but for `me`.
+    pub(in crate::node) fn peers(&self, group: GroupId, me: NodeId) -> Vec<NodeId> {
+        let members: Vec<NodeId> = match self.groups.binary_search_by_key(&group, crate::node::Group::id) {
+            Ok(index) => self.groups[index].replica.membership().members().collect(),
+            Err(_) => {
+                let waiting = self.waiting.get(&group);
+                waiting.map(|waiting| waiting.members.iter().copied().collect()).unwrap_or_default()
+            }
+        };
+        members.into_iter().filter(|member| *member != me).collect()
+    }
+}

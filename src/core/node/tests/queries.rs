@@ -1,0 +1,86 @@
+//! Questions, linearizable and stale.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::{Cluster, GROUP, command};
+use crate::builtin::{BuiltinQuery, BuiltinView};
+use crate::codec::{self};
+use crate::demos::register::RegisterCommand;
+use crate::node::{About, Freshness, Input, Query, QueryAnswer, Route};
+use crate::types::{Blob, GroupId};
+
+/// Asks a node for the value of a register.
+fn query(number: u64, key: &[u8], freshness: Freshness) -> Input {
+    let body = Blob::from(codec::encode(&BuiltinQuery::Value { key: Blob::from(key.to_vec()) }));
+    Input::Query {
+        route: Route(9),
+        query: Query { number, group: GROUP, about: About::State, body, freshness },
+    }
+}
+
+/// The value that an answer shows, and the op that it reflects.
+fn shown(answer: &QueryAnswer) -> Option<(u64, Option<Blob>)> {
+    let QueryAnswer::State { op, body } = answer else { return None };
+    let BuiltinView::Value(value) = codec::decode(body.as_slice()).ok()? else { return None };
+    Some((op.get(), value))
+}
+
+#[test]
+fn every_replica_answers_with_what_was_committed_before_it_was_asked() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(1000);
+    let session = cluster.register(7);
+    let (key, value) = (Blob::from(b"k".to_vec()), Blob::from(b"v".to_vec()));
+    cluster.ask(command(7, session, 1, &RegisterCommand::Write { key, value: value.clone() }));
+    for node in 0..3 {
+        cluster.step(node, query(10 + crate::types::u64_of(node), b"k", Freshness::Linearizable));
+    }
+    cluster.run(20);
+    let answers = core::mem::take(&mut cluster.answers);
+    let mut numbers: Vec<u64> = answers.iter().map(|(number, _)| *number).collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, [10, 11, 12]);
+    assert!(answers.iter().all(|(_, answer)| shown(answer) == Some((2, Some(value.clone())))), "{answers:?}");
+}
+
+#[test]
+fn who_finds_no_quorum_answers_no_question_but_for_what_it_has() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(1000);
+    let primary = cluster.primary().expect("there is a primary");
+    (0..3).filter(|node| *node != primary).for_each(|node| cluster.stop(node));
+    cluster.step(primary, query(1, b"k", Freshness::Linearizable));
+    cluster.step(primary, query(2, b"k", Freshness::Stale));
+    assert_eq!(cluster.answers.len(), 1, "what it has is told at once");
+    assert_eq!((cluster.answers[0].0, shown(&cluster.answers[0].1)), (2, Some((0, None))));
+    cluster.run(5000);
+    assert_eq!(cluster.answers[1..], [(1, QueryAnswer::Busy)]);
+}
+
+#[test]
+fn what_is_no_question_is_refused() {
+    let mut cluster = Cluster::new(1);
+    cluster.step(0, query(1, b"k", Freshness::Linearizable));
+    cluster.run(100);
+    for (number, group, freshness) in [
+        (2, GROUP, Freshness::Stale),
+        (3, GROUP, Freshness::Linearizable),
+        (4, GroupId::new(5), Freshness::Stale),
+    ] {
+        let query = Query { number, group, about: About::State, body: Blob::from(vec![1]), freshness };
+        cluster.step(0, Input::Query { route: Route(9), query });
+    }
+    cluster.step(0, query(5, b"k", Freshness::Linearizable));
+    cluster.run(1);
+    assert_eq!(
+        cluster.answers[..4],
+        [
+            (1, QueryAnswer::Busy),
+            (2, QueryAnswer::Malformed),
+            (3, QueryAnswer::Malformed),
+            (4, QueryAnswer::UnknownGroup)
+        ]
+    );
+    assert_eq!(shown(&cluster.answers[4].1), Some((0, None)), "a quorum of one is enough for one");
+}

@@ -1,0 +1,90 @@
+//! Final statuses in a backup of format 1, which has no field for them.
+//!
+//! An ending without attempts carries the status word in `why`. A name carries a number above the
+//! `BackedUpEnd` values in `end`. A reader that knows neither takes both for "settled".
+
+use chronon_core::events::{DeadLetter, Ending, EventStatus, PastEnd, PastName};
+
+use crate::grpc::service::convert::{self, at_ms, millis};
+use crate::grpc::service::fates::read_status;
+use chronon_gateway::topics::Refused;
+use chronon_wire::proto::ext::{BackedUpEnding, BackedUpName};
+
+pub(in crate::grpc::service) fn write_ending(
+    Ending { group, dead }: Ending,
+    status: EventStatus,
+) -> BackedUpEnding {
+    let ending = BackedUpEnding { consumer_group: group, ..BackedUpEnding::default() };
+    match dead {
+        Some(DeadLetter { attempts, at, why }) => {
+            BackedUpEnding { attempts, died_ts: millis(at), why, ..ending }
+        }
+        None if status == EventStatus::Processed => ending,
+        None => BackedUpEnding { why: status.word().to_owned(), ..ending },
+    }
+}
+
+pub(in crate::grpc::service) fn read_ending(ending: BackedUpEnding) -> (Ending, EventStatus) {
+    let BackedUpEnding { consumer_group: group, attempts, died_ts, why } = ending;
+    if attempts > 0 {
+        return (
+            Ending { group, dead: Some(DeadLetter { attempts, at: at_ms(died_ts), why }) },
+            EventStatus::Dead,
+        );
+    }
+    (Ending { group, dead: None }, read_status(&why).unwrap_or(EventStatus::Processed))
+}
+
+pub(in crate::grpc::service) fn write_name(past: &PastName, status: EventStatus) -> BackedUpName {
+    let end = match status {
+        EventStatus::Cancelled => PastEnd::Cancelled,
+        EventStatus::Expired => PastEnd::Expired,
+        _ => PastEnd::Settled,
+    };
+    let name = convert::past_name(&PastName { end, ..*past });
+    let number = END_NUMBERS.iter().find(|(_, known)| *known == status);
+    BackedUpName { end: number.map_or(name.end, |(number, _)| *number), ..name }
+}
+
+pub(in crate::grpc::service) fn read_name(name: &BackedUpName) -> Result<(PastName, EventStatus), Refused> {
+    let past = convert::told_name(name)?;
+    let status = match (END_NUMBERS.iter().find(|(number, _)| *number == name.end), past.end) {
+        (Some((_, status)), _) => *status,
+        (None, PastEnd::Settled) => EventStatus::Processed,
+        (None, PastEnd::Cancelled) => EventStatus::Cancelled,
+        (None, PastEnd::Expired) => EventStatus::Expired,
+    };
+    Ok((past, status))
+}
+
+const END_NUMBERS: [(i32, EventStatus); 4] = [
+    (3, EventStatus::Skipped),
+    (4, EventStatus::Filtered),
+    (5, EventStatus::Discarded),
+    (6, EventStatus::Dropped),
+];
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::events::NameHash;
+
+    use super::{
+        Ending, EventStatus, PastEnd, PastName, at_ms, read_ending, read_name, write_ending, write_name,
+    };
+
+    #[test]
+    fn every_final_status_survives_a_backup() {
+        let statuses =
+            EventStatus::ALL.iter().filter(|status| status.is_final() && **status != EventStatus::Dead);
+        for status in statuses.copied() {
+            let ending = Ending { group: "g".to_owned(), dead: None };
+            assert_eq!(read_ending(write_ending(ending.clone(), status)), (ending, status));
+            let past = PastName {
+                name: NameHash::from_bytes([7; 16]),
+                accepted_at: at_ms(5),
+                end: PastEnd::Settled,
+            };
+            assert_eq!(read_name(&write_name(&past, status)).unwrap().1, status);
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Cluster administration: membership, backup and restore.
+
+pub(super) mod backup;
+pub(super) mod backup_statuses;
+pub(super) mod cluster;
+pub(super) mod membership;
+pub(super) mod restore;

@@ -1,0 +1,148 @@
+//! `RaftService` and `TransactionService`: what earlier clients ask of consensus. The answers are of view-stamped replication: a term is
+//! a view.
+
+use chronon_core::types::GroupId;
+use tokio_stream::StreamExt as _;
+use tonic::{Code, Request, Response, Status};
+
+use crate::grpc::service::admin::cluster::Steps;
+use crate::grpc::service::convert::signed;
+use crate::grpc::service::{Api, status};
+use chronon_gateway::topics::Refused;
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::raft_service_server::RaftService;
+use chronon_wire::proto::cronos_db::transaction_service_server::TransactionService;
+use chronon_wire::proto::ext::cluster_service_server::ClusterService as _;
+use chronon_wire::proto::ext::{AddNodeRequest, RemoveNodeRequest};
+use chronon_wire::status::GroupReport;
+
+#[tonic::async_trait]
+impl RaftService for Api {
+    async fn join(
+        &self,
+        request: Request<pb::RaftJoinRequest>,
+    ) -> Result<Response<pb::RaftJoinResponse>, Status> {
+        let pb::RaftJoinRequest { node_id, address } = request.into_inner();
+        let added = async {
+            let wanted =
+                AddNodeRequest { node: node_number(&node_id)?, address, ..AddNodeRequest::default() };
+            self.add_node(Request::new(wanted)).await
+        };
+        let refusal = refusal_of(added.await).await?;
+        let first = self.0.topics.cluster.groups_of("events").first().copied();
+        let term = first.and_then(|group| self.group_report(group)).map_or(0, |report| signed(report.view));
+        let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
+        Ok(Response::new(pb::RaftJoinResponse { success, error, term }))
+    }
+
+    async fn leave(
+        &self,
+        request: Request<pb::RaftLeaveRequest>,
+    ) -> Result<Response<pb::RaftLeaveResponse>, Status> {
+        let removed = async {
+            let node = node_number(&request.into_inner().node_id)?;
+            self.remove_node(Request::new(RemoveNodeRequest { node, ..RemoveNodeRequest::default() })).await
+        };
+        let refusal = refusal_of(removed.await).await?;
+        let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
+        Ok(Response::new(pb::RaftLeaveResponse { success, error }))
+    }
+
+    async fn status(
+        &self,
+        request: Request<pb::RaftStatusRequest>,
+    ) -> Result<Response<pb::RaftStatusResponse>, Status> {
+        let asked = async {
+            let group = match request.into_inner().partition_id {
+                Some(id) => Some(self.0.topics.select(id).await?.group),
+                None => self.0.topics.cluster.groups_of("events").first().copied(),
+            };
+            let unknown = || Refused::Unavailable("the node has not recovered yet".to_owned());
+            let report = group.and_then(|group| self.group_report(group)).ok_or_else(unknown)?;
+            Ok(raft_status(self.0.topics.cluster.local().get(), &report))
+        };
+        asked.await.map(Response::new).map_err(|error: Refused| status(&error))
+    }
+}
+
+impl Api {
+    /// How the node last said that its replica of a group is; none before it has recovered.
+    pub(in crate::grpc::service) fn group_report(&self, group: GroupId) -> Option<GroupReport> {
+        self.0.status.get().groups.into_iter().find(|report| report.group == group.get())
+    }
+}
+
+fn node_number(node_id: &str) -> Result<u64, Status> {
+    let why = || format!("node_id is {node_id:?}: a node id is a whole number from 1");
+    node_id.parse().map_err(|_| Status::invalid_argument(why()))
+}
+
+/// Waits for the last step. What is wrong with the request is for the answer to tell; what is wrong with the cluster is not.
+async fn refusal_of(steps: Result<Response<Steps>, Status>) -> Result<Option<String>, Status> {
+    let failure = match steps {
+        Ok(steps) => steps.into_inner().filter_map(Result::err).next().await,
+        Err(failure) => Some(failure),
+    };
+    let Some(failure) = failure else { return Ok(None) };
+    match failure.code() {
+        Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition => {
+            Ok(Some(failure.message().to_owned()))
+        }
+        _ => Err(failure),
+    }
+}
+
+fn raft_status(local: u64, report: &GroupReport) -> pb::RaftStatusResponse {
+    let others = report.members.iter().filter(|member| member.node != local);
+    pb::RaftStatusResponse {
+        node_id: local.to_string(),
+        is_leader: report.role == "primary",
+        term: signed(report.view),
+        peers: others.map(|member| member.node.to_string()).collect(),
+        commit_index: signed(report.commit.unwrap_or_default()),
+        last_applied: signed(report.applied),
+        leader_id: report.primary.map(|node| node.to_string()).unwrap_or_default(),
+        group: report.group,
+    }
+}
+
+#[tonic::async_trait]
+impl TransactionService for Api {
+    async fn begin_transaction(
+        &self,
+        _request: Request<pb::BeginTransactionRequest>,
+    ) -> Result<Response<pb::BeginTransactionResponse>, Status> {
+        let error = NO_TRANSACTIONS.to_owned();
+        Ok(Response::new(pb::BeginTransactionResponse { error, ..pb::BeginTransactionResponse::default() }))
+    }
+
+    async fn prepare_transaction(
+        &self,
+        _request: Request<pb::PrepareTransactionRequest>,
+    ) -> Result<Response<pb::PrepareTransactionResponse>, Status> {
+        let error = NO_TRANSACTIONS.to_owned();
+        Ok(Response::new(pb::PrepareTransactionResponse {
+            error,
+            ..pb::PrepareTransactionResponse::default()
+        }))
+    }
+
+    async fn commit_transaction(
+        &self,
+        _request: Request<pb::CommitTransactionRequest>,
+    ) -> Result<Response<pb::CommitTransactionResponse>, Status> {
+        let error = NO_TRANSACTIONS.to_owned();
+        Ok(Response::new(pb::CommitTransactionResponse { success: false, error }))
+    }
+
+    async fn abort_transaction(
+        &self,
+        _request: Request<pb::AbortTransactionRequest>,
+    ) -> Result<Response<pb::AbortTransactionResponse>, Status> {
+        let error = NO_TRANSACTIONS.to_owned();
+        Ok(Response::new(pb::AbortTransactionResponse { success: false, error }))
+    }
+}
+
+const NO_TRANSACTIONS: &str = "there are no transactions over partitions; a PublishBatch to one partition is accepted by one entry of its log, \
+     and what is published again under its message_id is accepted once";

@@ -1,0 +1,396 @@
+//! Between what clients say and what the core knows.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use chronon_core::events::{
+    Due, EventName, Expires, GrantId, GroupOptions, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, MemberId, Mode,
+    NameHash, NewEvent, PastEnd, PastName, Published, Refusal, Start,
+};
+use chronon_core::types::{Blob, Hash, Nanos, Op, Timestamp};
+
+use chronon_gateway::consuming::Delivered;
+use chronon_gateway::flow_control::Membership;
+use chronon_gateway::topics::{Partition, Refused};
+use chronon_wire::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
+use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
+use chronon_wire::proto::ext::{BackedUpEnd, BackedUpName};
+
+/// Converts an event that a client publishes. Refuses one that a default gRPC client could not receive.
+pub(super) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
+    let event = stored_event(event, allow_duplicate)?;
+    let bytes = content_bytes(&event);
+    if bytes > CONTENT_BYTES_MAX {
+        return Err(Refused::Invalid(format!(
+            "payload and meta have {bytes} bytes; the limit is {CONTENT_BYTES_MAX}, so that a delivery fits a \
+             gRPC message of 4 MiB: store the data elsewhere and publish a reference"
+        )));
+    }
+    Ok(event)
+}
+
+/// Converts any event that the log can hold, such as one of a backup. The errors are ChronosDB's.
+pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
+    let invalid = |why: &str| Err(Refused::Invalid(why.to_owned()));
+    if event.message_id.is_empty() {
+        return invalid("message_id is required");
+    }
+    if event.message_id.len() > MESSAGE_ID_BYTES_MAX as usize {
+        let is_long = event.message_id.chars().count() > MESSAGE_ID_BYTES_MAX as usize;
+        let unit = if is_long { "characters" } else { "bytes" };
+        return invalid(&format!("message_id exceeds {MESSAGE_ID_BYTES_MAX} {unit}"));
+    }
+    if event.payload.len() > PAYLOAD_BYTES_MAX {
+        return invalid("payload exceeds 4MB limit");
+    }
+    if event.payload.is_empty() {
+        return invalid("payload is required");
+    }
+    let due = match (event.delay_ms, event.schedule_ts) {
+        (None, 0) => return invalid("schedule_ts is required"),
+        // Who sets a time may have said besides that there is no delay.
+        (None | Some(0), at @ (..=-1 | 1..)) => Due::At(at),
+        (Some(delay), _) => match u64::try_from(delay) {
+            Ok(delay) => Due::In(delay),
+            Err(_) => return invalid("delay_ms must not be negative"),
+        },
+    };
+    let expires = match (event.ttl_ms, event.expires_ts) {
+        (0, 0) => None,
+        (0, at) => Some(Expires::At(at)),
+        (useful, _) => match u64::try_from(useful) {
+            Ok(useful) => Some(Expires::After(useful)),
+            Err(_) => return invalid("ttl_ms must not be negative"),
+        },
+    };
+    let mut meta: Vec<(String, String)> = event.meta.into_iter().collect();
+    meta.sort();
+    let partition_key = meta.iter().find(|(key, _)| key == "partition_key");
+    let partition_key = partition_key.map(|(_, value)| value.clone()).unwrap_or_default();
+    for (what, key) in [("partition_key", &partition_key), ("ordering_key", &event.ordering_key)] {
+        if key.len() > KEY_BYTES_MAX as usize {
+            return invalid(&format!("{what} exceeds {KEY_BYTES_MAX} characters"));
+        }
+    }
+    Ok(NewEvent {
+        name: EventName { partition_key, message_id: event.message_id },
+        ordering_key: event.ordering_key,
+        due,
+        expires,
+        payload: Blob(event.payload),
+        meta,
+        allow_duplicate,
+    })
+}
+
+pub(super) fn response(partition: &Partition, published: &Published) -> PublishResponse {
+    let partition_id = partition.shown_id;
+    match published {
+        Published::Accepted { offset, due_ms } => PublishResponse {
+            success: true,
+            offset: signed(*offset),
+            partition_id,
+            schedule_ts: *due_ms,
+            status: PublishStatus::Accepted.into(),
+            ..PublishResponse::default()
+        },
+        Published::Duplicate { offset } => PublishResponse {
+            error: "duplicate message_id".to_owned(),
+            offset: signed(*offset),
+            partition_id,
+            status: PublishStatus::Duplicate.into(),
+            ..PublishResponse::default()
+        },
+        Published::Refused(refusal) => {
+            let error = match refusal {
+                Refusal::PayloadTooLong { max } if *max as usize == PAYLOAD_BYTES_MAX => {
+                    "payload exceeds 4MB limit".to_owned()
+                }
+                other => other.to_string(),
+            };
+            PublishResponse { partition_id, ..invalid(error) }
+        }
+    }
+}
+
+/// The answer to an event that is not accepted.
+pub(super) fn invalid(error: String) -> PublishResponse {
+    PublishResponse { error, status: PublishStatus::Refused.into(), ..PublishResponse::default() }
+}
+
+pub(super) fn event(partition: &Partition, offset: u64, due_ms: i64, event: NewEvent) -> Event {
+    Event {
+        message_id: event.name.message_id,
+        schedule_ts: due_ms,
+        payload: event.payload.0,
+        topic: partition.topic.name.clone(),
+        meta: event.meta.into_iter().collect(),
+        offset: signed(offset),
+        partition_id: partition.shown_id,
+        ordering_key: event.ordering_key,
+        expires_ts: expires_ts(event.expires, due_ms),
+        ..Event::default()
+    }
+}
+
+/// The expiry time of an event, or 0. A time to live counts from `start_ms`: the due time, or the
+/// time of acceptance if the event was due before that.
+pub(super) fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
+    match expires {
+        Some(Expires::At(at)) => at,
+        Some(Expires::After(ttl_ms)) => start_ms.saturating_add(signed(ttl_ms)),
+        None => 0,
+    }
+}
+
+pub(super) fn delivery(delivered: Delivered) -> Delivery {
+    let Delivered { partition, membership, delivery, ack_timeout, accepted, event: published, .. } =
+        delivered;
+    let expires_ts = expires_ts(published.expires, delivery.due_ms.max(millis(accepted)));
+    Delivery {
+        delivery_id: delivery_id(&membership, delivery.grant, delivery.attempt),
+        attempt: i32::try_from(delivery.attempt).unwrap_or(i32::MAX),
+        ack_timeout_ms: i32::try_from(ack_timeout.as_nanos() / NANOS_PER_MS).unwrap_or(i32::MAX),
+        batch: Vec::new(),
+        fencing_token: delivery.grant.op.get(),
+        lease_expires_ts: millis(delivery.until),
+        ready_seq: signed(delivery.grant.seq),
+        event: Some(Event { expires_ts, ..event(&partition, delivery.offset, delivery.due_ms, published) }),
+    }
+}
+
+/// Names a delivery: partition, place in the ready sequence, op of its grant, attempt, member, consumer group.
+fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
+    let Membership { partition, group, member } = of;
+    let mut id = String::with_capacity(DELIVERY_ID_BYTES + group.len());
+    let written = write!(id, "{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op.get(), member.0);
+    written.expect("a string takes all");
+    id
+}
+
+/// What a delivery's name says: whose it is, its grant, and the attempt.
+pub(super) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
+    let mut parts = id.splitn(6, '.');
+    let partition = parts.next()?.parse().ok()?;
+    let seq = parts.next()?.parse().ok()?;
+    let op = parts.next()?.parse().ok().map(Op::new)?;
+    let attempt = parts.next()?.parse().ok()?;
+    let member = MemberId(u128::from_str_radix(parts.next()?, 16).ok()?);
+    let group = parts.next()?.to_owned();
+    Some((Membership { partition, group, member }, GrantId { op, seq }, attempt))
+}
+
+/// What clients may say of a consumer group when they make it; zero is the default.
+#[derive(Clone, Debug)]
+pub(super) struct Wanted {
+    pub mode: GroupMode,
+    pub start_offset: i64,
+    pub attempts_max: u32,
+    pub ack_timeout_ms: u32,
+    pub rest_ms: u32,
+    pub rest_max_ms: u32,
+    pub filter: HashMap<String, String>,
+}
+
+impl Wanted {
+    /// Whether a group that there is has to be as this says.
+    pub(super) fn insists(&self) -> bool {
+        self.mode != GroupMode::Unspecified
+            || !self.filter.is_empty()
+            || [self.attempts_max, self.ack_timeout_ms, self.rest_ms, self.rest_max_ms] != [0; 4]
+    }
+}
+
+/// What is not said is as in a group that there is `already`, or as usual.
+pub(super) fn options(wanted: Wanted, already: Option<GroupOptions>) -> GroupOptions {
+    let already = already.unwrap_or_else(|| GroupOptions {
+        mode: Mode::Shared,
+        start: Start::Earliest,
+        ack_timeout: Nanos::from_millis(ACK_TIMEOUT_MS),
+        attempts_max: 0,
+        rest: Nanos::from_millis(REST_MS),
+        rest_max: Nanos::from_millis(REST_MS_MAX),
+        filter: Vec::new(),
+    });
+    let ms = |ms: u32, already| if ms == 0 { already } else { Nanos::from_millis(u64::from(ms)) };
+    let mut filter: Vec<_> = wanted.filter.into_iter().collect();
+    filter.sort();
+    GroupOptions {
+        filter: if filter.is_empty() { already.filter } else { filter },
+        mode: match wanted.mode {
+            GroupMode::Unspecified => already.mode,
+            GroupMode::Shared => Mode::Shared,
+            GroupMode::Ordered => Mode::Ordered,
+        },
+        start: match u64::try_from(wanted.start_offset) {
+            Ok(0) => Start::Earliest,
+            Ok(seq) => Start::At(seq),
+            Err(_) => Start::Latest,
+        },
+        ack_timeout: ms(wanted.ack_timeout_ms, already.ack_timeout),
+        attempts_max: if wanted.attempts_max == 0 { already.attempts_max } else { wanted.attempts_max },
+        rest: ms(wanted.rest_ms, already.rest),
+        rest_max: ms(wanted.rest_max_ms, already.rest_max),
+    }
+}
+
+/// The member that a subscription is: the same one again when it has a name.
+pub(super) fn member(subscription_id: &str) -> Result<MemberId, Refused> {
+    let mut bytes = [0; 16];
+    if subscription_id.is_empty() {
+        getrandom::fill(&mut bytes)
+            .map_err(|error| Refused::Unavailable(format!("no random bytes: {error}")))?;
+    } else {
+        bytes.copy_from_slice(&Hash::of(subscription_id.as_bytes()).as_bytes()[..16]);
+    }
+    Ok(MemberId(u128::from_le_bytes(bytes)))
+}
+
+pub(super) fn millis(at: Timestamp) -> i64 {
+    i64::try_from(at.as_nanos() / NANOS_PER_MS).unwrap_or(i64::MAX)
+}
+
+/// A time in milliseconds since the Unix epoch, which is not negative.
+pub(super) fn at_ms(ms: i64) -> Timestamp {
+    Timestamp::from_nanos(u64::try_from(ms).unwrap_or_default().saturating_mul(NANOS_PER_MS))
+}
+
+/// A span that a client sent. One beyond the 584 years that [`Nanos`] holds is as good as for ever.
+pub(super) fn span(ms: u64) -> Nanos {
+    Nanos::from_nanos(ms.saturating_mul(NANOS_PER_MS))
+}
+
+/// A name of a backup.
+pub(super) fn past_name(past: &PastName) -> BackedUpName {
+    let end = match past.end {
+        PastEnd::Settled => BackedUpEnd::Settled,
+        PastEnd::Cancelled => BackedUpEnd::TakenBack,
+        PastEnd::Expired => BackedUpEnd::LetGo,
+    };
+    let hash = Bytes::copy_from_slice(&past.name.to_bytes());
+    BackedUpName { hash, accepted_ts: millis(past.accepted_at), end: end.into() }
+}
+
+/// What [`past_name`] has told.
+pub(super) fn told_name(told: &BackedUpName) -> Result<PastName, Refused> {
+    let BackedUpName { hash, accepted_ts, .. } = told;
+    let end = match told.end() {
+        BackedUpEnd::Settled => PastEnd::Settled,
+        BackedUpEnd::TakenBack => PastEnd::Cancelled,
+        BackedUpEnd::LetGo => PastEnd::Expired,
+    };
+    let hash = <[u8; 16]>::try_from(hash.as_ref())
+        .map_err(|_| Refused::Invalid(format!("a name's hash has 16 bytes, and not {}", hash.len())))?;
+    Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
+}
+
+pub(super) fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// Of most, without the name of the group.
+const DELIVERY_ID_BYTES: usize = 64;
+const NANOS_PER_MS: u64 = 1_000_000;
+const ACK_TIMEOUT_MS: u64 = 30_000;
+const REST_MS: u64 = 1000;
+const REST_MS_MAX: u64 = 60_000;
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::events::{Due, GrantId, MemberId, WHY_BYTES_MAX};
+    use chronon_core::types::Op;
+    use prost::Message as _;
+
+    use super::{CONTENT_BYTES_MAX, Membership, delivery_id, new_event, read_delivery_id, stored_event};
+    use chronon_wire::limits::{ANSWER_BYTES_MAX, delivery_bytes};
+    use chronon_wire::proto::cronos_db::{Delivery, Event};
+    use chronon_wire::proto::ext;
+
+    /// An event with the longest names and numbers.
+    fn event_of(payload: usize) -> Event {
+        Event {
+            message_id: "i".repeat(128),
+            topic: "t".repeat(255),
+            ordering_key: "k".repeat(255),
+            payload: vec![0; payload].into(),
+            schedule_ts: -1,
+            expires_ts: -1,
+            offset: i64::MAX,
+            partition_id: i32::MAX,
+            ..Event::default()
+        }
+    }
+
+    #[test]
+    fn meta_counts_towards_the_limit_of_a_new_event_and_a_backup_is_exempt() {
+        assert!(new_event(event_of(CONTENT_BYTES_MAX), false).is_ok());
+        let with_meta =
+            Event { meta: [("a".to_owned(), "b".to_owned())].into(), ..event_of(CONTENT_BYTES_MAX - 7) };
+        for event in [with_meta, event_of(CONTENT_BYTES_MAX + 1), event_of(4 << 20)] {
+            let error = new_event(event.clone(), false).unwrap_err().to_string();
+            assert!(error.contains("the limit is 4192256"), "{error}");
+            assert!(stored_event(event, false).is_ok());
+        }
+    }
+
+    #[test]
+    fn the_longest_new_event_fits_every_answer_also_after_forwarding() {
+        let meta = [("chronon-hops".to_owned(), "16".to_owned())].into();
+        let event = Event { meta, ..event_of(CONTENT_BYTES_MAX) };
+        let (group, why, next_page) = ("g".repeat(255), "w".repeat(WHY_BYTES_MAX), "p".repeat(100));
+        let of = Membership { partition: i32::MAX, group: group.clone(), member: MemberId(u128::MAX) };
+        let delivery = Delivery {
+            event: Some(event.clone()),
+            delivery_id: delivery_id(&of, GrantId { op: Op::new(1 << 62), seq: u64::MAX }, u32::MAX),
+            attempt: i32::MAX,
+            ack_timeout_ms: i32::MAX,
+            batch: Vec::new(),
+            fencing_token: u64::MAX,
+            lease_expires_ts: i64::MAX,
+            ready_seq: i64::MAX,
+        };
+        let claim = ext::ClaimResponse { deliveries: vec![delivery] }.encoded_len();
+        let bound = delivery_bytes(&stored_event(event.clone(), false).unwrap(), &event.topic, &group);
+        assert!(claim <= bound && bound <= ANSWER_BYTES_MAX, "{claim} bytes, estimated as {bound}");
+        let (event, ready_seq, attempts) = (Some(event), i64::MAX, u32::MAX);
+        let letter =
+            ext::DeadLetter { event: event.clone(), ready_seq, attempts, died_ts: -1, why: why.clone() };
+        let dead = ext::ListDeadResponse { letters: vec![letter], next_page: next_page.clone() };
+        let state = "FAILED_RETRYABLE".to_owned();
+        let delivery = Some(ext::DeliveryFate { consumer_group: group, state, attempts, until_ts: -1, why });
+        let listed = ext::ListByStateResponse {
+            events: vec![ext::ListedEvent { event, ready_seq, delivery }],
+            next_page,
+        };
+        assert!(dead.encoded_len().max(listed.encoded_len()) <= ANSWER_BYTES_MAX);
+    }
+
+    #[test]
+    fn an_event_is_due_by_its_delay_also_when_that_is_none_at_all() {
+        let due = |schedule_ts, delay_ms| {
+            let (message_id, payload) = ("a".to_owned(), vec![1].into());
+            let event = Event { message_id, payload, schedule_ts, delay_ms, ..Event::default() };
+            new_event(event, false).map(|event| event.due).map_err(|error| error.to_string())
+        };
+        assert_eq!(due(0, Some(0)), Ok(Due::In(0)));
+        assert_eq!(due(7, Some(5)), Ok(Due::In(5)));
+        assert_eq!(due(7, Some(0)), Ok(Due::At(7)));
+        assert_eq!(due(7, None), Ok(Due::At(7)));
+        assert_eq!(due(0, None), Err("schedule_ts is required".to_owned()));
+        assert_eq!(due(0, Some(-1)), Err("delay_ms must not be negative".to_owned()));
+    }
+
+    #[test]
+    fn the_name_of_a_delivery_is_read_back_whatever_its_group_is_called() {
+        for group in ["g", "a.b.c", "7", "gruppe ü"] {
+            let of = Membership { partition: 1000, group: group.to_owned(), member: MemberId(u128::MAX - 1) };
+            let grant = GrantId { op: Op::new(9), seq: u64::MAX };
+            let id = delivery_id(&of, grant, 3);
+            assert_eq!(read_delivery_id(&id), Some((of, grant, 3)), "{id}");
+        }
+        for nonsense in ["", "1", "1.2.3", "1.2.3.1.zz.g", "1.2.x.1.a.g", "-.1.1.1.a.g"] {
+            assert_eq!(read_delivery_id(nonsense), None, "{nonsense}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Converts the core's fate reports into protobuf messages.
+//!
+//! `state` keeps the words that clients already match on. A dropped or discarded dead letter is
+//! therefore `FAILED_TERMINAL` and a filtered delivery `SKIPPED`; `why` and `status` tell them apart.
+
+use chronon_core::events::{DeliveryState, EventStatus, FateReport};
+
+use super::Api;
+use super::convert::{millis, signed};
+use chronon_gateway::topics::{Partition, Refused};
+use chronon_wire::proto::ext::{DeliveryFate, DescribedEvent, EventFate};
+
+impl Api {
+    /// Describes an event, and adds what its groups' settings explain: pauses, absent consumers and
+    /// filters. Returns the event's status beside the description.
+    pub(super) async fn describe_event(
+        &self,
+        partition: &Partition,
+        report: &FateReport,
+    ) -> Result<(EventStatus, DescribedEvent), Refused> {
+        let (view, mut status) = (&report.view, report.statuses.event);
+        let seen = if view.deliveries.is_empty() { None } else { self.partition_view(partition).await? };
+        let group = |name: &str| seen.iter().flat_map(|seen| &seen.groups).find(|group| group.name == name);
+        let mut statuses = report.statuses.deliveries.clone();
+        // The core learns of a filter's verdict only when a gateway has been granted the event.
+        if let Some((_, stored)) = view.open
+            && seen.iter().flat_map(|seen| &seen.groups).any(|group| !group.options.filter.is_empty())
+        {
+            let event = self.0.payloads.get(partition.group, stored).await?;
+            for ((name, _), status) in view.deliveries.iter().zip(&mut statuses) {
+                if *status != EventStatus::Skipped
+                    && group(name).is_some_and(|group| !group.options.want(&event))
+                {
+                    *status = EventStatus::Filtered;
+                }
+            }
+            if statuses != report.statuses.deliveries && status != EventStatus::Expired {
+                status = EventStatus::of_deliveries(&statuses);
+            }
+        }
+        let deliveries = view.deliveries.iter().zip(&statuses).map(|((name, state), status)| {
+            let mut fate = delivery_fate(name, state, *status);
+            let obstacle = match group(name) {
+                _ if *status != EventStatus::Buffered => None,
+                _ if seen.as_ref().is_some_and(|seen| seen.config.is_paused) => Some("the topic pauses"),
+                Some(group) if group.is_paused => Some("the group pauses"),
+                Some(group) if group.members == 0 => Some("the group has no consumer"),
+                _ => None,
+            };
+            fate.why = obstacle.map_or(fate.why, str::to_owned);
+            fate
+        });
+        let fate = EventFate {
+            found: true,
+            state: state_word(status).to_owned(),
+            offset: signed(view.offset),
+            partition_id: partition.shown_id,
+            accepted_ts: millis(view.accepted_at),
+            schedule_ts: view.open.map_or(0, |(due_ms, _)| due_ms),
+            deliveries: deliveries.collect(),
+            why: reason(status, &statuses).to_owned(),
+        };
+        let delivery_statuses = statuses.iter().map(|status| status.word().to_owned()).collect();
+        Ok((status, DescribedEvent { fate: Some(fate), status: status.word().to_owned(), delivery_statuses }))
+    }
+}
+
+pub(super) fn delivery_fate(group: &str, state: &DeliveryState, status: EventStatus) -> DeliveryFate {
+    let (attempts, until_ts, why) = match (status, state) {
+        (EventStatus::Filtered, _) => (0, 0, "the group's filter leaves it out"),
+        (EventStatus::Skipped, _) => (0, 0, "the group began later"),
+        (EventStatus::Discarded, _) => (0, 0, "it was given up, and its dead letter was discarded"),
+        (EventStatus::Dropped, _) => (0, 0, DROPPED),
+        (EventStatus::Expired, _) => (0, 0, "it was not settled while it was of use, and kept"),
+        (EventStatus::Buffered, _) => (0, 0, "it waits for a consumer with room"),
+        (_, DeliveryState::Processing { attempt, until, .. }) => {
+            (*attempt, millis(*until), "a consumer has it")
+        }
+        (_, DeliveryState::FailedRetryable { attempts, until, why }) => {
+            (*attempts, millis(*until), why.as_str())
+        }
+        (_, DeliveryState::FailedTerminal(dead)) => (dead.attempts, millis(dead.at), dead.why.as_str()),
+        _ => (0, 0, ""),
+    };
+    let (consumer_group, state) = (group.to_owned(), state_word(status).to_owned());
+    DeliveryFate { consumer_group, state, attempts, until_ts, why: why.to_owned() }
+}
+
+/// Reads a status by its word or by its `state` word, in any case, with `-` or `_`.
+pub(super) fn read_status(text: &str) -> Option<EventStatus> {
+    let text = text.trim().replace('-', "_");
+    let find = |word: fn(EventStatus) -> &'static str| {
+        EventStatus::ALL.iter().copied().find(|status| word(*status).eq_ignore_ascii_case(&text))
+    };
+    find(EventStatus::word).or_else(|| find(state_word))
+}
+
+fn state_word(status: EventStatus) -> &'static str {
+    match status {
+        EventStatus::Scheduled => "SCHEDULED",
+        EventStatus::Buffered => "BUFFERED",
+        EventStatus::Open => "PROCESSING",
+        EventStatus::Resting => "FAILED_RETRYABLE",
+        EventStatus::Dead | EventStatus::Discarded | EventStatus::Dropped => "FAILED_TERMINAL",
+        EventStatus::Processed => "PROCESSED",
+        EventStatus::Skipped | EventStatus::Filtered => "SKIPPED",
+        EventStatus::Expired => "EXPIRED",
+        EventStatus::Cancelled => "CANCELLED",
+        _ => "READY",
+    }
+}
+
+/// Explains an event's status. `deliveries` is empty once the event is no longer retained.
+fn reason(status: EventStatus, deliveries: &[EventStatus]) -> &'static str {
+    match status {
+        EventStatus::Scheduled => "it is not due yet",
+        EventStatus::Dead => "a consumer group has given it up",
+        EventStatus::Dropped => DROPPED,
+        EventStatus::Discarded => "a consumer group has given it up, and its dead letter was discarded",
+        EventStatus::Processed if deliveries.is_empty() => "every consumer group is done with it",
+        EventStatus::Processed if deliveries.iter().all(|status| *status == EventStatus::Processed) => {
+            "every consumer group has settled it; it is kept for those that come later"
+        }
+        EventStatus::Processed => "every consumer group that it is for has settled it",
+        EventStatus::Filtered => "it was filtered out: no consumer group's filter matches it",
+        EventStatus::Skipped if deliveries.is_empty() => "it was skipped: no consumer acknowledged it",
+        EventStatus::Skipped => {
+            "it was skipped: every consumer group starts after it; `chronon consumers seek` moves a group back"
+        }
+        EventStatus::Cancelled => "its publisher has taken it back before it was due",
+        EventStatus::Expired => {
+            "it was of no use any more, or was let go, before every consumer group had settled it"
+        }
+        _ if deliveries.is_empty() => "it is due, and the topic has no consumer group",
+        _ => "it is due, and not settled by every consumer group",
+    }
+}
+
+const DROPPED: &str = "it was given up, and its dead letter was dropped at the topic's limit";
+
+#[cfg(test)]
+mod tests {
+    use super::{EventStatus, read_status, state_word};
+
+    #[test]
+    fn only_an_acknowledgement_is_called_processed() {
+        let processed = EventStatus::ALL.iter().filter(|status| state_word(**status) == "PROCESSED");
+        assert_eq!(processed.collect::<Vec<_>>(), [&EventStatus::Processed]);
+    }
+
+    #[test]
+    fn every_spelling_of_a_status_is_read() {
+        for status in EventStatus::ALL {
+            assert_eq!(read_status(&status.word().to_uppercase()), Some(*status));
+        }
+        let old = ["failed-retryable", "FAILED_TERMINAL", "Processing", "nonsense"].map(read_status);
+        assert_eq!(old, [Some(EventStatus::Resting), Some(EventStatus::Dead), Some(EventStatus::Open), None]);
+    }
+}

@@ -1,0 +1,70 @@
+//! `EventStream`: many events in flight on one stream.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use prost::Message as _;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::Stream;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use super::{Api, convert};
+use chronon_gateway::publishing::WhenFull;
+use chronon_wire::proto::ext::event_stream_server::EventStream;
+use chronon_wire::proto::ext::{StreamedEvent, StreamedResult};
+
+#[tonic::async_trait]
+impl EventStream for Api {
+    type PublishStreamStream = Pin<Box<dyn Stream<Item = Result<StreamedResult, Status>> + Send>>;
+
+    async fn publish_stream(
+        &self,
+        request: Request<Streaming<StreamedEvent>>,
+    ) -> Result<Response<Self::PublishStreamStream>, Status> {
+        let mut requests = request.into_inner();
+        let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX as usize);
+        let api = self.clone();
+        let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
+        tokio::spawn(async move {
+            let error = loop {
+                let request = tokio::select! {
+                    request = requests.message() => request,
+                    why = api.0.leaving.begins() => Err(Status::unavailable(why)),
+                };
+                let request = match request {
+                    Ok(Some(request)) => request,
+                    Ok(None) => return,
+                    Err(error) => break error,
+                };
+                let places = u32::try_from(request.encoded_len() / PLACE_BYTES + 1).unwrap_or(u32::MAX);
+                let StreamedEvent { id, event, allow_duplicate } = request;
+                let permit = Arc::clone(&room).acquire_many_owned(places.min(IN_FLIGHT_MAX)).await;
+                let Ok(permit) = permit else { return };
+                let (api, sender) = (api.clone(), sender.clone());
+                tokio::spawn(async move {
+                    let published = api.publish_one(event, allow_duplicate, WhenFull::Wait).await;
+                    // What is wrong with one event ends the stream of none other.
+                    let published = published.or_else(|status| match status.code() {
+                        Code::NotFound | Code::InvalidArgument => {
+                            Ok(convert::invalid(status.message().to_owned()))
+                        }
+                        _ => Err(status),
+                    });
+                    let answer = published.map(|result| StreamedResult { id, result: Some(result) });
+                    let _nobody_listens = sender.send(answer).await;
+                    drop(permit);
+                });
+            };
+            // The error ends the stream, so the events before it are answered first.
+            let _all_answered = room.acquire_many(IN_FLIGHT_MAX).await;
+            let _nobody_listens = sender.send(Err(error)).await;
+        });
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+}
+
+/// Events of one stream that have no answer yet: who sends more waits.
+const IN_FLIGHT_MAX: u32 = 4096;
+/// A long event counts once for every so many bytes, so that a stream holds 64 MiB at most.
+const PLACE_BYTES: usize = 16 << 10;

@@ -1,0 +1,84 @@
+//! Detects absolute times that a client sent in the wrong unit.
+//!
+//! Every absolute time in a request is in milliseconds since the Unix epoch. Read as milliseconds,
+//! today's time in seconds lies in January 1970, and in microseconds 55,000 years ahead.
+
+use chronon_wire::proto::cronos_db::Event;
+
+/// Refuses a value that is within ten years of `now_ms` when read in another unit.
+pub(crate) fn check_millis(field: &str, value: i64, now_ms: i64) -> Result<(), String> {
+    let readings = [
+        ("seconds", value.checked_mul(1000), "multiply it by 1,000"),
+        ("microseconds", Some(value / 1000), "divide it by 1,000"),
+        ("nanoseconds", Some(value / 1_000_000), "divide it by 1,000,000"),
+    ];
+    let is_near = |ms: i64| ms.abs_diff(now_ms) <= TEN_YEARS_MS;
+    // An unset clock shows 1970, where small values are near in every unit.
+    let has_clock = now_ms.unsigned_abs() > 2 * TEN_YEARS_MS;
+    match readings.into_iter().find(|(_, ms, _)| has_clock && ms.is_some_and(is_near)) {
+        Some((unit, _, remedy)) => Err(format!(
+            "{field} is {value}, which looks like {unit} since the Unix epoch; it must be in milliseconds: {remedy}"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Checks the absolute times of an event that take effect, which excludes one that a span replaces.
+pub(crate) fn check_event(event: &Event, now_ms: i64) -> Result<(), String> {
+    if event.delay_ms.unwrap_or_default() == 0 {
+        check_millis("schedule_ts", event.schedule_ts, now_ms)?;
+    }
+    if event.ttl_ms == 0 {
+        check_millis("expires_ts", event.expires_ts, now_ms)?;
+    }
+    Ok(())
+}
+
+/// Ten years with three leap days.
+const TEN_YEARS_MS: u64 = 3653 * 24 * 3_600_000;
+
+#[cfg(test)]
+mod tests {
+    use super::{Event, TEN_YEARS_MS, check_event, check_millis};
+
+    const NOW: i64 = 1_800_000_000_000;
+    const TEN_YEARS: i64 = TEN_YEARS_MS.cast_signed();
+
+    #[test]
+    fn a_time_within_ten_years_in_another_unit_is_refused_and_the_unit_named() {
+        for ms in [NOW - TEN_YEARS, NOW, NOW + 3_600_000, NOW + TEN_YEARS] {
+            let values =
+                [("seconds", ms / 1000), ("microseconds", ms * 1000), ("nanoseconds", ms * 1_000_000)];
+            for (unit, value) in values {
+                let error = check_millis("at", value, NOW).unwrap_err();
+                assert!(error.starts_with(&format!("at is {value}, which looks like {unit} ")), "{error}");
+            }
+            assert_eq!(check_millis("at", ms, NOW), Ok(()));
+        }
+    }
+
+    #[test]
+    fn sentinels_and_distant_times_are_accepted() {
+        let year_9999 = 253_402_300_799_000;
+        let just_outside = [(NOW + TEN_YEARS) / 1000 + 1, (NOW - TEN_YEARS - 1) * 1000];
+        for value in [i64::MIN, -1, 0, 1, 1000, year_9999, i64::MAX].into_iter().chain(just_outside) {
+            assert_eq!(check_millis("at", value, NOW), Ok(()), "{value}");
+        }
+    }
+
+    #[test]
+    fn one_means_now_on_a_machine_whose_clock_is_not_set() {
+        assert_eq!(check_millis("at", 1, 60_000), Ok(()));
+    }
+
+    #[test]
+    fn a_time_that_a_span_replaces_is_not_checked() {
+        let seconds = NOW / 1000;
+        let event =
+            Event { schedule_ts: seconds, expires_ts: seconds, delay_ms: Some(0), ..Event::default() };
+        assert!(check_event(&event, NOW).unwrap_err().starts_with("schedule_ts"));
+        let event = Event { delay_ms: Some(5), ..event };
+        assert!(check_event(&event, NOW).unwrap_err().starts_with("expires_ts"));
+        assert_eq!(check_event(&Event { ttl_ms: 5, ..event }, NOW), Ok(()));
+    }
+}

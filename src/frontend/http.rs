@@ -1,0 +1,114 @@
+//! HTTP beside the node: health for whoever restarts it, status for whoever looks. It reads what the node's thread
+//! published and never waits for it, so a stalled disk does not fail liveness.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::TcpListener;
+use std::thread;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::{any, get};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use serde_json::json;
+use tower::ServiceExt as _;
+
+use chronon_server::metrics::Metrics;
+use chronon_server::net::listening::{Accepted, Listening};
+use chronon_server::status_cell::StatusCell;
+
+/// Serves HTTP on `listener` from a thread of its own, until the process ends, for `max` connections at once.
+///
+/// # Errors
+/// When the thread or its runtime cannot be started.
+pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: usize) -> io::Result<()> {
+    listener.set_nonblocking(true)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let started = Instant::now();
+    let chronosdb = |words: [&'static str; 2]| {
+        any(move |State((status, _)): State<(StatusCell, Metrics)>| async move {
+            chronosdb_health(&status, started, words)
+        })
+    };
+    let router = Router::new()
+        // Whatever the method: who tries webhooks out posts here.
+        .route("/health", any(|| async { "OK" }))
+        .route("/health/ready", chronosdb(["ready", "not_ready"]))
+        .route("/health/deep", chronosdb(["healthy", "degraded"]))
+        .route("/livez", get(|| async { "OK" }))
+        .route("/readyz", get(ready))
+        .route("/status", get(report))
+        .route("/metrics", get(scrape))
+        .with_state((status, metrics));
+    let serve = serve(listener, router, max);
+    thread::Builder::new().name("http".to_owned()).spawn(move || {
+        let Err(error) = runtime.block_on(serve);
+        tracing::error!(%error, "HTTP has stopped");
+    })?;
+    Ok(())
+}
+
+async fn serve(listener: TcpListener, router: Router, max: usize) -> io::Result<Infallible> {
+    let mut listening = Listening::new(listener, "HTTP", max)?;
+    loop {
+        let (connection, _) = listening.next().await;
+        tokio::spawn(serve_connection(connection, router.clone()));
+    }
+}
+
+/// Serves one connection until it ends or times out. No route reads a request's body.
+async fn serve_connection(connection: Accepted, router: Router) {
+    let activity = connection.activity();
+    let service = service_fn(|request| {
+        let (call, response) = (activity.begin(), router.clone().oneshot(request));
+        async move { response.await.map(|response| call.until_sent(response)) }
+    });
+    let serving = http1::Builder::new().serve_connection(TokioIo::new(connection), service);
+    tokio::select! {
+        served = serving => {
+            if let Err(error) = served {
+                tracing::debug!(%error, "an HTTP connection has failed");
+            }
+        }
+        () = activity.times_out() => {}
+    }
+}
+
+/// Readiness in the JSON of ChronosDB's probes, with their `words` for ready and not ready.
+fn chronosdb_health(status: &StatusCell, started: Instant, words: [&str; 2]) -> impl IntoResponse + use<> {
+    let report = status.get();
+    let (code, word, check) = if report.ready {
+        (StatusCode::OK, words[0], "up")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, words[1], "down")
+    };
+    let body = json!({
+        "status": word,
+        "node_id": report.node.to_string(),
+        "timestamp": SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis(),
+        "uptime_ms": started.elapsed().as_millis(),
+        "checks": { "cluster": { "status": check, "healthy": report.ready } },
+        "healthy": report.ready,
+    });
+    (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
+}
+
+async fn ready(State((status, _)): State<(StatusCell, Metrics)>) -> (StatusCode, &'static str) {
+    if status.get().ready { (StatusCode::OK, "OK") } else { (StatusCode::SERVICE_UNAVAILABLE, "not ready") }
+}
+
+async fn scrape(State((status, metrics)): State<(StatusCell, Metrics)>) -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics.text(&status.get()))
+}
+
+async fn report(State((status, _)): State<(StatusCell, Metrics)>) -> impl IntoResponse {
+    let body = serde_json::to_string(&status.get()).unwrap_or_default();
+    ([(header::CONTENT_TYPE, "application/json")], body)
+}
+
+const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

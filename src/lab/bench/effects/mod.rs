@@ -1,0 +1,179 @@
+//! `chronon bench effects`: from a publisher through three processes and an endpoint to a receiver, beside plain posts to the same one.
+
+mod sink;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use chronon_core::types::ClusterId;
+use clap::Args;
+use comfy_table::Table;
+use comfy_table::presets::NOTHING;
+use futures_util::future::try_join_all;
+use hdrhistogram::Histogram;
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::closed_loop::Figure;
+use super::host_load::{Surroundings, Watch};
+use super::{Folder, READY_WAIT};
+use crate::local_cluster::LocalCluster;
+use crate::report::Report;
+use chronon_client::events::{Events, NewEvent};
+use chronon_server::allowed::Allowed;
+use chronon_server::poster::{Post, Posted, Poster, Receivers};
+use chronon_wire::proto::ext;
+use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
+use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
+use sink::{NAME_HEADER, Sink, Tally};
+
+/// Three processes on this machine: events a second from their publisher to the receiver of an endpoint.
+#[derive(Args, Debug)]
+pub struct EffectsArgs {
+    /// Seconds to measure each line.
+    #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
+    seconds: u64,
+    /// Events that are on their way to the receiver at once.
+    #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    window: u32,
+    /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+}
+
+struct Measured {
+    plain: Figure,
+    posted: Figure,
+    /// Of what the endpoint has posted.
+    tally: Tally,
+}
+
+pub fn run(args: &EffectsArgs) -> anyhow::Result<Report> {
+    let folder = Folder::create(&args.dir)?;
+    let watch = Watch::begin(&folder.0)?;
+    let program = std::env::current_exe().context("cannot find this program")?;
+    let mut cluster = LocalCluster::at(&program, &folder.0, 3)?.for_events();
+    cluster.format_all()?;
+    cluster.start_all()?;
+    cluster.wait_ready(READY_WAIT)?;
+    let servers = (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index)));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let measured = runtime
+        .block_on(measure(args, servers.collect()))
+        .with_context(|| format!("the nodes' logs were in {}", folder.0.display()))?;
+    drop(cluster);
+    Ok(shown(args.window, &measured, watch.end(&folder.0)?))
+}
+
+async fn measure(args: &EffectsArgs, servers: Vec<String>) -> anyhow::Result<Measured> {
+    let sink = Sink::start().await.context("cannot listen for posts")?;
+    let events = Events::connect(servers, PATIENCE).await?;
+    make_endpoint(&events, &sink, args.window).await?;
+    eprintln!("plain posts ...");
+    let plain = plain_posts(args, &sink).await?;
+    sink.tally()?;
+    eprintln!("through an endpoint ...");
+    let publisher = events.publisher();
+    let publish = async |name: &str| {
+        publisher.publish(NewEvent::new(TOPIC, PAYLOAD).named(name)).await?.published().await?;
+        Ok(())
+    };
+    let posted = in_flight(args, &sink, publish).await?;
+    Ok(Measured { plain, posted, tally: sink.tally()? })
+}
+
+async fn make_endpoint(events: &Events, sink: &Sink, concurrency: u32) -> anyhow::Result<()> {
+    let channel = events.channel().await?;
+    let topic = ext::CreateTopicRequest { topic: TOPIC.to_owned(), ..ext::CreateTopicRequest::default() };
+    TopicServiceClient::new(channel.clone()).create_topic(topic).await?;
+    let (topic, name, target) = (TOPIC.to_owned(), "sink".to_owned(), sink.url.to_string());
+    let endpoint = Some(ext::Endpoint { topic, name, target, concurrency, ..ext::Endpoint::default() });
+    let request = ext::SetEndpointRequest { endpoint, secrets: Vec::new() };
+    EffectServiceClient::new(channel).set_endpoint(request).await?;
+    Ok(())
+}
+
+/// By the HTTP client of the nodes, with nothing before it.
+async fn plain_posts(args: &EffectsArgs, sink: &Sink) -> anyhow::Result<Figure> {
+    let allowed = Allowed::parse(&sink.url).with_context(|| format!("nobody may post to {}", sink.url))?;
+    let poster = Poster::new(ClusterId::new(1), Receivers::new(allowed));
+    let post = async |name: &str| {
+        let post = Post {
+            target: &sink.url,
+            key: name,
+            token: "1:1",
+            headers: &[(NAME_HEADER, name.to_owned())],
+            content_type: "application/octet-stream",
+            body: Bytes::from_static(PAYLOAD),
+            wants_answer: false,
+            timeout: PATIENCE,
+        };
+        match poster.post(post).await {
+            Posted::Done(_) => Ok(()),
+            Posted::Failed { why, .. } | Posted::Refused { why, .. } => {
+                anyhow::bail!("a plain post failed: {why}")
+            }
+        }
+    };
+    in_flight(args, sink, post).await
+}
+
+/// Keeps a window of events on their way, the next as soon as one has arrived; fails unless all do.
+async fn in_flight(
+    args: &EffectsArgs,
+    sink: &Sink,
+    send: impl AsyncFn(&str) -> anyhow::Result<()>,
+) -> anyhow::Result<Figure> {
+    let one = async |name: String| {
+        let (arrival, sent_at) = (sink.announce(&name), Instant::now());
+        send(&name).await?;
+        let lost = || format!("event {name} was accepted, and has not arrived after {PATIENCE:?}");
+        anyhow::Ok(timeout(PATIENCE, arrival).await.with_context(lost)?? - sent_at)
+    };
+    // Not measured: connections are made, and nodes take up the endpoint.
+    try_join_all((0..args.window).map(|lane| one(format!("first-{lane}")))).await?;
+    let (began, span) = (Instant::now(), Duration::from_secs(args.seconds));
+    let lane = async |lane: u32| {
+        let mut latencies = Vec::new();
+        while began.elapsed() < span {
+            latencies.push(one(format!("{lane}-{}", latencies.len())).await?);
+        }
+        anyhow::Ok(latencies)
+    };
+    let lanes = try_join_all((0..args.window).map(lane)).await?;
+    let (took, mut all) = (began.elapsed(), Histogram::<u64>::new(3)?);
+    for latency in lanes.iter().flatten() {
+        all.record(u64::try_from(latency.as_nanos())?)?;
+    }
+    Figure::of(&all, took).context("nothing has arrived")
+}
+
+fn shown(window: u32, measured: &Measured, machine: Surroundings) -> Report {
+    let Measured { plain, posted, tally: Tally { keys, repeats } } = measured;
+    let rows = [("plain posts, nothing on a disk", plain), ("published, and posted by an endpoint", posted)];
+    let mut table = Table::new();
+    table.load_style(NOTHING);
+    table.set_header(["", "events/s", "p50 ms", "p99 ms", "max ms"]);
+    for (what, figure) in rows {
+        let ms = |ms: f64| format!("{ms:.2}");
+        let (per_second, p50) = (format!("{:.0}", figure.per_second), ms(figure.p50_ms));
+        table.add_row([what.to_owned(), per_second, p50, ms(figure.p99_ms), ms(figure.max_ms)]);
+    }
+    let ratio = posted.per_second / plain.per_second;
+    let text = format!(
+        "Three processes, events of {} bytes, {window} in flight, until a receiver has them that shares a thread with their sender.\n\
+         {table}\nThat is {ratio:.2} of plain posts. All {keys} events arrived, each under a key of its own; {repeats} posts were repeats.\n\
+         {machine}",
+        PAYLOAD.len()
+    );
+    let rows = rows.map(|(what, figure)| json!({ "what": what, "figure": figure }));
+    let json = json!({ "rows": rows, "ratio": ratio, "keys": keys, "repeats": repeats, "machine": machine });
+    Report { text, json }
+}
+
+const TOPIC: &str = "bench";
+const PAYLOAD: &[u8] = &[7; 256];
+/// What takes longer is lost: a post that failed has been tried again by then.
+const PATIENCE: Duration = Duration::from_secs(30);

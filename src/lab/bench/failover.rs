@@ -1,0 +1,127 @@
+//! Failover: the primary is killed, again and again, and a client writes all the time.
+
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use chronon_core::codec;
+use chronon_core::demos::register::RegisterCommand;
+use chronon_core::types::Blob;
+use clap::Args;
+use hdrhistogram::Histogram;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+
+use super::load::REGISTERS;
+use super::{Folder, LocalCluster, READY_WAIT, Report};
+use chronon_client::{ClientConfig, SessionPool};
+use chronon_wire::status::StatusReport;
+
+/// Three processes on this machine: from the death of the primary to the next acknowledged write.
+#[derive(Args, Debug)]
+pub struct FailoverArgs {
+    /// How often the primary is killed.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    kills: u32,
+    /// The primary falls silent as a machine does that loses its power: no connection to it is reset.
+    #[arg(long)]
+    silent: bool,
+    /// Before the first kill, write for so long, such as 10m, and fail if any group changes its view meanwhile.
+    #[arg(long, value_name = "SPAN", value_parser = crate::bench::spans::fixed_span)]
+    quiet: Option<Duration>,
+    /// A folder on the disk to be used; a new one in it is used, and removed afterwards.
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+}
+
+pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
+    let folder = Folder::create(&args.dir)?;
+    let program = std::env::current_exe().context("cannot find this program")?;
+    let mut cluster = LocalCluster::format(&program, &folder.0, 3)?;
+    cluster.start_all()?;
+    if let Some(span) = args.quiet {
+        let writes = write_without_election(&cluster, span)?;
+        eprintln!("no election in {}, and {writes} writes", chronon_text::format_span(span));
+    }
+    let mut histogram = Histogram::<u64>::new(3)?;
+    for kill in 1..=args.kills {
+        let reports = cluster.wait_ready(READY_WAIT)?;
+        let primary = reports.iter().position(leads).context("every node is ready, and none leads")?;
+        let silence = silence_after_killing(&mut cluster, primary, args.silent)?;
+        histogram.record(u64::try_from(silence.as_micros())?)?;
+        cluster.start(primary)?;
+        if kill % REPORT_EVERY == 0 {
+            eprintln!("{kill} of {} kills ...", args.kills);
+        }
+    }
+    let ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1000.0;
+    let (p50, p95, max) = (ms(0.5), ms(0.95), ms(1.0));
+    Ok(Report {
+        text: format!(
+            "{} primaries of three killed; until the next acknowledged write: p50 {p50:.0} ms, p95 {p95:.0} ms, max {max:.0} ms",
+            args.kills
+        ),
+        json: json!({ "kills": args.kills, "silent": args.silent, "p50_ms": p50, "p95_ms": p95, "max_ms": max }),
+    })
+}
+
+fn leads(report: &StatusReport) -> bool {
+    report.groups.iter().any(|group| group.group == REGISTERS.get() && group.role == "primary")
+}
+
+/// Writes with pauses, in which groups fall idle; how often.
+fn write_without_election(cluster: &LocalCluster, span: Duration) -> anyhow::Result<u32> {
+    let views = || {
+        let reports = cluster.wait_ready(READY_WAIT)?;
+        let groups = reports.iter().flat_map(|report| &report.groups);
+        anyhow::Ok(groups.map(|group| (group.group, group.view)).collect::<Vec<_>>())
+    };
+    let (before, began, mut writes) = (views()?, Instant::now(), 0);
+    let mut pool = SessionPool::new(ClientConfig::new(cluster.addresses()), REGISTERS, 1)?;
+    while began.elapsed() < span {
+        write(&mut pool).context("the cluster is ready, and does not answer")?;
+        writes += 1;
+        thread::sleep(BETWEEN_WRITES);
+    }
+    let after = views()?;
+    anyhow::ensure!(
+        before == after,
+        "a false election: groups and their views were {before:?}, and are {after:?}"
+    );
+    Ok(writes)
+}
+
+/// From the kill to the answer to a write that a client with the usual patience asks right after it.
+fn silence_after_killing(
+    cluster: &mut LocalCluster,
+    primary: usize,
+    silent: bool,
+) -> anyhow::Result<Duration> {
+    let mut pool = SessionPool::new(ClientConfig::new(cluster.addresses()), REGISTERS, 1)?;
+    write(&mut pool).context("the cluster is ready, and does not answer")?;
+    let process = cluster.process(primary).and_then(|id| Pid::from_raw(id.cast_signed()));
+    let killed = Instant::now();
+    kill_process(
+        process.context("the primary has no process")?,
+        if silent { Signal::STOP } else { Signal::KILL },
+    )?;
+    write(&mut pool).context("the others did not go on")?;
+    let silence = killed.elapsed();
+    cluster.kill(primary);
+    Ok(silence)
+}
+
+fn write(pool: &mut SessionPool) -> anyhow::Result<()> {
+    let (key, value) = (Blob::from(b"failover".to_vec()), Blob::from(vec![7; 256]));
+    pool.submit(0, Blob::from(codec::encode(&RegisterCommand::Write { key, value })))?;
+    let mut completions = Vec::new();
+    while completions.is_empty() {
+        pool.poll(Duration::from_millis(1), &mut completions);
+    }
+    completions.into_iter().try_for_each(|completion| completion.result.map(|_| ()))?;
+    Ok(())
+}
+
+const BETWEEN_WRITES: Duration = Duration::from_millis(250);
+const REPORT_EVERY: u32 = 20;

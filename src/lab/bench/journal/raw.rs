@@ -1,0 +1,125 @@
+//! What the disk gives without us: sequential writes and reads of prewritten files, past the page cache.
+
+use std::fs::{File, OpenOptions};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use anyhow::Context as _;
+use rustix::fs::OFlags;
+
+use chronon_server::disk::aligned::AlignedBuffer;
+use chronon_server::disk::ring::{Room, lay_together};
+
+/// A prewritten file that is written over, a piece after the other.
+pub(super) struct RawWrites {
+    file: File,
+    piece: AlignedBuffer,
+    writers: u32,
+    written: u64,
+}
+
+impl RawWrites {
+    /// One write after the other, and a sync when all of the file was written: what the disk gives to who need not know of each
+    /// piece that it is durable. Without these syncs a cache below us would see the same pieces again, and keep the last alone.
+    pub(super) fn sequential(folder: &Path) -> anyhow::Result<Self> {
+        Self::create(folder, OFlags::DIRECT, 1)
+    }
+
+    /// So many at once, each of which is durable when it returns: what the disk gives to who acknowledges each.
+    pub(super) fn durable(folder: &Path, writers: u32) -> anyhow::Result<Self> {
+        Self::create(folder, OFlags::DIRECT | OFlags::DSYNC, writers)
+    }
+
+    /// Makes the file in `folder`, without a name: it goes when this does.
+    fn create(folder: &Path, flags: OFlags, writers: u32) -> anyhow::Result<Self> {
+        let path = folder.join("raw-writes");
+        let new = open(OpenOptions::new().write(true).create(true).truncate(true), OFlags::DIRECT, &path)?;
+        let piece = piece();
+        (0..PIECES).try_for_each(|index| new.write_all_at(piece.as_slice(), offset(index)))?;
+        new.sync_all()?;
+        let file = open(OpenOptions::new().write(true), flags, &path)?;
+        std::fs::remove_file(&path)?;
+        Ok(Self { file, piece, writers, written: 0 })
+    }
+
+    /// Bytes a second of 1 MiB writes for so long, a sync at the end included.
+    pub(super) fn rate(&mut self, span: Duration) -> anyhow::Result<f64> {
+        let began = Instant::now();
+        let next = AtomicU64::new(self.written);
+        let write = || {
+            while began.elapsed() < span {
+                let index = next.fetch_add(1, Ordering::Relaxed);
+                self.file.write_all_at(self.piece.as_slice(), offset(index % PIECES))?;
+                if index % PIECES == PIECES - 1 {
+                    self.file.sync_data()?;
+                }
+            }
+            Ok::<(), io::Error>(())
+        };
+        thread::scope(|scope| {
+            let writers: Vec<_> = (0..self.writers).map(|_| scope.spawn(write)).collect();
+            writers
+                .into_iter()
+                .try_for_each(|writer| writer.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })?;
+        self.file.sync_data()?;
+        let before = mem::replace(&mut self.written, next.into_inner());
+        Ok(offset(self.written - before) as f64 / began.elapsed().as_secs_f64())
+    }
+}
+
+/// Bytes of a file.
+pub(super) type Place = (PathBuf, Range<u64>);
+
+/// Bytes a second of reads of these places, in order, each of which is kept.
+pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
+    let (began, mut kept) = (Instant::now(), Vec::new());
+    for (path, place) in places {
+        let mut room = Room::new(usize::try_from(place.end - place.start)?);
+        room.fill(&open(OpenOptions::new().read(true), OFlags::DIRECT, path)?, place.start)?;
+        kept.push(room.into_bytes());
+    }
+    Ok(kept.iter().map(|read| read.len()).sum::<usize>() as f64 / began.elapsed().as_secs_f64())
+}
+
+/// The same, all into one MiB. That stays in the processor's cache, which a virtual disk is faster for.
+pub(super) fn sequential_reads(places: &[Place]) -> anyhow::Result<f64> {
+    let mut piece = piece();
+    let (began, mut bytes) = (Instant::now(), 0);
+    for (path, place) in places {
+        let file = open(OpenOptions::new().read(true), OFlags::DIRECT, path)?;
+        for at in place.clone().step_by(PIECE_BYTES) {
+            let length = PIECE_BYTES.min(usize::try_from(place.end - at)?);
+            file.read_exact_at(&mut piece.as_mut_slice()[..length], at)?;
+        }
+        bytes += place.end - place.start;
+    }
+    Ok(bytes as f64 / began.elapsed().as_secs_f64())
+}
+
+/// Memory of one piece, which lies together: a device takes and fills it twice as fast then.
+fn piece() -> AlignedBuffer {
+    let mut piece = AlignedBuffer::new(PIECE_BYTES);
+    // There have to be pages that can be laid together.
+    piece.as_mut_slice().fill(7);
+    lay_together(piece.as_slice());
+    piece
+}
+
+fn open(options: &mut OpenOptions, flags: OFlags, path: &Path) -> anyhow::Result<File> {
+    let file = options.custom_flags(flags.bits().cast_signed()).open(path);
+    file.with_context(|| format!("cannot open {} past the page cache", path.display()))
+}
+
+fn offset(pieces: u64) -> u64 {
+    pieces * PIECE_BYTES as u64
+}
+
+const PIECE_BYTES: usize = 1 << 20;
+/// Of the file that is written.
+const PIECES: u64 = 256;

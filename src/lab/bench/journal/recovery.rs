@@ -1,0 +1,100 @@
+//! Bytes of the journal that a start goes through a second, and what reading them alone gives. Each start goes on behind the end that
+//! the one before has found.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::Context as _;
+use chronon_core::engine::{EngineConfig, FileId, InspectedSegment};
+use clap::Subcommand;
+use serde_json::json;
+
+use super::interleaved::Paired;
+use super::open;
+use super::raw::{self, Place};
+use crate::report::Report;
+use chronon_server::disk::backend::Backend;
+use chronon_server::disk::{DataDirectory, inspect};
+
+/// What a new process is to time. It is told where the journal lies, for to find out it would read all of it.
+#[derive(Debug, Subcommand)]
+pub enum Turn {
+    /// A start on a directory whose journal has so many bytes.
+    Start { disk: Backend, directory: PathBuf, bytes: u64 },
+    /// Reads of these places, in JSON.
+    Read { places: String },
+}
+
+/// In this process, whose allocator has the memory of earlier starts.
+pub(super) fn here(
+    backend: Backend,
+    directory: &Path,
+    raw: fn(&[Place]) -> anyhow::Result<f64>,
+) -> anyhow::Result<Paired> {
+    Paired::measure(
+        STARTS,
+        || raw(&places(directory)?),
+        || start(backend, directory, journal_bytes(directory)?),
+    )
+}
+
+/// Each in a process of its own, which gets its memory from the system: that may take longer than all the rest.
+pub(super) fn in_new_processes(backend: Backend, directory: &Path) -> anyhow::Result<Paired> {
+    let program = std::env::current_exe().context("cannot find this program")?;
+    let turn = |verb| {
+        let mut command = Command::new(&program);
+        command.args(["-o", "json", "bench", "journal-turn", verb]);
+        command
+    };
+    Paired::measure(
+        STARTS,
+        || rate_of(turn("read").arg(serde_json::to_string(&places(directory)?)?)),
+        || {
+            rate_of(
+                turn("start")
+                    .arg(backend.to_string())
+                    .arg(directory)
+                    .arg(journal_bytes(directory)?.to_string()),
+            )
+        },
+    )
+}
+
+/// What the new process does.
+pub fn take(turn: &Turn) -> anyhow::Result<Report> {
+    let rate = match turn {
+        Turn::Start { disk, directory, bytes } => start(*disk, directory, *bytes)?,
+        Turn::Read { places } => raw::kept_reads(&serde_json::from_str::<Vec<Place>>(places)?)?,
+    };
+    Ok(Report { text: format!("{rate:.0} B/s"), json: json!(rate) })
+}
+
+fn rate_of(turn: &mut Command) -> anyhow::Result<f64> {
+    let output = turn.output().context("cannot start a new process")?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "a new process ended with {}: {}", output.status, said.trim());
+    serde_json::from_slice(&output.stdout).context("a new process told no figure")
+}
+
+fn start(backend: Backend, directory: &Path, bytes: u64) -> anyhow::Result<f64> {
+    let began = Instant::now();
+    let opened = open(backend, directory, EngineConfig::default())?;
+    let took = began.elapsed();
+    drop(opened);
+    Ok(bytes as f64 / took.as_secs_f64())
+}
+
+fn places(directory: &Path) -> anyhow::Result<Vec<Place>> {
+    let place = |segment: InspectedSegment| {
+        let path = DataDirectory::place(directory, FileId::Segment(segment.slot));
+        (path, segment.from..segment.end.unwrap_or(segment.bytes))
+    };
+    Ok(inspect(directory)?.segments.into_iter().map(place).collect())
+}
+
+fn journal_bytes(directory: &Path) -> anyhow::Result<u64> {
+    Ok(places(directory)?.iter().map(|(_, place)| place.end - place.start).sum())
+}
+
+const STARTS: u32 = 9;

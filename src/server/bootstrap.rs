@@ -1,0 +1,120 @@
+//! The founding facts of a cluster, as they are written into the first data directory of each of its nodes.
+
+use std::path::Path;
+
+use chronon_core::engine::Identity;
+use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId};
+
+use super::disk::{self, InspectError};
+use crate::disk::sync_disk::{self, FormatError};
+
+/// Sessions of a group unless said otherwise.
+pub const SESSIONS_MAX: u32 = 4096;
+/// Groups of events keep what was published in their archives: unless said otherwise the last gibibyte.
+const EVENTS_ARCHIVE: Archiving = Archiving { chunk_bytes: 4 << 20, chunks_max: 256 };
+
+/// The identity of a node that holds a replica of every group.
+pub fn identity(
+    cluster: ClusterId,
+    node: NodeId,
+    voters: &[NodeId],
+    groups: &[(GroupId, String)],
+    sessions_max: u32,
+    archive: Option<Archiving>,
+) -> Identity {
+    let mut voters = voters.to_vec();
+    voters.sort_unstable();
+    let mut groups = groups.to_vec();
+    groups.sort_unstable();
+    let found = |(group, kind): (GroupId, String)| {
+        let archive = archive.or_else(|| (kind == "events").then_some(EVENTS_ARCHIVE));
+        GroupInit { cluster, group, kind, voters: voters.clone(), sessions_max, archive }
+    };
+    Identity { cluster, node, groups: groups.into_iter().map(found).collect() }
+}
+
+/// Why a directory holds no cluster of one node.
+#[derive(Debug, thiserror::Error)]
+pub enum FoundingError {
+    /// It cannot be read.
+    #[error(transparent)]
+    Inspect(#[from] InspectError),
+    /// It cannot be formatted.
+    #[error(transparent)]
+    Format(#[from] FormatError),
+    /// There is no randomness for a name.
+    #[error("the operating system gives no random bytes: {0}")]
+    Entropy(getrandom::Error),
+}
+
+/// The only node of a cluster of its own, with these groups, each with its kind: as `data_dir` has it, which is formatted on first use.
+///
+/// # Errors
+/// [`FoundingError`].
+pub fn lone_node(data_dir: &Path, groups: &[(u32, &str)]) -> Result<Identity, FoundingError> {
+    lone_node_named(data_dir, groups, ClusterId::new)
+}
+
+/// Like [`lone_node`], but a new cluster gets an id that passes [`is_for_chronosdb`].
+pub fn lone_chronosdb_node(data_dir: &Path, groups: &[(u32, &str)]) -> Result<Identity, FoundingError> {
+    lone_node_named(data_dir, groups, |random| ClusterId::new(CHRONOSDB_PREFIX << 64 | random >> 64))
+}
+
+/// Returns true if the cluster hashes keys to partitions as ChronosDB does.
+///
+/// Duplicates and look-ups depend on the hash, so it must be the same on every node and at every
+/// start. It therefore follows from the cluster id and not from a flag.
+pub fn is_for_chronosdb(cluster: ClusterId) -> bool {
+    cluster.get() >> 64 == CHRONOSDB_PREFIX
+}
+
+/// The upper half of the id of a cluster that was founded for ChronosDB clients: "cronosdb" in ASCII.
+const CHRONOSDB_PREFIX: u128 = 0x6372_6f6e_6f73_6462;
+
+fn lone_node_named(
+    data_dir: &Path,
+    groups: &[(u32, &str)],
+    name: impl FnOnce(u128) -> ClusterId,
+) -> Result<Identity, FoundingError> {
+    let holds_anything = disk::contents(data_dir).is_ok_and(|mut entries| entries.next().is_some());
+    if holds_anything {
+        return Ok(disk::inspect(data_dir)?.identity);
+    }
+    // No two have side effects of one name.
+    let mut drawn = [0; 16];
+    getrandom::fill(&mut drawn).map_err(FoundingError::Entropy)?;
+    let (cluster, node) = (name(u128::from_le_bytes(drawn)), NodeId::new(1));
+    let groups: Vec<_> =
+        groups.iter().map(|(group, kind)| (GroupId::new(*group), (*kind).to_owned())).collect();
+    let identity = identity(cluster, node, &[node], &groups, SESSIONS_MAX, None);
+    sync_disk::format(data_dir, &identity)?;
+    Ok(identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::{is_for_chronosdb, lone_chronosdb_node, lone_node};
+
+    const GROUPS: [(u32, &str); 2] = [(0, "catalog"), (1, "events")];
+
+    #[test]
+    fn a_fresh_volume_is_formatted_and_keeps_its_lost_and_found() {
+        let volume = tempfile::tempdir().unwrap();
+        fs::create_dir(volume.path().join("lost+found")).unwrap();
+        let founded = lone_node(volume.path(), &GROUPS).unwrap();
+        assert!(volume.path().join("lost+found").is_dir());
+        assert!(!is_for_chronosdb(founded.cluster));
+        let again = lone_chronosdb_node(volume.path(), &GROUPS).unwrap();
+        assert_eq!(again.cluster, founded.cluster, "a second start formats nothing");
+    }
+
+    #[test]
+    fn a_directory_with_a_file_of_that_name_is_not_formatted() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("lost+found"), "mine").unwrap();
+        assert!(lone_node(folder.path(), &GROUPS).is_err());
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+}

@@ -1,0 +1,254 @@
+//! Both disks keep the contract of [`VirtualDisk`], and whoever sleeps on their [`Wake`] hears of every completion.
+
+use std::time::Duration;
+
+use chronon_core::engine::{
+    BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId, Gather, VirtualDisk,
+};
+use chronon_core::types::{Blob, GroupId};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use super::Backend;
+use crate::disk::DataDirectory;
+use crate::disk::aligned::AlignedBuffer;
+use crate::disk::durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
+use crate::disk::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
+use crate::wake::Wake;
+
+const SEGMENT: FileId = FileId::Segment(3);
+
+/// A disk on a new directory.
+struct Bench {
+    disk: Box<dyn VirtualDisk>,
+    wake: Wake,
+    /// On a real filesystem: a tmpfs says nothing about `O_DIRECT`.
+    folder: tempfile::TempDir,
+}
+
+impl Bench {
+    fn new(backend: Backend) -> Self {
+        let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
+        let folder = tempfile::tempdir_in(beside).unwrap();
+        let data = DataDirectory::create(&folder.path().join("node")).unwrap();
+        let wake = Wake::new().unwrap();
+        Self { disk: backend.start(data, wake.clone()).unwrap(), wake, folder }
+    }
+
+    fn submit(&mut self, op: DiskOp) {
+        self.disk.submit(op);
+    }
+
+    /// Waits for as many completions, looking only when woken.
+    fn wait(&mut self, count: usize) -> Vec<DiskDone> {
+        self.disk.kick();
+        let mut done = Vec::new();
+        while done.len() < count {
+            let patience = Timespec::try_from(Duration::from_secs(20)).unwrap();
+            let woken = poll(&mut [PollFd::new(&self.wake, PollFlags::IN)], Some(&patience)).unwrap();
+            assert!(woken > 0, "{} of {count} operations completed, and nothing wakes", done.len());
+            self.wake.wait().unwrap();
+            self.disk.poll(&mut done);
+        }
+        done
+    }
+
+    fn one(&mut self, op: DiskOp) -> DiskOutcome {
+        self.submit(op);
+        self.wait(1).remove(0).outcome
+    }
+}
+
+/// The same on each disk.
+fn on_both(test: impl Fn(&mut Bench)) {
+    for backend in granted() {
+        test(&mut Bench::new(backend));
+    }
+}
+
+fn granted() -> Vec<Backend> {
+    Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
+}
+
+fn allocate(id: u64, blocks: u64) -> DiskOp {
+    allocate_file(id, SEGMENT, blocks)
+}
+
+fn allocate_file(id: u64, file: FileId, blocks: u64) -> DiskOp {
+    DiskOp::Allocate { id: DiskOpId(id), file, bytes: blocks * BLOCK_BYTES as u64 }
+}
+
+fn write(id: u64, block: u64, byte: u8) -> DiskOp {
+    let data = vec![byte; BLOCK_BYTES].into();
+    DiskOp::Write { id: DiskOpId(id), file: SEGMENT, offset: block * BLOCK_BYTES as u64, data }
+}
+
+fn read(id: u64, block: u64, blocks: u32) -> DiskOp {
+    let bytes = blocks * BLOCK_BYTES as u32;
+    DiskOp::Read { id: DiskOpId(id), file: SEGMENT, offset: block * BLOCK_BYTES as u64, bytes }
+}
+
+#[test]
+fn an_allocated_file_holds_zeros_and_then_what_was_written() {
+    on_both(|disk| {
+        assert_eq!(disk.one(allocate(1, 4)), DiskOutcome::Done);
+        assert_eq!(disk.one(read(2, 0, 4)), DiskOutcome::Read(Blob::from(vec![0; 4 * BLOCK_BYTES])));
+        for op in
+            [write(3, 1, b'a'), write(4, 2, b'b'), write(5, 0, b'c'), DiskOp::Barrier { id: DiskOpId(6) }]
+        {
+            disk.submit(op);
+        }
+        let done = disk.wait(4);
+        assert!(done.iter().all(|completion| completion.outcome == DiskOutcome::Done), "{done:?}");
+        assert_eq!(done.last().unwrap().id, DiskOpId(6), "the barrier comes after the writes before it");
+        let DiskOutcome::Read(blocks) = disk.one(read(7, 0, 4)) else { panic!("the read failed") };
+        let firsts: Vec<u8> = blocks.as_slice().chunks(BLOCK_BYTES).map(|block| block[0]).collect();
+        assert_eq!(firsts, [b'c', b'a', b'b', 0]);
+    });
+}
+
+#[test]
+fn allocating_again_wipes_what_was_there() {
+    on_both(|disk| {
+        for op in [allocate(1, 2), write(2, 0, b'x'), allocate(3, 1)] {
+            assert_eq!(disk.one(op), DiskOutcome::Done);
+        }
+        assert_eq!(disk.one(read(4, 0, 1)), DiskOutcome::Read(Blob::from(vec![0; BLOCK_BYTES])));
+        assert_eq!(disk.one(write(5, 0, b'y')), DiskOutcome::Done);
+        assert_eq!(disk.one(read(6, 0, 1)), DiskOutcome::Read(Blob::from(vec![b'y'; BLOCK_BYTES])));
+    });
+}
+
+#[test]
+fn a_missing_file_is_missing_and_a_short_one_fails() {
+    on_both(|disk| {
+        assert_eq!(disk.one(read(1, 0, 1)), DiskOutcome::Missing);
+        assert_eq!(disk.one(write(2, 0, b'x')), DiskOutcome::Missing);
+        assert_eq!(disk.one(allocate(3, 1)), DiskOutcome::Done);
+        assert_eq!(disk.one(read(4, 0, 2)), DiskOutcome::Failed);
+    });
+}
+
+#[test]
+fn a_barrier_does_not_vouch_for_a_write_that_failed() {
+    on_both(|disk| {
+        assert_eq!(disk.one(write(1, 0, b'x')), DiskOutcome::Missing);
+        assert_eq!(disk.one(DiskOp::Barrier { id: DiskOpId(2) }), DiskOutcome::Failed);
+        assert_eq!(disk.one(DiskOp::Barrier { id: DiskOpId(3) }), DiskOutcome::Done);
+    });
+}
+
+#[test]
+fn more_operations_than_the_bound_wait_for_their_turn() {
+    on_both(|disk| {
+        let count = 3 * OPERATIONS_IN_FLIGHT_MAX;
+        for id in 0..count as u64 {
+            disk.submit(DiskOp::Barrier { id: DiskOpId(id) });
+        }
+        let ids: Vec<u64> = disk.wait(count).iter().map(|done| done.id.0).collect();
+        assert_eq!(ids, (0..count as u64).collect::<Vec<_>>());
+    });
+}
+
+#[test]
+fn the_pieces_of_a_write_follow_each_other_wherever_they_lie_and_however_many_they_are() {
+    on_both(|disk| {
+        let piece = |index: usize| {
+            let (off_the_block, bytes) = (index % 3 * 8, (1 + index % 2) * BLOCK_BYTES);
+            let mut buffer = AlignedBuffer::new(off_the_block + bytes);
+            buffer.as_mut_slice()[off_the_block..]
+                .copy_from_slice(&(index as u32).to_le_bytes().repeat(bytes / 4));
+            buffer.into_bytes().slice(off_the_block..)
+        };
+        // One system call takes 1024.
+        for pieces in [2, 7, 2500] {
+            let data: Gather = (0..pieces).map(piece).collect();
+            let (blocks, whole) = (data.bytes() / BLOCK_BYTES, Blob(data.joined()));
+            assert_eq!(disk.one(allocate(1, 1 + blocks as u64)), DiskOutcome::Done);
+            let write = DiskOp::Write { id: DiskOpId(2), file: SEGMENT, offset: BLOCK_BYTES as u64, data };
+            assert_eq!(disk.one(write), DiskOutcome::Done);
+            assert!(disk.one(read(3, 1, blocks as u32)) == DiskOutcome::Read(whole), "{pieces} pieces");
+        }
+    });
+}
+
+#[test]
+fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
+    on_both(|disk| {
+        let files = FILES_MAX + 40;
+        let file = |index: u32| FileId::Segment(index);
+        (0..files).for_each(|index| disk.submit(allocate_file(u64::from(index), file(index), 1)));
+        disk.wait(files as usize);
+        // Not one of them is on its way before the last was submitted.
+        for index in 0..files {
+            let (id, data) = (DiskOpId(u64::from(index)), vec![index as u8; BLOCK_BYTES].into());
+            disk.submit(DiskOp::Write { id, file: file(index), offset: 0, data });
+        }
+        let done = disk.wait(files as usize);
+        assert!(done.iter().all(|done| done.outcome == DiskOutcome::Done), "{done:?}");
+        for index in 0..files {
+            let (id, bytes) = (DiskOpId(0), BLOCK_BYTES as u32);
+            let read = DiskOp::Read { id, file: file(index), offset: 0, bytes };
+            assert_eq!(disk.one(read), DiskOutcome::Read(Blob::from(vec![index as u8; BLOCK_BYTES])));
+        }
+    });
+}
+
+#[test]
+fn however_many_chunks_are_read_few_stay_open() {
+    on_both(|disk| {
+        let path = disk.folder.path().canonicalize().unwrap().join("node");
+        for number in 0..3 * HANDLES_MAX as u64 {
+            let file = FileId::Archive { group: GroupId::new(1), number };
+            let chunk = std::fs::File::create(DataDirectory::place(&path, file)).unwrap();
+            chunk.set_len(LONG_READ_BYTES as u64).unwrap();
+            for bytes in [BLOCK_BYTES as u32, LONG_READ_BYTES as u32] {
+                let read = disk.one(DiskOp::Read { id: DiskOpId(number), file, offset: 0, bytes });
+                assert!(matches!(read, DiskOutcome::Read(_)), "{read}");
+            }
+        }
+        let descriptors = std::fs::read_dir("/proc/self/fd").unwrap();
+        let files = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.ok()?.path()).ok());
+        assert_eq!(files.filter(|file| file.starts_with(path.join("archive"))).count(), HANDLES_MAX);
+    });
+}
+
+#[test]
+fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
+    on_both(|disk| {
+        let chunk = |(group, number)| FileId::Archive { group: GroupId::new(group), number };
+        let mut chunks = vec![(1, 2), (2, 1), (2, 2), (2, 7), (2, 8), (2, 9), (2, 11), (2, 5000), (3, 1)];
+        for file in chunks.iter().copied().map(chunk) {
+            let data = Blob::from(vec![7; BLOCK_BYTES]);
+            assert_eq!(disk.one(DiskOp::Put { id: DiskOpId(1), file, data }), DiskOutcome::Done);
+        }
+        let all = chunks.clone();
+        // What an earlier process left; a few more; none; and what lies before a long skip.
+        for last in [0, 5, 9, 8, 4999] {
+            if last > 0 {
+                assert_eq!(disk.one(allocate_file(2, chunk((2, last)), 0)), DiskOutcome::Done);
+            }
+            chunks.retain(|(group, number)| *group != 2 || *number > last);
+            for name in &all {
+                let (file, bytes) = (chunk(*name), BLOCK_BYTES as u32);
+                let read = disk.one(DiskOp::Read { id: DiskOpId(3), file, offset: 0, bytes });
+                let held = DiskOutcome::Read(Blob::from(vec![7; BLOCK_BYTES]));
+                let expected = if chunks.contains(name) { held } else { DiskOutcome::Missing };
+                assert!(read == expected, "{name:?} after {last} went");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_start_removes_files_that_were_never_finished() {
+    for backend in granted() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node");
+        let data = DataDirectory::create(&path).unwrap();
+        let names = ["journal/00000007.unfinished", "reserve.unfinished", "journal/00000007.segment"];
+        names.iter().for_each(|name| std::fs::write(path.join(name), "left over").unwrap());
+        let _disk = backend.start(data, Wake::new().unwrap()).unwrap();
+        let is_there: Vec<bool> = names.iter().map(|name| path.join(name).exists()).collect();
+        assert_eq!(is_there, [false, false, true], "{backend}");
+    }
+}

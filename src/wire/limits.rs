@@ -1,0 +1,51 @@
+//! Limits of size and count that the gRPC interface keeps. `docs/limits.md` lists them for users.
+
+use chronon_core::events::NewEvent;
+
+/// The longest message that a gRPC client receives with its default settings.
+pub const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// The longest request message, both as it is sent and after decompression.
+pub const REQUEST_BYTES_MAX: usize = 16 << 20;
+/// The longest payload that the log holds. Stored events and backups may have payloads this long.
+pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
+/// The limit on [`content_bytes`] of a new event, so that any answer has room for the event.
+pub const CONTENT_BYTES_MAX: usize = ANSWER_BYTES_MAX - ENVELOPE_BYTES_MAX;
+/// Room for everything else in an answer with one event: names, keys, times, a failure's reason, a
+/// page token, and the meta entry that forwarding adds.
+const ENVELOPE_BYTES_MAX: usize = 2 << 10;
+
+/// Entries of one map in a request. More distinct keys do not fit into an event's 64 KiB of meta.
+pub const MAP_ENTRIES_MAX: usize = 32_768;
+/// Elements of one repeated field in a request, such as the events of a batch.
+pub const LIST_ELEMENTS_MAX: usize = 65_536;
+/// Elements of all maps and repeated fields of a request together. Dead letters are named in so few
+/// bytes that a list of them has only this limit.
+pub const REQUEST_ELEMENTS_MAX: usize = 500_000;
+
+/// The bytes of an event's payload, and of its meta as protobuf encodes it.
+pub fn content_bytes(event: &NewEvent) -> usize {
+    let entry =
+        |(key, value): &(String, String)| field_bytes(field_bytes(key.len()) + field_bytes(value.len()));
+    event.payload.as_slice().len() + event.meta.iter().map(entry).sum::<usize>()
+}
+
+/// An upper bound on the bytes that the delivery of an event takes in a list of deliveries.
+pub fn delivery_bytes(event: &NewEvent, topic: &str, group: &str) -> usize {
+    /// Tags, lengths, times, counters, and the numbers in the delivery id.
+    const FIXED_BYTES: usize = 224;
+    let names = event.name.message_id.len() + event.ordering_key.len() + topic.len() + group.len();
+    content_bytes(event) + names + FIXED_BYTES
+}
+
+/// The bytes of a length-delimited field whose number is below 16.
+fn field_bytes(length: usize) -> usize {
+    1 + prost::length_delimiter_len(length) + length
+}
+
+/// Shortens `text` to at most `max` bytes, at a character boundary.
+pub fn shorten(text: &mut String, max: usize) {
+    if text.len() > max {
+        // A copy, because truncation would keep the long allocation.
+        *text = text[..text.floor_char_boundary(max)].to_owned();
+    }
+}

@@ -1,0 +1,24 @@
+//! The gRPC messages and services, generated from `proto/`.
+
+/// Package `cronos_db`.
+pub mod cronos_db {
+    #![expect(missing_docs, reason = "generated from proto/cronos_db.proto")]
+    tonic::include_proto!("cronos_db");
+    /// Package `cronos_db.ext`.
+    pub mod ext {
+        /// Package `cronos_db.ext.v1`.
+        pub mod v1 {
+            tonic::include_proto!("cronos_db.ext.v1");
+        }
+    }
+}
+pub use cronos_db::ext::v1 as ext;
+
+/// The encoded file descriptors of both packages, for reflection.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/cronos_db.bin"));
+
+impl From<ext::backup_record::What> for ext::BackupRecord {
+    fn from(what: ext::backup_record::What) -> Self {
+        Self { what: Some(what) }
+    }
+}

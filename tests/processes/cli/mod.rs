@@ -1,0 +1,7 @@
+//! The command line.
+
+mod bench;
+mod single_node;
+mod smoke;
+mod typed_input;
+mod usage;

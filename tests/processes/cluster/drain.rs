@@ -1,0 +1,144 @@
+//! Nodes that are restarted in order, as an upgrade does it: nobody waits for what they had.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use chronon::cli::local_cluster::LocalCluster;
+use chronon::client::events::{Events, NewEvent, Subscribe};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::folder::{CHRONON, Folder};
+use crate::support::nemesis::assert_runs;
+use crate::support::program_after;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+/// A member whose gateway died without a word is one for 15 seconds.
+const LEASE: Duration = Duration::from_secs(15);
+const EVENTS: usize = 20;
+
+fn cluster_for_events(folder: &Folder) -> LocalCluster {
+    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().for_events();
+    cluster.format_all().unwrap();
+    cluster.start_all().unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    let server = format!("http://{}", cluster.grpc_address(0));
+    let made = ["topic", "create", "t", "--server", &server];
+    assert!(Command::new(CHRONON).args(made).output().unwrap().status.success());
+    cluster
+}
+
+#[test]
+fn what_a_consumer_had_goes_to_another_at_once_when_its_node_ends_in_order() {
+    assert_handed_on("leaving", |cluster| {
+        let ended = cluster.terminate(0).unwrap();
+        assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
+    });
+}
+
+#[test]
+fn what_a_consumer_had_goes_to_another_at_once_when_its_node_is_removed() {
+    assert_handed_on("removed", |cluster| {
+        let nodes = cluster.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let removed = ["cluster", "remove", "1", "--nodes", &nodes];
+        let output = Command::new(CHRONON).args(removed).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    });
+}
+
+/// A consumer at the first node has what another one gets once that node is gone.
+fn assert_handed_on(name: &str, goes: impl FnOnce(&mut LocalCluster) + Send + 'static) {
+    let folder = Folder::new(name);
+    let mut cluster = cluster_for_events(&folder);
+    let [first, second] = [0, 1].map(|index| format!("http://{}", cluster.grpc_address(index)));
+    block_on(async move {
+        let (here, there) = (
+            Events::connect([first.as_str()], PATIENCE).await.unwrap(),
+            Events::connect([second.as_str()], PATIENCE).await.unwrap(),
+        );
+        let event = |number: usize| NewEvent::new("t", format!("{number}")).named(format!("event-{number}"));
+        let published = here.publish_batch((0..EVENTS).map(event)).await.unwrap();
+        assert!(published.iter().all(Result::is_ok), "{published:?}");
+        let mut held = here.subscribe(Subscribe::new("t", "g")).unwrap();
+        held.next().await.unwrap().unwrap();
+        let began = Instant::now();
+        let going = tokio::task::spawn_blocking(move || {
+            goes(&mut cluster);
+            cluster
+        });
+        let _cluster = going.await.unwrap();
+        let mut deliveries = there.subscribe(Subscribe::new("t", "g")).unwrap();
+        for _ in 0..EVENTS {
+            deliveries.next().await.unwrap().unwrap().ack().await.unwrap();
+        }
+        assert!(began.elapsed() < LEASE, "they came after {:?}", began.elapsed());
+    });
+}
+
+#[test]
+fn publishers_notice_nothing_while_all_nodes_are_restarted_in_turn() {
+    let folder = Folder::new("rolling");
+    let mut cluster = cluster_for_events(&folder);
+    let servers: Vec<String> =
+        (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index))).collect();
+    let restarted = Arc::new(AtomicBool::new(false));
+    let publishing = thread::spawn({
+        let (servers, restarted) = (servers.clone(), Arc::clone(&restarted));
+        move || block_on(publish(servers, &restarted))
+    });
+    for index in 0..cluster.size() {
+        let ended = cluster.terminate(index).unwrap();
+        assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
+        cluster.start(index).unwrap();
+        cluster.wait_ready(PATIENCE).unwrap();
+    }
+    restarted.store(true, Ordering::Relaxed);
+    let published = publishing.join().unwrap();
+    block_on(async {
+        let events = Events::connect(servers, PATIENCE).await.unwrap();
+        let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
+        let mut seen = vec![0; published];
+        for _ in 0..published {
+            let delivered = deliveries.next().await.unwrap().unwrap();
+            let payload = &delivered.event().unwrap().payload;
+            let number: usize = std::str::from_utf8(payload).unwrap().parse().unwrap();
+            seen[number] += 1;
+            delivered.ack().await.unwrap();
+        }
+        assert!(seen.iter().all(|times| *times == 1), "{seen:?}");
+    });
+}
+
+#[test]
+fn a_node_that_is_to_outlive_its_terminal_does() {
+    let folder = Folder::new("hangup");
+    let program = program_after(&folder, "trap '' HUP");
+    let mut cluster = LocalCluster::format(&program, folder.path(), 1).unwrap();
+    cluster.start_all().unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    let process = Pid::from_raw(cluster.process(0).unwrap().try_into().unwrap()).unwrap();
+    kill_process(process, Signal::HUP).unwrap();
+    thread::sleep(Duration::from_secs(1));
+    assert_runs(&mut cluster, 0);
+    let ended = cluster.terminate(0).unwrap();
+    assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
+}
+
+/// One event after the other until all nodes were restarted; how many.
+async fn publish(servers: Vec<String>, restarted: &AtomicBool) -> usize {
+    let events = Events::connect(servers, PATIENCE).await.unwrap();
+    let mut number = 0;
+    while !restarted.load(Ordering::Relaxed) {
+        let event = NewEvent::new("t", format!("{number}")).named(format!("event-{number}"));
+        events.publish(event).await.unwrap();
+        number += 1;
+    }
+    number
+}
+
+fn block_on<T>(what: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(what)
+}

@@ -1,0 +1,172 @@
+//! Members come and go: a node joins, one whose disk is lost is replaced, one leaves, and everything acknowledged stays.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use chronon::cli::local_cluster::LocalCluster;
+use chronon_core::demos::bank::{BankAnswer, BankCommand};
+use serde_json::Value;
+
+use crate::folder::{CHRONON, Folder};
+use crate::support::load;
+
+/// What a verb of `chronon cluster` answers, of these nodes.
+fn cluster_verb(nodes: &[SocketAddr], words: &[&str]) -> Result<Value, String> {
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    let output = Command::new(CHRONON)
+        .args(["-o", "json", "cluster"])
+        .args(words)
+        .args(["--nodes", &nodes.join(",")])
+        .output()
+        .unwrap();
+    if output.status.success() {
+        Ok(serde_json::from_slice(&output.stdout).unwrap())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+}
+
+/// The members of every group, and whether each votes.
+fn members(nodes: &[SocketAddr]) -> Vec<Vec<(u64, bool)>> {
+    let groups = cluster_verb(nodes, &["status"]).unwrap();
+    let of = |group: &Value| {
+        let members = group["members"].as_array().unwrap().iter();
+        members.map(|member| (member["node"].as_u64().unwrap(), member["votes"].as_bool().unwrap())).collect()
+    };
+    groups.as_array().unwrap().iter().map(of).collect()
+}
+
+fn total(addresses: Vec<SocketAddr>) -> u64 {
+    let start = Instant::now();
+    loop {
+        match load::client(addresses.clone()).bank(load::BANK, &BankCommand::Audit) {
+            Ok(BankAnswer::Audit { total, .. }) => return total,
+            other => assert!(start.elapsed() < Duration::from_secs(30), "{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn nodes_join_are_replaced_and_leave() {
+    let folder = Folder::new("membership");
+    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 5).unwrap().founded_with(3);
+    (0..5).for_each(|index| cluster.format_node(index).unwrap());
+    (0..4).for_each(|index| cluster.start(index).unwrap());
+    let all = cluster.addresses();
+    load::open_accounts(&mut load::client(all[..3].to_vec()));
+    let paid_in = total(all[..3].to_vec());
+
+    // By a name, which each of the others looks up.
+    let fourth = format!("localhost:{}", cluster.peer_address(3).port());
+    let added = cluster_verb(&all[..3], &["add", "4", "--address", &fourth]).unwrap();
+    assert_eq!(
+        added["changes"].as_array().unwrap().len(),
+        6,
+        "a learner and a voter in each of three groups"
+    );
+    assert_eq!(members(&all[..4]), vec![vec![(1, true), (2, true), (3, true), (4, true)]; 3]);
+    let again = cluster_verb(&all[..3], &["add", "4", "--address", &fourth]).unwrap();
+    assert_eq!(again["changes"].as_array().unwrap().len(), 0, "there is nothing left to do");
+
+    for node in ["1", "3", "1"] {
+        let led = cluster_verb(&all[..4], &["transfer", "1", node]).unwrap();
+        assert_eq!(led["primary"].as_u64(), node.parse().ok(), "{led}");
+    }
+    let refused = cluster_verb(&all[..4], &["transfer", "1", "5"]).unwrap_err();
+    assert!(refused.contains("node 5 has no vote: 1, 2, 3, 4 have one"), "{refused}");
+    assert_eq!(total(all[..4].to_vec()), paid_in);
+
+    // The first node is gone with its disk. Founders have never heard of the fifth, nor it of the fourth.
+    cluster.kill(0);
+    std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
+    cluster.start(4).unwrap();
+    let fifth = cluster.peer_address(4).to_string();
+    cluster_verb(&all[1..4], &["replace", "1", "--by", "5", "--address", &fifth]).unwrap();
+    cluster_verb(&all[1..], &["remove", "2"]).unwrap();
+    assert_eq!(members(&all[2..]), vec![vec![(3, true), (4, true), (5, true)]; 3]);
+    cluster.kill(1);
+    assert_eq!(total(all[2..].to_vec()), paid_in);
+
+    // They find each other after a restart as well, though no configuration says where.
+    (2..5).for_each(|index| cluster.kill(index));
+    (3..5).for_each(|index| cluster.start(index).unwrap());
+    assert_eq!(total(all[3..].to_vec()), paid_in);
+
+    let refused = cluster_verb(&all[3..], &["remove", "77"]).unwrap();
+    assert_eq!(refused["changes"].as_array().unwrap().len(), 0, "it is no member");
+}
+
+#[test]
+fn a_voter_is_not_removed_where_a_dead_one_would_be_needed_in_its_place() {
+    let folder = Folder::new("no-majority");
+    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
+    cluster.start_all().unwrap();
+    let alive = cluster.addresses()[..2].to_vec();
+    cluster.wait_ready(Duration::from_secs(30)).unwrap();
+    load::open_accounts(&mut load::client(alive.clone()));
+    let paid_in = total(alive.clone());
+    cluster.kill(2);
+    // For so long at least a node counts as alive that is not heard of.
+    std::thread::sleep(Duration::from_secs(2));
+    let refused = cluster_verb(&alive, &["remove", "1", "--patience", "1"]).unwrap_err();
+    assert!(refused.contains("would lose its quorum") && refused.contains("node 3 is not"), "{refused}");
+    assert_eq!(total(alive.clone()), paid_in);
+    cluster_verb(&alive, &["remove", "3"]).unwrap();
+    assert_eq!(members(&alive), vec![vec![(1, true), (2, true)]; 3]);
+}
+
+/// Waits until a node that was started says what it knows of its three groups.
+fn wait_for_answer(node: &[SocketAddr]) {
+    let start = Instant::now();
+    while !cluster_verb(node, &["status"]).is_ok_and(|groups| groups.as_array().unwrap().len() == 3) {
+        assert!(start.elapsed() < Duration::from_secs(30), "{node:?} does not answer");
+    }
+}
+
+#[test]
+fn of_two_voters_the_survivor_goes_on_alone_by_an_operators_word() {
+    let folder = Folder::new("survivor");
+    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().founded_with(2);
+    (0..3).for_each(|index| cluster.format_node(index).unwrap());
+    (0..2).for_each(|index| cluster.start(index).unwrap());
+    let all = cluster.addresses();
+    load::open_accounts(&mut load::client(all[..2].to_vec()));
+    let paid_in = total(all[..2].to_vec());
+    let alive = cluster_verb(&all[..2], &["remove", "1", "--lost"]).unwrap_err();
+    assert!(alive.contains("node 1 answers at"), "{alive}");
+
+    // The first one is gone with its disk, and the second one starts with nobody there who knows it.
+    (0..2).for_each(|index| cluster.kill(index));
+    std::fs::rename(cluster.data_dir(0), folder.path().join("found-again")).unwrap();
+    cluster.start(1).unwrap();
+    wait_for_answer(&all[1..2]);
+    let waits = cluster_verb(&all[..2], &["remove", "1", "--patience", "1"]).unwrap_err();
+    assert!(waits.contains("one of two voters of group 0") && waits.contains("--lost"), "{waits}");
+    let gone = cluster_verb(&all[..2], &["remove", "1", "--lost"]).unwrap();
+    assert_eq!(gone["changes"].as_array().unwrap().len(), 3);
+    assert_eq!(members(&all[1..2]), vec![vec![(2, true)]; 3]);
+    assert_eq!(total(all[1..2].to_vec()), paid_in);
+    let again = cluster_verb(&all[..2], &["remove", "1", "--lost"]).unwrap();
+    assert_eq!(again["changes"].as_array().unwrap().len(), 0, "there is nothing left to do");
+
+    cluster.start(2).unwrap();
+    let third = cluster.peer_address(2).to_string();
+    let replaced =
+        cluster_verb(&all[1..], &["replace", "1", "--by", "3", "--address", &third, "--lost"]).unwrap();
+    assert_eq!(
+        replaced["changes"].as_array().unwrap().len(),
+        6,
+        "a learner and a voter in each of three groups"
+    );
+    // The disk is found after all: its node is told that it is no member, and leads nothing.
+    std::fs::rename(folder.path().join("found-again"), cluster.data_dir(0)).unwrap();
+    cluster.start(0).unwrap();
+    wait_for_answer(&all[..1]);
+    let start = Instant::now();
+    while members(&all[..1]) != vec![vec![(2, true), (3, true)]; 3] {
+        assert!(start.elapsed() < Duration::from_secs(30), "{:?}", members(&all[..1]));
+    }
+    assert_eq!(total(all.clone()), paid_in);
+}

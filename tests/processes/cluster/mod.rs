@@ -1,0 +1,12 @@
+//! Clusters under crashes, restarts and membership changes.
+
+mod drain;
+mod garbage;
+mod halted_group;
+mod kill;
+mod lost_disk;
+mod membership;
+mod tls;
+mod transfer;
+mod unresponsive;
+mod versions;

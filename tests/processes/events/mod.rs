@@ -1,0 +1,10 @@
+//! The event database on real nodes.
+
+mod client;
+mod commands;
+mod compaction;
+mod cron;
+mod fates;
+mod limits;
+mod webhooks;
+mod workers;

@@ -1,0 +1,6 @@
+//! Data directories on real disks.
+
+mod archive;
+mod corruption;
+mod crash_test;
+mod space;
