@@ -1,4 +1,4 @@
-//! The applications that the binary ships, chosen for each group by its [`GroupInit::kind`].
+//! The applications built into the `chronon` binary. Each group's [`GroupInit::kind`] selects one.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,51 +15,51 @@ use crate::events::{Events, EventsError, EventsQuery, EventsState, EventsView, F
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema, SideEffectId};
 use crate::types::{Blob, GroupInit, Op, Timestamp};
 
-/// The kinds a group can be of.
+/// The valid values of [`GroupInit::kind`].
 pub const KINDS: [&str; 5] = ["bank", "catalog", "events", "post", "register"];
 
-/// One application that is each of them.
+/// An application that dispatches to the built-in application for each group's kind.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Builtin;
 
-/// The state of the application that a group's kind names.
+/// The state of the application that a group's kind selects.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum BuiltinState {
-    /// A bank.
+    /// The bank example.
     Bank(BankState),
     /// The catalog of the event database.
     Catalog(CatalogState),
-    /// Partitions of the event database.
+    /// A partition of the event database.
     Events(EventsState),
-    /// A post office.
+    /// The post office example, which demonstrates side effects.
     Post(PostState),
-    /// Registers.
+    /// The key-value register example.
     Register(RegisterState),
-    /// A kind that this build does not know: it refuses every command, alike on all replicas.
+    /// A kind that this build does not know. Every replica rejects every command.
     Unknown,
 }
 
-/// A question about the state of one of them.
+/// A query to one of the built-in applications.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum BuiltinQuery {
-    /// A bank's account.
+    /// Reads the balance of a bank account.
     Balance {
-        /// Which.
+        /// The account number.
         account: u64,
     },
-    /// The catalog of the event database.
+    /// Queries the catalog of the event database.
     Catalog(CatalogQuery),
-    /// Partitions of the event database.
+    /// Queries a partition of the event database.
     Events(EventsQuery),
-    /// A register. A group of kind `events` reads the key as an encoded [`FateQuery`].
+    /// Reads a register. A group of kind `events` decodes the key as a [`FateQuery`].
     Value {
-        /// Which.
+        /// The register's key.
         key: Blob,
     },
-    /// A letter of a post office.
+    /// Reads the state of a post office letter.
     Letter {
-        /// Which.
+        /// The id of the side effect that delivers the letter.
         letter: SideEffectId,
     },
 }
@@ -71,21 +71,21 @@ impl BuiltinQuery {
     }
 }
 
-/// What is seen of it.
+/// The answer to a [`BuiltinQuery`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum BuiltinView {
     /// The account's balance, if it is open.
     Balance(Option<u64>),
-    /// Topics, by name.
+    /// Topics with their names.
     Topics(Vec<(String, Topic)>),
-    /// What is seen of a partition.
+    /// The answer from a partition of the event database.
     Events(EventsView),
     /// The register's value, if it is set. A group of kind `events` answers with an encoded [`FateView`].
     Value(Option<Blob>),
-    /// The letter, if it is kept.
+    /// The letter, if it is still retained.
     Letter(Option<Letter>),
-    /// The group is of a kind that has no such thing.
+    /// The query does not apply to the group's kind.
     WrongKind,
 }
 
@@ -97,23 +97,23 @@ impl BuiltinView {
     }
 }
 
-/// A refusal of one of them.
+/// An error from one of the built-in applications.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum BuiltinError {
-    /// The bank's.
+    /// An error from the bank.
     #[error(transparent)]
     Bank(#[from] BankError),
-    /// The catalog's.
+    /// An error from the catalog.
     #[error(transparent)]
     Catalog(#[from] CatalogError),
-    /// A partition's.
+    /// An error from an events partition.
     #[error(transparent)]
     Events(#[from] EventsError),
-    /// The post office's.
+    /// An error from the post office.
     #[error(transparent)]
     Post(#[from] PostError),
-    /// The registers'.
+    /// An error from the registers.
     #[error(transparent)]
     Register(#[from] RegisterError),
     /// The group's kind is not one of [`KINDS`].

@@ -1,56 +1,61 @@
-//! The cluster clock: what a majority of wall clocks agree on (Marzullo 1984, "Maintaining the time in a distributed
-//! system"; the same intersection that NTP makes, RFC 5905 section 11.2.1).
+//! The cluster clock: a time interval on which a majority of the voters' wall clocks agree.
+//!
+//! It uses Marzullo's algorithm (Marzullo 1984, "Maintaining the time in a distributed system"; NTP
+//! uses the same intersection, RFC 5905 section 11.2.1). Heartbeats carry the samples:
 //!
 //! ```text
-//! B's beat   "it is W here; your beat of M I have held for H"
-//! A takes it at N: the way there and back took N - M - H, so that B's clock now shows between W and W + (N - M - H)
+//! B's heartbeat   "my wall clock shows W; I received your heartbeat stamped M, H ago"
+//! A receives it   at time N, so the round trip took N - M - H,
+//!                 and B's clock now shows between W and W + (N - M - H)
 //! ```
 //!
-//! Each clock may be off by the tolerance besides, and has drifted since it was heard. The time is in the narrowest
-//! interval on which the most clocks agree, and nobody knows it when these are no majority.
+//! Each clock's interval is widened by the tolerance and by the possible drift since the sample was
+//! taken. The result is the narrowest interval on which the most clocks agree. If those clocks are
+//! not a majority, the time is unknown.
 
 use alloc::collections::BTreeMap;
 
 use crate::types::{Monotonic, Nanos, NodeId, Now, Timestamp, VOTERS_MAX, Wall};
 
-/// The wall clocks of the peers, as this node heard of them last.
+/// The best recent sample of each peer's wall clock.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterClock {
     samples: BTreeMap<NodeId, ClockSample>,
 }
 
-/// A peer's wall clock: at `taken` it showed `wall` at least, and at most `round_trip` more.
+/// A sample of a peer's wall clock. At `taken`, that clock showed between `wall` and
+/// `wall + round_trip`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ClockSample {
-    /// By this node's clock.
+    /// Arrival time of the sample, on this node's monotonic clock.
     pub taken: Monotonic,
-    /// By the peer's.
+    /// The peer's wall clock reading.
     pub wall: Wall,
-    /// How long the question and the answer were on their way.
+    /// Network round-trip time of the exchange that produced the sample.
     pub round_trip: Nanos,
 }
 
-/// How clocks are believed.
+/// Bounds on the accuracy and age of clock samples.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Trust {
-    /// A clock may be off by this much, either way; and who is farther away than this cannot tell the time.
+    /// Maximum error of a clock in either direction. Samples with a longer round trip are ignored.
     pub tolerance: Nanos,
-    /// A sample that is older says nothing.
+    /// Maximum age of a sample. Older samples are ignored.
     pub lasts: Nanos,
 }
 
-/// The time is in it, both ends included.
+/// A closed interval that contains the true time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Interval {
-    /// No earlier than this.
+    /// The earliest possible time.
     pub from: Timestamp,
-    /// No later than this.
+    /// The latest possible time.
     pub to: Timestamp,
 }
 
 impl ClusterClock {
-    /// Takes what a beat of `peer` says of its clock; one that was long on its way takes the place of none that still says
-    /// more.
+    /// Records a sample of `peer`'s clock, unless the stored sample is unexpired and still more
+    /// precise after allowing for drift.
     pub fn hear(&mut self, peer: NodeId, sample: ClockSample, trust: Trust) {
         let says_more = |known: &ClockSample| {
             let age = sample.taken.since(known.taken);
@@ -63,8 +68,8 @@ impl ClusterClock {
         }
     }
 
-    /// Where the clocks of at least `quorum` of `voters` put the time; none when no so many agree. `me` is this node's own
-    /// name among them.
+    /// Returns the interval on which at least `quorum` of the `voters`' clocks agree, or `None` if
+    /// there is none. `me` is this node's id.
     pub fn interval(
         &self,
         now: Now,
@@ -96,7 +101,7 @@ impl ClusterClock {
         best.filter(|(count, _)| *count >= quorum).map(|(_, interval)| interval)
     }
 
-    /// Where one clock puts the time.
+    /// Returns the interval that one voter's clock gives, or `None` without a usable sample.
     fn source(&self, now: Now, voter: NodeId, me: NodeId, trust: Trust) -> Option<Interval> {
         let (wall, round_trip, age) = if voter == me {
             (now.wall, 0, 0)
@@ -118,7 +123,8 @@ impl ClusterClock {
 }
 
 impl Interval {
-    /// The time by a clock that shows `wall`. Of one that is outvoted nothing is taken: its time is the middle.
+    /// Returns `wall` if it lies within the interval. Otherwise the majority outvotes that clock,
+    /// and the result is the interval's midpoint.
     pub fn time(&self, wall: Wall) -> Timestamp {
         let (shown, Self { from, to }) = (Timestamp::from_nanos(wall.as_nanos()), *self);
         if (from..=to).contains(&shown) {
@@ -128,7 +134,8 @@ impl Interval {
     }
 }
 
-/// Two clocks drift apart by no more than a nanosecond in so many: one thousand parts per million, which quartz is far from.
+/// Assumed maximum drift between two clocks: one part in this many. That is 1000 ppm, far worse
+/// than any quartz oscillator.
 const DRIFT_ONE_IN: u64 = 1000;
 
 #[cfg(test)]
@@ -141,8 +148,8 @@ mod tests {
     const MS: u64 = 1_000_000;
     const TRUST: Trust = Trust { tolerance: Nanos::from_millis(10), lasts: Nanos::from_millis(1000) };
 
-    /// This is node 1, which shows 100 s; the others showed these many milliseconds more, or less, just now, two
-    /// milliseconds of round trip away.
+    /// Builds the clock of node 1, which shows 100 s. Each peer was just sampled with a 2 ms round
+    /// trip and has the given offset in milliseconds.
     fn clock(others_ms: &[i64]) -> (ClusterClock, Now, Vec<NodeId>) {
         let now = Now { monotonic: Monotonic::from_nanos(7 * MS), wall: Wall::from_nanos(100_000 * MS) };
         let mut clock = ClusterClock::default();

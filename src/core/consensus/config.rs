@@ -1,66 +1,70 @@
-//! Bounds and paces of a group.
+//! Size limits and timeouts of a consensus group.
 
 use super::{Patience, Trust};
 use crate::types::Nanos;
 
-/// Bounds of queues and messages, per group unless said otherwise.
+/// Size limits of queues and messages, per group unless stated otherwise.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Limits {
-    /// Entries prepared and not yet committed.
+    /// Maximum number of entries that are prepared but not yet committed.
     pub pipeline_entries_max: u32,
-    /// Commands in an entry.
+    /// Maximum number of commands in one entry.
     pub batch_commands_max: u32,
-    /// Bytes of an entry's payload.
+    /// Maximum size of a batch of commands, in bytes. A larger command gets an entry of its own.
     pub batch_bytes_max: u32,
-    /// Bytes of a command's body.
+    /// Maximum size of a command's body, in bytes.
     pub command_bytes_max: u32,
-    /// Requests that wait for a place in an entry.
+    /// Maximum number of requests queued for an entry.
     pub queue_requests_max: u32,
-    /// Entries in one answer to a repair request.
+    /// Maximum number of entries in one repair response.
     pub repair_entries_max: u32,
-    /// Bytes in one answer to a repair request; one entry is always sent.
+    /// Maximum payload bytes in one repair response. The first entry is sent whatever its size.
     pub repair_bytes_max: u32,
-    /// Side effects under way at once.
+    /// Maximum number of side effects in flight.
     pub side_effects_max: u32,
-    /// Side effects that have not ended: beyond so many a group takes no new commands.
+    /// Maximum number of unfinished side effects. At this limit the group rejects new commands.
     pub outbox_max: u32,
-    /// Bytes of their targets and bodies, likewise.
+    /// Maximum bytes of the targets and bodies of unfinished side effects. At this limit the group
+    /// rejects new commands.
     pub outbox_bytes_max: u32,
 }
 
-/// Spans of the timers, and how clocks are believed. Where several nodes would act at once, each adds jitter of up to half the
-/// span.
+/// Timer durations and clock tolerances. Timers that would fire on several nodes at once get a
+/// random jitter of up to half their duration.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timeouts {
-    /// Between two heartbeats of a node pair.
+    /// Interval between heartbeats to each peer.
     pub heartbeat: Nanos,
-    /// Silence of a primary after which its backups would leave the view.
+    /// Time without a message from the primary after which a backup asks for a view change.
     pub primary_silence: Nanos,
-    /// Without progress in a view change, the next view is tried.
+    /// Time without progress in a view change after which the replica asks for the next view.
     pub view_change: Nanos,
-    /// Between repetitions of a message that was not answered.
+    /// Interval between retransmissions of an unanswered message.
     pub resend: Nanos,
-    /// A primary whose oldest entry is not committed for this long gives the view up, and one whose clock no majority shares
-    /// for this long; a read whose index is not confirmed for this long is refused.
+    /// Time after which a primary steps down if its oldest entry is still uncommitted or it has no
+    /// clock quorum. A read whose index stays unconfirmed this long is rejected.
     pub abdicate: Nanos,
-    /// A primary whose disk has completed nothing of what it was given for this long gives the view up.
+    /// Time after which a primary steps down if its disk has completed none of the pending
+    /// operations.
     pub disk_patience: Nanos,
-    /// A wall clock may be off by this much, either way: clocks that are farther apart than twice this disagree.
+    /// Maximum error of a wall clock in either direction. Clocks more than twice this apart
+    /// disagree.
     pub clock_tolerance: Nanos,
-    /// A wall clock that leaps by more than that is followed once it has stayed where it is for so long.
+    /// Time for which a wall clock jump larger than `clock_tolerance` must persist before the node
+    /// accepts it.
     pub clock_leap: Nanos,
-    /// An attempt at a side effect that has not ended for so long has failed.
+    /// Time after which an unfinished attempt at a side effect counts as failed.
     pub attempt: Nanos,
 }
 
 impl Timeouts {
-    /// How wall clocks are believed. Samples come with every heartbeat: that they outlast a primary's patience lets a
-    /// partition be seen as what it is, before it is taken for clocks that disagree.
+    /// Returns the bounds for clock samples. Every heartbeat carries a sample. Samples outlive the
+    /// `abdicate` timeout, so that a network partition is not mistaken for clock disagreement.
     pub fn trust(&self) -> Trust {
         Trust { tolerance: self.clock_tolerance, lasts: self.abdicate.times(4) }
     }
 
-    /// How the own wall clock is followed.
+    /// Returns the parameters of the jump filter on this node's wall clock.
     pub fn patience(&self) -> Patience {
         Patience { tolerance: self.clock_tolerance, lasts: self.clock_leap }
     }

@@ -1,100 +1,105 @@
-//! What replicas of a group say to each other.
+//! Protocol messages between the replicas of one consensus group.
 
 use alloc::vec::Vec;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{CommitIndex, Entry, EntryHeader, Hash, Op, View};
 
-/// A message of one group. The words are VRR's; the contract in [`crate::consensus`] says what each is to Raft.
+/// A protocol message of one group. The names follow Viewstamped Replication Revisited (VRR);
+/// [`crate::consensus`] maps them to Raft's.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum VsrMessage {
-    /// Primary to backups: hold this entry (VRR 4.1).
+    /// Primary to backups: append this entry (VRR 4.1).
     Prepare {
         /// The sender's view.
         view: View,
-        /// What the sender knows to be committed.
+        /// The sender's commit index.
         commit: CommitIndex,
-        /// The entry, under the view in which it was first prepared.
+        /// The entry. It keeps the view in which it was first prepared.
         entry: Entry,
     },
-    /// Backup to primary: the ops `from..=to` of the log that ends in `hash` are on my disk.
+    /// Backup to primary: ops `from..=to` of the log that ends in `hash` are durable here.
     PrepareOk {
-        /// The sender's view; durable, as its log view is.
+        /// The sender's view. Both it and the sender's log view are durable.
         view: View,
         /// First op acknowledged.
         from: Op,
         /// Last op acknowledged.
         to: Op,
-        /// Hash of the entry at `to`; by the chain it names every op below.
+        /// Hash of the entry at `to`. Through the hash chain it identifies all earlier entries too.
         hash: Hash,
     },
-    /// Anyone to all: I would leave the view below `view`. A wish, not a promise: nothing is durable yet.
+    /// Any replica to all: a request to move to `view`. It is not binding, and nothing is written
+    /// to disk for it.
     StartViewChange {
-        /// The view the sender would go to.
+        /// The requested view.
         view: View,
     },
-    /// Replica to the new primary: I have left all views below `view`, and this is my log (VRR 4.2).
+    /// Replica to the new primary: the sender has left all earlier views, and this is its log (VRR
+    /// 4.2).
     DoViewChange(DoViewChange),
-    /// New primary to all: this is the log of the view.
+    /// New primary to all: the log with which the view starts.
     StartView {
         /// The view that starts.
         view: View,
-        /// What the sender knows to be committed.
+        /// The sender's commit index.
         commit: Op,
         /// The headers from `commit` to the head, ascending.
         headers: Vec<EntryHeader>,
     },
-    /// Replica to any other: send me the entries `from..=to` that you hold.
+    /// Replica to any other: a request for the entries `from..=to`.
     RequestEntries {
-        /// First op asked for.
+        /// First op requested.
         from: Op,
-        /// Last op asked for.
+        /// Last op requested.
         to: Op,
     },
-    /// Some of the entries asked for are gone here: a snapshot of mine covers them.
+    /// Response to `RequestEntries`: the sender has some of the entries only in its snapshot.
     Covered {
-        /// Up to here nothing is left but the snapshot; all of it is committed.
+        /// The op up to which the sender offers only its snapshot. All ops up to it are committed.
         to: Op,
     },
-    /// Entries asked for, ascending, as many as the limits allow.
+    /// Response to `RequestEntries`: as many of the entries as the limits allow, ascending.
     Entries {
-        /// The sender's log view: within it, the entries are a prefix of its primary's log.
+        /// The sender's log view. The entries belong to the log of that view's primary.
         log_view: View,
-        /// What the sender knows to be committed.
+        /// The sender's commit index.
         commit: CommitIndex,
         /// The entries.
         entries: Vec<Entry>,
     },
-    /// Any replica to the primary: what must I have applied to show all that is committed by now?
+    /// Any replica to the primary: a request for the op that a linearizable read must wait for.
     RequestReadIndex {
-        /// What tells the answer from all others.
+        /// Random value that matches the response to this request.
         token: u64,
     },
-    /// Primary to all: is this still your view?
+    /// Primary to all: a request to confirm that the view is still current.
     ConfirmView {
         /// The sender's view.
         view: View,
-        /// Counts the questions of a view.
+        /// Number of the confirmation round within the view.
         round: u64,
     },
-    /// To the primary: it is.
+    /// Replica to the primary: the view is still current.
     ViewConfirmed {
-        /// The sender's view; durable.
+        /// The sender's view, which is durable.
         view: View,
-        /// Which question is answered.
+        /// The round being confirmed.
         round: u64,
     },
-    /// Primary to who asked: so much, and a quorum has confirmed that I led since.
+    /// Primary to the requester: the read index. A quorum has confirmed the view since the request
+    /// arrived.
     ReadIndex {
-        /// As it was asked.
+        /// The request's token.
         token: u64,
-        /// All that was committed when it was asked is no higher.
+        /// An op at or above everything that was committed when the request was made.
         index: Op,
     },
-    /// A primary that gives its view up to all voters: this is the view that follows, whose primary has all of my log.
+    /// Primary to all voters: leadership transfer. Move to `view`, whose primary holds the sender's
+    /// entire log.
     HandOver {
-        /// The view to go to.
+        /// The view to enter.
         view: View,
     },
 }
@@ -115,31 +120,32 @@ notation_enum!(VsrMessage {
     "hand-over" => HandOver { view },
 });
 
-/// A replica's log as a view change sees it.
+/// A replica's description of its log in a view change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct DoViewChange {
-    /// The view to go to; durable at the sender.
+    /// The new view. It is durable on the sender.
     pub view: View,
-    /// The view whose log this is; durable at the sender.
+    /// The view that this log belongs to. It is durable on the sender.
     pub log_view: View,
-    /// Every op up to here is committed, to the sender's knowledge.
+    /// The sender's commit index.
     pub commit: Op,
-    /// The op at `commit`, then everything above it, ascending.
+    /// The op at `commit` and all later ops, ascending.
     pub suffix: Vec<SuffixEntry>,
 }
 
 notation_struct!("dvc" => DoViewChange { view, log_view, commit, suffix });
 
-/// One op of a view-change log (`consensus.md`, rule 5).
+/// One op in a [`DoViewChange`] message (`docs/internals/consensus.md`, rule 5).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct SuffixEntry {
-    /// Its header.
+    /// The entry's header.
     pub header: EntryHeader,
-    /// The sender holds the entry durably. May rise while the view change lasts.
+    /// True if the sender holds the entry durably. It may turn true during the view change.
     pub present: bool,
-    /// The sender is sure that it never acknowledged the entry, and never will in an earlier view. Stays valid.
+    /// True if the sender is certain that it never acknowledged the entry, and never will in an
+    /// earlier view. A nack is never withdrawn.
     pub nack: bool,
 }
 

@@ -1,36 +1,40 @@
-//! Consensus: protocols behind one contract.
+//! The consensus layer: Viewstamped Replication (VSR), the cluster clock, and the interface between
+//! a replica and its node.
 //!
-//! A replica is a state machine without time, disk or network. It is handed a [`StepContext`] (the time, the journal's
-//! writer, a random stream, a place for messages) with one of six inputs:
+//! A replica is a state machine that does no I/O and reads no clock. Each input comes with a
+//! [`StepContext`], which holds the time, the journal writer, a random generator and a buffer for
+//! outgoing messages. There are six inputs:
 //!
-//! | input | what it brings |
+//! | Input | Meaning |
 //! |---|---|
-//! | `on_message` | what another replica says |
-//! | `on_beat` | what the pair's heartbeat says of this group |
-//! | `on_durable` | the journal's durable ordinal has grown |
-//! | `on_timeout` | the deadline it asked for has passed |
-//! | `propose` | a payload for the next entry, on the primary alone |
-//! | `ask_read_index` | somebody wants to read beside the log |
+//! | `on_message` | a message from another replica |
+//! | `on_beat` | this group's part of a peer's heartbeat |
+//! | `on_durable` | more journal records have become durable |
+//! | `on_timeout` | the replica's deadline has passed |
+//! | `propose` | a payload for the next entry (primary only) |
+//! | `ask_read_index` | the start of a linearizable read that bypasses the log |
 //!
-//! What it stages with the journal's writer waits for `on_durable`; what claims durability is sent from there. What it
-//! has committed is handed out entry by entry, in order (`next_to_apply`); what peers only have in a snapshot is named
-//! (`needs_snapshot`), and comes as a whole (`install`).
+//! The replica stages records with the journal writer. It sends messages that claim durability only
+//! after `on_durable` has reported those records. The node takes committed entries in order from
+//! `next_to_apply`. If peers have the missing entries only in a snapshot, `needs_snapshot` says so,
+//! and the node fetches the snapshot and calls `install`.
 //!
-//! The contract speaks VSR's words. To a second protocol, Raft, they will be:
+//! The interface uses VSR's terms. Their Raft equivalents are:
 //!
-//! | here | Raft |
+//! | VSR | Raft |
 //! |---|---|
 //! | view, op, primary, backup | term, index, leader, follower |
-//! | hard state: view, log view, header suffix | hard state: term, vote. The suffix has no counterpart: Raft never adopts headers without entries |
-//! | `Prepare`, `PrepareOk` | AppendEntries and its response. `PrepareOk` names the exact slots held; Raft's match index is cumulative |
-//! | `StartViewChange` | pre-vote: a wish that changes no state |
-//! | `HandOver` | TimeoutNow; to all, since a view is entered by all |
-//! | `DoViewChange`, quorum of them | RequestVote and its response: there the log stays where it is, and the votes move |
+//! | hard state: view, log view, header suffix | hard state: term, vote (Raft never adopts headers without entries, so it needs no suffix) |
+//! | `Prepare`, `PrepareOk` | AppendEntries and its response (`PrepareOk` names an exact range, while Raft's match index is cumulative) |
+//! | `StartViewChange` | pre-vote, which changes no state |
+//! | `HandOver` | TimeoutNow (sent to all voters here, because all must enter the view) |
+//! | a quorum of `DoViewChange` | RequestVote and its responses (Raft moves votes instead of logs) |
 //! | `StartView` | the first AppendEntries of a term, with the no-op |
 //! | `RequestEntries`, `Entries` | AppendEntries after a conflict hint |
-//! | `Covered`, and the snapshot that the nodes then pass on | InstallSnapshot |
-//! | `RequestReadIndex`, `ReadIndex` | the same; `ConfirmView` and its answer are AppendEntries without entries |
-//! | heartbeat of the node pair | AppendEntries without entries |
+//! | `Covered` and the snapshot transfer that follows | InstallSnapshot |
+//! | `RequestReadIndex`, `ReadIndex` | the same |
+//! | `ConfirmView`, `ViewConfirmed` | an empty AppendEntries and its response |
+//! | heartbeat between two nodes | an empty AppendEntries |
 
 mod clock;
 mod config;
@@ -52,58 +56,59 @@ use crate::types::{Marks, Monotonic, Nanos, NodeId, Now, Prng};
 /// The former name of [`StepContext`].
 pub use self::StepContext as Turn;
 
-/// What a replica may use while it takes one input.
+/// The resources that a node lends a replica for one input.
 #[derive(Debug)]
 pub struct StepContext<'a> {
-    /// The time.
+    /// The current time.
     pub now: Now,
-    /// Takes records; tells how far they are durable.
+    /// The journal writer, which stages records and reports which are durable.
     pub journal: &'a mut LogWriter,
-    /// For jitter.
+    /// Random generator for jitter and request tokens.
     pub prng: &'a mut Prng,
-    /// When the last heartbeat of each peer came.
+    /// Arrival time of each peer's last heartbeat.
     pub heard: &'a BTreeMap<NodeId, Monotonic>,
-    /// What the clocks of the peers show.
+    /// Samples of the peers' wall clocks.
     pub clock: &'a ClusterClock,
-    /// Bounds.
+    /// Size limits.
     pub limits: &'a Limits,
-    /// Paces.
+    /// Timer durations.
     pub timeouts: &'a Timeouts,
-    /// Messages to be sent, in order.
+    /// Outgoing messages, in order.
     pub out: &'a mut Vec<(NodeId, VsrMessage)>,
-    /// Takes note of the paths taken.
+    /// Recorder for coverage marks.
     pub marks: &'a mut dyn Marks,
 }
 
 impl StepContext<'_> {
-    /// Whether a heartbeat of `peer` came so lately that it counts as alive.
+    /// Returns true if `peer`'s last heartbeat is recent enough for it to count as alive.
     pub(crate) fn hears(&self, peer: NodeId) -> bool {
         self.heard.get(&peer).is_some_and(|at| self.now.monotonic.since(*at) < self.timeouts.primary_silence)
     }
 
-    /// The moment `span` from now, plus up to half as much again.
+    /// Returns the time `span` from now, plus a jitter of up to half of `span`.
     pub(crate) fn jittered(&mut self, span: Nanos) -> Monotonic {
         let jitter = self.jitter(span);
         self.now.monotonic.after(span).after(jitter)
     }
 
-    /// Up to half of `span`.
+    /// Returns a random duration of up to half of `span`.
     pub(crate) fn jitter(&mut self, span: Nanos) -> Nanos {
         Nanos::from_nanos(self.prng.below(span.as_nanos() / 2 + 1))
     }
 }
 
-/// Why a message was dropped. None of these is an error of this node: networks repeat, delay and reorder.
+/// The reason a replica dropped a message. None is an error on this node: networks duplicate, delay
+/// and reorder messages.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum Discard {
-    /// The sender is not a voter of the group.
+    /// The sender is not a member of the group.
     Stranger,
-    /// Only the primary of the view says such a thing.
+    /// Only the view's primary may send this message.
     NotFromPrimary,
-    /// It is of a view that is over here.
+    /// The message belongs to a view that this replica has left.
     OldView,
-    /// It does not fit what this replica is doing.
+    /// The message does not apply in the replica's current state.
     OutOfPlace,
-    /// It contradicts itself: ops that do not ascend, hashes that do not chain.
+    /// The message is malformed, for example with unordered ops or a broken hash chain.
     Inconsistent,
 }

@@ -1,38 +1,39 @@
-//! A node's wall clock without the leaps that do not last.
+//! A filter that hides short-lived jumps of the node's wall clock.
 //!
-//! Somebody sets a clock, sees that it is wrong and sets it right again. A majority of clocks that did so at once, or the only one there
-//! is, would have every timer in between fire early, and push the log's time so far ahead that it stands still until the clocks have
-//! caught up with it. So a wall clock that does not go on as the one that never goes back is followed only once it has stayed where it is
-//! for a while; until then the other one tells how it would have gone on.
+//! An operator may set a clock wrongly and correct it soon after. If that happened to a majority of
+//! the clocks, or on a single-node cluster, timers would fire early. The log's time would also move
+//! far ahead and then stall until the clocks caught up. The filter therefore accepts a jump only
+//! after it has persisted for a while. Until then it extrapolates the old wall time with the
+//! monotonic clock.
 
 use crate::types::{Nanos, Now, Wall};
 
-/// What the wall clock has shown of late.
+/// A wall clock that ignores a jump until the jump has persisted.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SteadyClock {
-    /// When it was followed last.
+    /// The last accepted reading.
     followed: Option<Now>,
     leap: Option<Leap>,
 }
 
-/// It shows something else than it should.
+/// A jump that has not been accepted yet: its first and its latest reading.
 #[derive(Clone, Copy, Debug)]
 struct Leap {
     since: Now,
     last: Now,
 }
 
-/// How leaps are told, and believed.
+/// Parameters for detecting and accepting wall clock jumps.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Patience {
-    /// What a clock has moved beyond this by itself is a leap.
+    /// A wall clock change that differs from the monotonic clock's by more than this is a jump.
     pub tolerance: Nanos,
-    /// One that has lasted for so long is followed.
+    /// Time for which a jump must persist before it is accepted.
     pub lasts: Nanos,
 }
 
 impl SteadyClock {
-    /// What is to be taken for the present while the clocks show `now`.
+    /// Returns the filtered time for the raw clock readings `now`.
     pub fn read(&mut self, now: Now, patience: Patience) -> Now {
         let Some(followed) = self.followed.filter(|last| !goes_on(*last, now, patience.tolerance)) else {
             return self.follow(now);
@@ -48,7 +49,7 @@ impl SteadyClock {
         Now { wall: expected(followed, now), ..now }
     }
 
-    /// Whether the wall clock has leapt, and is not followed yet.
+    /// Returns true while a wall clock jump is being ignored.
     pub fn leaps(&self) -> bool {
         self.leap.is_some()
     }
@@ -59,12 +60,12 @@ impl SteadyClock {
     }
 }
 
-/// Whether a wall clock has moved from `last` to `now` as the other clock has.
+/// Returns true if both clocks advanced equally from `last` to `now`, within `tolerance`.
 fn goes_on(last: Now, now: Now, tolerance: Nanos) -> bool {
     expected(last, now).as_nanos().abs_diff(now.wall.as_nanos()) <= tolerance.as_nanos()
 }
 
-/// What a wall clock that showed `last` would show at `now`.
+/// Extrapolates the wall time from `last` to `now` with the monotonic clock.
 fn expected(last: Now, now: Now) -> Wall {
     let elapsed = now.monotonic.since(last.monotonic).as_nanos();
     Wall::from_nanos(last.wall.as_nanos().saturating_add(elapsed))
@@ -80,7 +81,8 @@ mod tests {
     const PATIENCE: Patience =
         Patience { tolerance: Nanos::from_millis(500), lasts: Nanos::from_millis(10_000) };
 
-    /// What is believed `at` so many milliseconds, when the wall clock shows an hour and so many more.
+    /// Returns the filtered time at monotonic time `at` when the wall clock shows `shown`. All
+    /// values are milliseconds, and wall times are offset by one hour.
     fn read(clock: &mut SteadyClock, at: u64, shown: u64) -> u64 {
         let now =
             Now { monotonic: Monotonic::from_nanos(at * MS), wall: Wall::from_nanos((HOUR_MS + shown) * MS) };

@@ -1,4 +1,5 @@
-//! What operators want done: an entry of the group's log, like any other.
+//! Routes an operator's admin request to its group. Most admin requests become ordinary log
+//! entries.
 
 use super::io::{AdminRequest, Answer, Effect, Reply, Route};
 use super::{Effects, Life, Node};
@@ -6,7 +7,7 @@ use crate::kernel::{ChrApplication, Schema};
 use crate::types::{ClientId, GroupId, Marks, NodeId, RequestNumber};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// An operator wants something of a group.
+    /// Handles an admin request.
     pub(super) fn on_order(&mut self, route: Route, order: AdminRequest, effects: &mut Effects) {
         let AdminRequest { group: id, deed } = order;
         let answer = match &self.life {
@@ -28,7 +29,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         effects.extend(reply.map(|reply| Effect::Reply { route, reply }));
     }
 
-    /// The voter or learner of a group whose build knows the earliest schema; one that has not said so before all others.
+    /// Returns the member whose build supports the oldest schema, and that schema. A member that
+    /// has not reported one counts as the oldest.
     fn least_schema(&self, id: GroupId) -> Option<(NodeId, Option<Schema>)> {
         let Life::Running(running) = &self.life else { return None };
         let membership = self.group(id)?.replica.membership();

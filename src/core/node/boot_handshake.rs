@@ -1,4 +1,9 @@
-//! Beats between nodes, and what a node may say to whom: each is introduced to the others whenever it has started.
+//! Sends and handles heartbeats, and enforces the boot handshake.
+//!
+//! After each boot a node sends a peer only heartbeats until that peer has durably recorded the
+//! boot. A group participates once a quorum of its voters has done so. A node whose disk turns out
+//! to be wiped or rolled back goes mute: it sends nothing more. [`super::heartbeat`] describes the
+//! messages.
 
 use alloc::vec::Vec;
 
@@ -17,7 +22,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return;
         }
         if !running.heartbeats.is_peer(from) {
-            // Who is to join does not know whom: it is found.
+            // A joining node does not know its future peers, so it accepts a heartbeat from any
+            // node.
             if !running.groups.iter().any(|group| group.replica.is_outside()) {
                 return;
             }
@@ -38,7 +44,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.for_each_group(effects, |group, turn| group.on_peer_restarted(turn, from));
         }
         self.write_introductions(from, effects);
-        // Who has no name yet says so again and again: only who has one answers.
+        // A node whose boot is not announced keeps sending heartbeats. Only an announced node
+        // replies at once, so that two such nodes do not loop.
         let waits_for_an_answer = match heard {
             Heard::First | Heard::Restarted => true,
             Heard::Unnamed => self.engine.is_announced(),
@@ -61,8 +68,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Lets the engine write what a peer that was heard changes: this start has a name from now on, and that of the peer, if it
-    /// is proven, is to be noted.
+    /// Starts the manifest writes that a heartbeat from `from` triggers: announcing this boot, and
+    /// recording the peer's boot if it is verified.
     fn write_introductions(&mut self, from: NodeId, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let to_note = running.heartbeats.to_note(from);
@@ -75,7 +82,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// The disk is not what a peer knows that it was: the node says nothing from here on.
+    /// Mutes the node for good after a peer has shown that its disk was wiped or rolled back.
     fn fall_mute(&mut self, amnesia: Amnesia, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         self.marks.hit(Mark::DiskDisowned);
@@ -85,7 +92,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return self.halt_over(error, effects);
         }
         self.emit_disk_ops(effects);
-        // They settle once more, and let go of the side effects that they had under way.
+        // Settle each group once more, so that it abandons its side effects in flight.
         self.for_each_group(effects, |_, _| ());
     }
 
@@ -108,7 +115,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         effects.push(Effect::Send { to, message: Message::Heartbeat(beat) });
     }
 
-    /// Tells peers of this start, and of theirs, once what they will rely on is durable: they wait for it.
+    /// Sends an immediate heartbeat to the peers that wait for one: to all once this boot is
+    /// durably announced, and to a peer once its boot is durably recorded.
     pub(super) fn introduce(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let is_new = self.engine.is_announced() && running.heartbeats.announce();
@@ -120,7 +128,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         told.into_iter().for_each(|peer| self.send_heartbeat(peer, effects));
     }
 
-    /// Sends to a peer that knows this start of this node; what others would be told is lost, like a message that is.
+    /// Sends a message if the peer has recorded this node's boot. Otherwise drops it, as the
+    /// network might.
     pub(super) fn send(&mut self, to: NodeId, message: Message, effects: &mut Effects) {
         match &self.life {
             Life::Running(running) if running.may_speak_to(to) => effects.push(Effect::Send { to, message }),
@@ -128,14 +137,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Groups take part once this node is known to a quorum of their voters: before, nobody would hear them. So does a replica that
-    /// has become a voter.
+    /// Activates each group once a quorum of its voters has recorded this node's boot. Until then
+    /// its messages could not be sent. The same applies to a replica that has become a voter.
     pub(super) fn let_groups_arrive(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &self.life else { return };
         let Running { groups, heartbeats, amnesia: None, .. } = running.as_ref() else { return };
         let me = self.config.node;
         let knows_me = |voter: NodeId| voter == me || heartbeats.is_introduced_to(voter);
-        // Who does not vote has nobody to convince.
+        // A non-voter does not need to prove its disk to a quorum.
         let may_arrive = |group: &&Group<A>| !group.replica.votes() || group.is_quorum(knows_me);
         let arrive = groups.iter().filter(|group| group.is_arriving()).filter(may_arrive);
         let arrive: Vec<GroupId> = arrive.map(Group::id).collect();
@@ -145,7 +154,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.let_new_voters_take_part(effects);
     }
 
-    /// See [`crate::consensus::vsr::VsrNode::waits_to_vote`].
+    /// Activates the replicas that have become voters: see
+    /// [`crate::consensus::vsr::VsrNode::waits_to_vote`].
     pub(super) fn let_new_voters_take_part(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &self.life else { return };
         let Running { groups, heartbeats, amnesia: None, .. } = running.as_ref() else { return };
@@ -160,7 +170,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 }
 
 impl<A: ChrApplication> Running<A> {
-    /// Meets the members of a group's new membership, and lets go of nodes that no group concerns any more.
+    /// Adds the members of a group's new membership as peers, and removes peers that no longer
+    /// share a group with this node.
     pub(super) fn meet_members(&mut self, index: usize, me: NodeId, engine: &mut Engine) {
         let group = &mut self.groups[index];
         let membership = group.replica.membership();
@@ -179,7 +190,7 @@ impl<A: ChrApplication> Running<A> {
         engine.keep_witnessed(is_kept);
     }
 
-    /// Whether `peer` knows this start of this node, and no peer has known its disk otherwise.
+    /// Returns true if `peer` has recorded this node's boot and no disk rollback was detected.
     pub(super) fn may_speak_to(&self, peer: NodeId) -> bool {
         self.amnesia.is_none() && self.heartbeats.is_introduced_to(peer)
     }

@@ -1,50 +1,51 @@
-//! What a node is told when it is made.
+//! A node's configuration and its validation.
 
 use crate::consensus::{Limits, Timeouts};
 use crate::engine::EngineConfig;
 use crate::kernel::COMMAND_OVERHEAD_BYTES;
 use crate::types::{ClusterId, ENTRY_HEADER_BYTES, NodeId, u64_of};
 
-/// A node's configuration. The founding facts of its groups are not here: they are in its manifest, where formatting
-/// put them.
+/// A node's configuration. The bootstrap parameters of its groups are not part of it: formatting
+/// writes them to the manifest.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NodeConfig {
-    /// The cluster; must be the manifest's.
+    /// The cluster id. It must match the manifest.
     pub cluster: ClusterId,
-    /// The node; must be the manifest's.
+    /// The node id. It must match the manifest.
     pub node: NodeId,
-    /// Journal and manifest.
+    /// Storage engine settings.
     pub engine: EngineConfig,
-    /// Bounds of queues and messages.
+    /// Size limits of queues and messages.
     pub limits: Limits,
-    /// Spans of the timers.
+    /// Timer durations.
     pub timeouts: Timeouts,
 }
 
-/// Why a configuration cannot work.
+/// The reason a configuration is invalid.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum NodeConfigError {
-    /// A bound that must allow at least one of its things allows none.
+    /// A limit that must be at least 1 is 0.
     #[error("{name} is 0; at least 1 is needed")]
     Zero {
-        /// The bound.
+        /// Name of the limit.
         name: &'static str,
     },
-    /// The largest unit that the journal may have to write at once does not fit a flush.
+    /// `flush_bytes_max` is smaller than the largest unit that the journal may have to write at
+    /// once.
     #[error("flush_bytes_max is {found}; with these limits a flush may need {least}")]
     Flush {
-        /// What was asked for.
+        /// The configured value.
         found: u32,
-        /// The least that works.
+        /// The smallest valid value.
         least: u64,
     },
 }
 
 impl NodeConfig {
-    /// Checks the bounds against each other.
+    /// Checks that the limits are usable and consistent with each other.
     ///
     /// # Errors
-    /// [`NodeConfigError`] naming the bound and what it must be.
+    /// [`NodeConfigError`] with the invalid limit and its minimum.
     pub fn validate(&self) -> Result<(), NodeConfigError> {
         let limits = &self.limits;
         let bounds = [
@@ -65,10 +66,11 @@ impl NodeConfig {
     }
 }
 
-/// The largest unit that a journal may have to write at once under these bounds, in bytes.
+/// Returns the size in bytes of the largest unit that the journal may have to write at once under
+/// these limits.
 pub fn flush_bytes_least(limits: &Limits) -> u64 {
-    // An entry holds a batch, or one command that is longer; a promise holds a header for each entry that may follow
-    // the commit, which is twice the pipeline, and is written twice.
+    // An entry holds a batch, or a single larger command. A hard state holds a header for each
+    // entry above the commit, up to twice the pipeline, and is written twice.
     let overhead = u64_of(ENTRY_HEADER_BYTES + COMMAND_OVERHEAD_BYTES);
     let entry = overhead + u64::from(limits.batch_bytes_max.max(limits.command_bytes_max));
     let promise = 2 * u64_of(ENTRY_HEADER_BYTES) * (2 * u64::from(limits.pipeline_entries_max) + 2);

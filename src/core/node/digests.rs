@@ -1,8 +1,11 @@
-//! Whether replicas that applied the same log came to the same outcomes. One that did not has memory that failed, runs a build that
-//! behaves otherwise, or an application that is not deterministic.
+//! Divergence detection: checks that replicas which applied the same log got the same outcomes.
 //!
-//! Digests chain, so one op that two replicas both tell of speaks for all before it. Each keeps the digest behind the last entry of each
-//! of the last seconds of consensus time: those are the same ops everywhere, and in an idle group the newest of them is the head.
+//! A replica that did not has faulty memory, a build that behaves differently, or a
+//! non-deterministic application.
+//!
+//! Digests are chained, so a match at one op covers all earlier ops. Each replica keeps a
+//! checkpoint for the last entry of each recent second of consensus time. These are the same ops on
+//! every replica, and in an idle group the newest is the head.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,15 +13,15 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{GroupId, Hash, Monotonic, Nanos, NodeId, Op, Quorums, Timestamp, usize_of};
 
-/// What came of a group's log on the sender.
+/// A message with the sender's recent digests of one group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Digests {
     /// The group.
     pub group: GroupId,
-    /// The sender wants the receiver's.
+    /// True if the sender wants the receiver's digests in return.
     pub asks: bool,
-    /// Ascending by op.
+    /// The checkpoints, ascending by op.
     pub checkpoints: Vec<Checkpoint>,
 }
 
@@ -36,26 +39,27 @@ pub struct Checkpoint {
 
 notation_struct!("checkpoint" => Checkpoint { op, digest });
 
-/// A replica's last checkpoints, and those that voters told it last.
+/// A replica's recent checkpoints, and the latest ones received from each voter.
 #[derive(Clone, Debug)]
 pub(in crate::node) struct Comparison {
     own: Vec<Checkpoint>,
-    /// The second of consensus time of the newest of these; none when that is a snapshot's.
+    /// The second of consensus time of the newest own checkpoint. `None` if that checkpoint comes
+    /// from a snapshot.
     second: Option<u64>,
     told: BTreeMap<NodeId, Vec<Checkpoint>>,
-    /// Voters that came to something else, and the lowest op at which that was seen.
+    /// Voters whose digests differ, each with the op at which the difference was first seen.
     differing: BTreeMap<NodeId, Op>,
     asked_at: Monotonic,
 }
 
 impl Comparison {
-    /// Of a replica that goes on from here.
+    /// Creates the state for a replica that continues from `start`.
     pub(in crate::node) fn new(start: Checkpoint) -> Self {
         let (told, differing) = (BTreeMap::new(), BTreeMap::new());
         Self { own: Vec::from([start]), second: None, told, differing, asked_at: Monotonic::default() }
     }
 
-    /// An entry of this time was applied.
+    /// Records the checkpoint after applying an entry with timestamp `time`.
     pub(in crate::node) fn applied(&mut self, time: Timestamp, checkpoint: Checkpoint) {
         let second = Some(time.as_nanos() / BETWEEN_CHECKPOINTS.as_nanos());
         if core::mem::replace(&mut self.second, second) == second {
@@ -70,7 +74,8 @@ impl Comparison {
         Digests { group, asks, checkpoints: self.own.clone() }
     }
 
-    /// Those of `voters` that are to be asked now: they have not borne out all that was applied here.
+    /// Returns the `voters` to ask now: those whose latest checkpoint is not this replica's latest.
+    /// Returns none if the last round was too recent.
     pub(in crate::node) fn whom_to_ask(&mut self, now: Monotonic, voters: &[NodeId]) -> Vec<NodeId> {
         if now.since(self.asked_at) < BETWEEN_QUESTIONS {
             return Vec::new();
@@ -82,7 +87,8 @@ impl Comparison {
         voters.iter().copied().filter(is_open).collect()
     }
 
-    /// Takes what a voter tells; whether there was an op to compare at.
+    /// Compares a voter's checkpoints with the local ones. Returns true if they had an op in
+    /// common.
     pub(in crate::node) fn hear(&mut self, voter: NodeId, mut told: Vec<Checkpoint>) -> bool {
         told.truncate(CHECKPOINTS_MAX);
         let mut shared = self.own.iter().filter_map(|own| Some((own, digest_at(&told, own.op)?))).peekable();
@@ -96,12 +102,13 @@ impl Comparison {
         is_compared
     }
 
-    /// An op up to which some voter came to other outcomes.
+    /// Returns the lowest op at which some voter's digest is known to differ.
     pub(in crate::node) fn differs_at(&self) -> Option<Op> {
         self.differing.values().copied().min()
     }
 
-    /// An op at which a majority of `voters` agrees, and not with this replica.
+    /// Returns an op at which a majority of `voters` shares a digest that differs from this
+    /// replica's.
     pub(in crate::node) fn outvoted_at(&self, voters: &[NodeId]) -> Option<Op> {
         let majority = usize_of(u64::from(Quorums::of(voters.len()).replication()));
         let is_outvoted = |own: &&Checkpoint| {
@@ -119,5 +126,5 @@ fn digest_at(checkpoints: &[Checkpoint], op: Op) -> Option<Hash> {
 
 const BETWEEN_CHECKPOINTS: Nanos = Nanos::from_secs(1);
 const BETWEEN_QUESTIONS: Nanos = Nanos::from_secs(2);
-/// Who lags by more is compared when it has caught up.
+/// Number of checkpoints retained. A replica that lags by more is compared after it has caught up.
 const CHECKPOINTS_MAX: usize = 8;

@@ -1,4 +1,7 @@
-//! Replicas compare their digests. A node that a majority contradicts stops; where no majority agrees, all go on and say so.
+//! Exchanges state digests between replicas to detect divergence.
+//!
+//! A node halts if a majority of the voters contradicts its digest. If no majority agrees, all
+//! replicas continue and report the mismatch in their status.
 
 use alloc::vec::Vec;
 

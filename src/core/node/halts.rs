@@ -1,12 +1,13 @@
-//! Groups that stand still over an event that their application cannot execute, and how they go on once the log skips it.
+//! Resumes a group that halted because its application could not execute an event.
 //!
-//! ```text
-//! panic at op n -> the state is lost; votes, log and archive go on; clients and questions are told why
-//! operator      -> Deed::Skip, to the primary -> an entry like any other, prepared, acknowledged, committed
-//! committed     -> the snapshot in force, read again from the disk, and the log behind it up to n - 1 -> n without the event
-//! ```
+//! 1. The application panics at op n, and its state is discarded. Voting, the log and the archive
+//!    continue. Clients and queries get the reason.
+//! 2. An operator sends `AdminOp::Skip` to the primary, which commits it as an ordinary entry.
+//! 3. Each replica reloads its current snapshot from disk, replays the log up to op n - 1, and
+//!    applies op n without the event.
 //!
-//! Where that snapshot has rotted, one of a peer is fetched: who stands still has no state from which to write it again.
+//! If that snapshot is corrupt, the replica fetches a peer's: a halted group has no state from
+//! which to write a new one.
 
 use alloc::format;
 
@@ -17,14 +18,14 @@ use crate::node::group::state_reads::StateReads;
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Groups that may go on read their snapshot again, one chunk at a time; what was asked for and did not come is asked for
-    /// again.
+    /// Reloads the snapshots of halted groups that may resume, one chunk at a time. Repeats reads
+    /// that did not complete.
     pub(super) fn see_to_halted(&mut self, effects: &mut Effects) {
         for index in 0..self.groups().len() {
             let Life::Running(running) = &mut self.life else { return };
             let group = &mut running.groups[index];
             let id = group.id();
-            // Who stands still for good may not even be able to read a peer's snapshot.
+            // A permanently halted group may be unable to decode even a peer's snapshot.
             let waits = group.halted().is_some_and(|halt| halt.skippable);
             let is_lost = waits && self.engine.is_snapshot_rotten(id);
             group.lost_snapshot = is_lost.then(|| self.engine.saved(id));
@@ -55,12 +56,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// A chunk of this node's own snapshot was read.
+    /// Handles a chunk read from this node's own snapshot.
     pub(super) fn on_own_chunk(&mut self, chunk: &SnapshotChunk, effects: &mut Effects) {
         let SnapshotChunk { group: id, name, index, bytes } = chunk;
         let Some(group) = self.group_mut(*id) else { return };
         let Some(reads) = &mut group.state_reads else { return };
-        // What was asked for twice comes twice.
+        // A repeated read delivers the chunk twice.
         if reads.name != *name || reads.next() != *index {
             return;
         }
@@ -74,7 +75,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Some(body) = name.join(payloads) else { return };
         match Executor::restore(self.application.clone(), init, &body) {
             Ok(restored) => self.go_on_from(*id, restored, effects),
-            // A start would stop over it as well.
+            // A restart would halt on this error too.
             Err(error) => self.halt(HaltReason::Storage { what: format!("group {id}: {error}") }, effects),
         }
     }

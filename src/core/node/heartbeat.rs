@@ -1,25 +1,34 @@
-//! Heartbeats: one a node pair, for all groups that the two share.
+//! Heartbeats between nodes. One heartbeat per peer covers all groups that the two nodes share.
 //!
-//! A beat tells what its sender leads, but only what the other side has not acknowledged yet: an idle group costs
-//! nothing. While beats of the same start arrive, what was said before still holds. A beat of another start takes
-//! everything back: a node that restarted leads nothing.
+//! # Group state
 //!
-//! Beats also introduce a node to its peers, each time it has started:
+//! A heartbeat carries only the group state that the receiver has not acknowledged, so an idle
+//! group costs nothing. Earlier reports stay valid while heartbeats of the same boot arrive. A
+//! heartbeat of a new boot cancels them all, because a restarted node leads no group.
+//!
+//! # Boot handshake
+//!
+//! Heartbeats also introduce a node to its peers after each boot. Here B has restarted:
 //!
 //! ```text
-//! B    is there somebody?                          it has no name yet
-//! A    I know your start S, and that flush F was durable in it
-//! B    (S and F hold on this disk, or it is mute from here on; writes into its manifest that S' is known from now on)
-//!      my start is S', and I have heard you
-//! A    (writes S' into its manifest)
-//!      I know your start S'
-//! B    from here on it says to A whatever it has to say
+//! B -> A   a heartbeat without a boot id
+//! A -> B   "I recorded your boot S, in which flush F was durable"
+//! B        checks S and F against its disk, and goes mute if they do not match;
+//!          otherwise writes to its manifest that its new boot S' is announced
+//! B -> A   "my boot is S', and I have received your heartbeat"
+//! A        writes S' to its manifest
+//! A -> B   "I recorded your boot S'"
+//! B        may now send A any message
 //! ```
 //!
-//! So a disk that was wiped, or put back as it was, promises nothing to a peer that has known it otherwise.
+//! A node whose disk was wiped or rolled back therefore never acknowledges or votes to a peer that
+//! knew the disk's later state.
 //!
-//! And each beat answers the last one that was heard with what the sender's wall clock shows, and for how long it has
-//! held the answer back: what the way took, and where that clock stands, follows.
+//! # Clock samples
+//!
+//! Each heartbeat carries the sender's wall clock, echoes the send time of the last heartbeat
+//! received, and says how long ago that arrived. From these the receiver derives the round-trip
+//! time and bounds on the sender's clock.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -32,29 +41,31 @@ use crate::types::{
     BootId, CommitIndex, GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Now, Op, View, Wall,
 };
 
-/// One heartbeat.
+/// A heartbeat from one node to another.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Heartbeat {
-    /// The sender's start, once it is announced; a new one takes back all that earlier ones said.
+    /// The sender's boot id, or the default until it is announced. A new id cancels everything that
+    /// earlier boots reported.
     pub boot: BootId,
-    /// Counts the sender's beats to this receiver, from 1.
+    /// Sequence number of the sender's heartbeats to this receiver, starting at 1.
     pub sequence: u64,
-    /// The receiver's start, as the sender last heard it.
+    /// The receiver's boot id, as last heard by the sender.
     pub heard_boot: BootId,
-    /// The receiver's highest beat that the sender heard, of that start.
+    /// The highest sequence number that the sender has received from that boot.
     pub heard_sequence: u64,
-    /// The receiver's start that the sender has durably noted, and the last flush of it that it has heard of.
+    /// The receiver's boot that the sender has durably recorded, with the last flush reported from
+    /// that boot.
     pub witnessed: Witnessed,
     /// The number of the last flush with records that is durable on the sender's disk.
     pub flush: u64,
-    /// No space is left on the sender's disk.
+    /// True if the sender's disk is full.
     pub full: bool,
-    /// The latest schema that the sender's build knows; of a build of protocol version 1 nobody knows it.
+    /// The latest schema that the sender's build supports. `None` under protocol version 1.
     pub schema: Option<Schema>,
-    /// The sender's clocks.
+    /// The sender's clock readings.
     pub clock: ClockBeat,
-    /// What changed since the last beat that the receiver is known to have heard.
+    /// The groups whose state changed since the last heartbeat that the receiver acknowledged.
     pub groups: Vec<GroupBeat>,
 }
 
@@ -62,23 +73,23 @@ notation_struct!("beat" => Heartbeat {
     boot, sequence, heard_boot, heard_sequence, witnessed, flush, full, schema, clock, groups
 });
 
-/// What a beat says of its sender's clocks, and of when the receiver's last beat came.
+/// The clock readings in a heartbeat, from which the receiver derives a clock sample.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct ClockBeat {
-    /// When the sender made this beat, by its clock that never goes back: to be returned as it is.
+    /// Send time on the sender's monotonic clock. The receiver echoes it unchanged in `returned`.
     pub sent: Monotonic,
-    /// The same moment by its wall clock.
+    /// Send time on the sender's wall clock.
     pub wall: Wall,
-    /// What the receiver's last beat said in `sent`, of the start that `heard_boot` names.
+    /// The `sent` value of the receiver's last heartbeat, from the boot in `heard_boot`.
     pub returned: Monotonic,
-    /// How long ago that was heard, by the sender's clock.
+    /// Time since that heartbeat arrived, on the sender's clock.
     pub held: Nanos,
 }
 
 notation_struct!("clock-beat" => ClockBeat { sent, wall, returned, held });
 
-/// What a node says of one group.
+/// One group's state in a heartbeat.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct GroupBeat {
@@ -86,26 +97,27 @@ pub struct GroupBeat {
     pub group: GroupId,
     /// The sender's view.
     pub view: View,
-    /// Whether the sender leads that view.
+    /// True if the sender is that view's primary.
     pub leads: bool,
-    /// What the sender knows to be committed.
+    /// The sender's commit index.
     pub commit: CommitIndex,
-    /// The highest op of its log, if it leads; otherwise up to where that is durable.
+    /// The sender's highest op if it is the primary, otherwise its highest durable op.
     pub head: Op,
-    /// Snapshot and archive on the sender's disk cover it up to here.
+    /// The op up to which the sender's snapshot and archive cover the log.
     pub released: Op,
-    /// Up to here the sender's disk has all that the group keeps.
+    /// The op up to which the sender's disk holds the group's entire retained history.
     pub complete_to: Op,
 }
 
 notation_struct!("group-beat" => GroupBeat { group, view, leads, commit, head, released, complete_to });
 
-/// The heartbeats of a node with every peer.
+/// A node's heartbeat state for all its peers.
 #[derive(Clone, Debug)]
 pub(in crate::node) struct Heartbeats {
     boot: BootId,
     is_announced: bool,
-    /// Of peers that were let go of, the highest beat sent: one that is met again has heard it, and takes no lower one.
+    /// The highest sequence number sent to any removed peer. A peer that is added again would
+    /// ignore lower numbers.
     said_to_the_left: u64,
     pairs: BTreeMap<NodeId, Pair>,
     heard: BTreeMap<NodeId, Monotonic>,
@@ -114,64 +126,65 @@ pub(in crate::node) struct Heartbeats {
 
 #[derive(Clone, Debug, Default)]
 struct Pair {
-    /// The last beat sent.
+    /// Sequence number of the last heartbeat sent.
     sequence: u64,
-    /// What beats said that the peer has not acknowledged, oldest first.
+    /// The group states in unacknowledged heartbeats, by sequence number, oldest first.
     unacknowledged: VecDeque<(u64, Vec<GroupBeat>)>,
-    /// What the peer knows, to our knowledge.
+    /// The group states that the peer has acknowledged.
     known: BTreeMap<GroupId, GroupBeat>,
-    /// The start of the peer that is heard, and how far it says that its disk goes.
+    /// The peer's latest boot heard, with the last durable flush that it reported.
     heard: Witnessed,
     heard_sequence: u64,
-    /// When the last beat of that start was made, by the peer's clock, and when it came, by this node's.
+    /// Send time of that boot's last heartbeat, on the peer's clock. `heard_at` is its arrival time
+    /// on this node's.
     heard_sent: Monotonic,
     heard_at: Monotonic,
-    /// That start leads on from the one that is noted.
+    /// True if that boot is verified as a successor of the recorded one.
     is_proven: bool,
-    /// The start of the peer that is durably noted, and how far its disk went as far as was heard.
+    /// The peer's durably recorded boot, with the last flush that it reported.
     noted: Witnessed,
-    /// The first beat that told the peer so.
+    /// Sequence number of the first heartbeat that reported this record to the peer.
     told_from: u64,
-    /// The peer has durably noted this start of this node.
+    /// True if the peer has durably recorded this node's current boot.
     is_introduced: bool,
-    /// No space is left on the peer's disk.
+    /// True if the peer's disk is full.
     peer_is_full: bool,
-    /// The latest schema that the peer's build knows.
+    /// The latest schema that the peer's build supports.
     peer_schema: Option<Schema>,
 }
 
-/// What a node says of itself in every beat.
+/// The node-wide state that every heartbeat reports.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct OwnFacts {
     /// The number of the last durable flush with records.
     pub flush: u64,
     pub full: bool,
-    /// The latest schema that this build knows.
+    /// The latest schema that this build supports.
     pub schema: Schema,
 }
 
-/// What a beat that was heard means.
+/// The classification of a received heartbeat.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::node) enum Heard {
-    /// It is of a stranger, or older than one heard before.
+    /// It comes from an unknown node, or is not newer than one already received.
     Stale,
-    /// The peer has no name yet.
+    /// The peer has not announced its boot yet.
     Unnamed,
-    /// It is the first one of the peer.
+    /// It is the peer's first heartbeat.
     First,
-    /// The peer goes on.
+    /// It comes from the same boot as the previous one.
     GoesOn,
-    /// The peer has restarted since the last beat.
+    /// The peer has restarted since its previous heartbeat.
     Restarted,
 }
 
-/// Two clocks measure one span within one part in so many.
+/// Two clocks that measure the same duration differ by at most one part in this many.
 const HELD_OFF_ONE_IN: u64 = 1000;
-/// Beats whose acknowledgement is waited for, a pair.
+/// Maximum number of unacknowledged heartbeats remembered per peer.
 const UNACKNOWLEDGED_MAX: usize = 16;
 
 impl Heartbeats {
-    /// Of a node in this start, with what it has noted of each of its peers.
+    /// Creates the state for this `boot`, with the recorded boot of each peer.
     pub(in crate::node) fn new(boot: BootId, peers: impl Iterator<Item = (NodeId, Witnessed)>) -> Self {
         let pairs = peers.map(|(peer, noted)| (peer, Pair::of(noted))).collect();
         Self {
@@ -184,14 +197,14 @@ impl Heartbeats {
         }
     }
 
-    /// From now on `peer` shares a group with this node, which has noted this of it.
+    /// Adds `peer`, with its recorded boot, unless it is a peer already.
     pub(in crate::node) fn meet(&mut self, peer: NodeId, noted: Witnessed) {
         let sequence = self.said_to_the_left;
         let pair = || Pair { sequence, told_from: sequence + 1, ..Pair::of(noted) };
         self.pairs.entry(peer).or_insert_with(pair);
     }
 
-    /// Lets go of all other peers.
+    /// Removes the peers for which `is_kept` returns false.
     pub(in crate::node) fn keep(&mut self, is_kept: impl Fn(NodeId) -> bool) {
         let left = self.pairs.iter().filter(|(peer, _)| !is_kept(**peer)).map(|(_, pair)| pair.sequence);
         self.said_to_the_left = left.max().unwrap_or_default().max(self.said_to_the_left);
@@ -199,7 +212,7 @@ impl Heartbeats {
         self.heard.retain(|peer, _| is_kept(*peer));
     }
 
-    /// The start that the node is in.
+    /// Returns this node's boot id.
     pub(in crate::node) fn boot(&self) -> BootId {
         self.boot
     }
@@ -208,42 +221,45 @@ impl Heartbeats {
         self.pairs.keys().copied().collect()
     }
 
-    /// Whether no space was left on the disk of `peer` when it last said.
+    /// Returns true if `peer`'s last heartbeat reported a full disk.
     pub(in crate::node) fn is_full(&self, peer: NodeId) -> bool {
         self.pairs.get(&peer).is_some_and(|pair| pair.peer_is_full)
     }
 
-    /// The latest schema that the build of `peer` knows, once it has said so since it started.
+    /// Returns the latest schema that `peer`'s build supports, if its current boot has reported
+    /// one.
     pub(in crate::node) fn schema(&self, peer: NodeId) -> Option<Schema> {
         self.pairs.get(&peer).and_then(|pair| pair.peer_schema)
     }
 
-    /// Whether `peer` knows this start of this node, and may hear more than beats.
+    /// Returns true if `peer` has recorded this node's boot, and so may receive more than
+    /// heartbeats.
     pub(in crate::node) fn is_introduced_to(&self, peer: NodeId) -> bool {
         self.pairs.get(&peer).is_some_and(|pair| pair.is_introduced)
     }
 
-    /// Whether it shares a group with this node.
+    /// Returns true if `node` shares a group with this node.
     pub(in crate::node) fn is_peer(&self, node: NodeId) -> bool {
         self.pairs.contains_key(&node)
     }
 
-    /// When the last beat of each peer came whose start was proven.
+    /// Returns the arrival time of each peer's last heartbeat from a verified boot.
     pub(in crate::node) fn heard(&self) -> &BTreeMap<NodeId, Monotonic> {
         &self.heard
     }
 
-    /// What the wall clocks of the peers show.
+    /// Returns the samples of the peers' wall clocks.
     pub(in crate::node) fn clock(&self) -> &ClusterClock {
         &self.clock
     }
 
-    /// From now on beats name this start; whether they did not before.
+    /// Includes this node's boot id in all later heartbeats. Returns true on the first call.
     pub(in crate::node) fn announce(&mut self) -> bool {
         !core::mem::replace(&mut self.is_announced, true)
     }
 
-    /// The next beat to `peer`; `groups` is what is true now of the groups that both share.
+    /// Builds the next heartbeat to `peer`. `groups` is the current state of the groups that the
+    /// two nodes share.
     pub(in crate::node) fn beat(
         &mut self,
         now: Now,
@@ -280,7 +296,7 @@ impl Heartbeats {
         }
     }
 
-    /// Takes a beat of `peer`.
+    /// Processes and classifies a heartbeat from `peer`.
     pub(in crate::node) fn hear(
         &mut self,
         (now, trust): (Monotonic, Trust),
@@ -307,7 +323,7 @@ impl Heartbeats {
         if newer {
             pair.begin_anew();
         }
-        // An old beat may come late, and tell of less than is noted.
+        // A delayed heartbeat may report an earlier flush than the recorded one.
         let known = if beat.boot == pair.noted.boot { pair.noted.flush } else { 0 };
         pair.heard = Witnessed { boot: beat.boot, flush: beat.flush.max(known) };
         pair.heard_sequence = beat.sequence;
@@ -326,7 +342,7 @@ impl Heartbeats {
         let has_heard = beat.heard_boot == own && beat.heard_sequence >= pair.told_from;
         pair.is_proven |= beat.boot == pair.noted.boot || !pair.noted.boot.is_known() || has_heard;
         if pair.witnessed() != told {
-            // What was told before does not say all of this.
+            // Earlier heartbeats carried an outdated record, so acknowledging them proves nothing.
             pair.told_from = pair.sequence + 1;
         }
         if pair.is_proven {
@@ -339,24 +355,26 @@ impl Heartbeats {
         }
     }
 
-    /// What is to be noted of the disk of `peer`: its start, if that leads on from the one that is noted.
+    /// Returns the boot and flush to record for `peer`, if that boot is verified as a successor of
+    /// the recorded one.
     pub(in crate::node) fn to_note(&self, peer: NodeId) -> Option<Witnessed> {
         self.pairs.get(&peer).filter(|pair| pair.is_proven).map(|pair| pair.heard)
     }
 
-    /// Whether a peer's start is on its way to the disk.
+    /// Returns true if some peer's verified boot is not durably recorded yet.
     pub(in crate::node) fn is_noting(&self) -> bool {
         self.pairs.values().any(|pair| pair.is_proven && pair.heard.boot != pair.noted.boot)
     }
 
-    /// This is durably noted of `peer`; whether it is another start than before.
+    /// Notes that `noted` is now the durable record for `peer`. Returns true if it names a new
+    /// boot.
     pub(in crate::node) fn set_noted(&mut self, peer: NodeId, noted: Witnessed) -> bool {
         let Some(pair) = self.pairs.get_mut(&peer) else { return false };
         if pair.noted.boot == noted.boot {
             return false;
         }
         pair.noted = noted;
-        // What was shown was that it leads on from another one.
+        // A different boot was verified only against the previous record.
         pair.is_proven &= noted.boot == pair.heard.boot;
         pair.told_from = pair.sequence + 1;
         true
@@ -364,8 +382,9 @@ impl Heartbeats {
 }
 
 impl ClockBeat {
-    /// What it says of its sender's wall clock, to who hears it `now`; nothing when the clock that never goes back stood still
-    /// meanwhile, as it does in a machine that is suspended: then nobody knows how long the way took.
+    /// Returns the clock sample for a heartbeat received at `now`. Returns `None` if the monotonic
+    /// clock paused meanwhile, as on a suspended machine, because the round-trip time is then
+    /// unknown.
     fn sample(&self, now: Monotonic) -> Option<ClockSample> {
         let (away, held) = (now.since(self.returned).as_nanos(), self.held.as_nanos());
         if held > away.saturating_add(held / HELD_OFF_ONE_IN) {
@@ -377,28 +396,31 @@ impl ClockBeat {
 }
 
 impl Pair {
-    /// A peer that was not heard in this start; this is noted of it.
+    /// Creates the state for a peer that has not been heard yet, from its recorded boot.
     fn of(noted: Witnessed) -> Self {
         Self { noted, told_from: 1, ..Self::default() }
     }
 
-    /// The peer has started again: it knows nothing of what this node said.
+    /// Resets the state after the peer has restarted and lost everything that this node reported.
     fn begin_anew(&mut self) {
         let Self { sequence, told_from, is_introduced, .. } = *self;
         let noted = self.witnessed();
         *self = Self { sequence, noted, told_from, is_introduced, ..Self::default() };
     }
 
-    /// What this node can answer for of the peer's disk: of the start that is noted, all that was heard.
+    /// Returns what this node can attest about the peer's disk: the recorded boot and the last
+    /// flush heard from it.
     fn witnessed(&self) -> Witnessed {
         if self.heard.boot == self.noted.boot { self.heard } else { self.noted }
     }
 
-    /// A group that the sender leads is news when anything changed; one that it does not lead, when the peer believes
-    /// that it does, or does not know what the sender keeps.
+    /// Returns true if the peer needs this group state. A primary reports every change. Another
+    /// replica reports changes in its storage progress, and corrects a peer that may believe that
+    /// it leads.
     fn is_news(&self, beat: &GroupBeat) -> bool {
         match self.known.get(&beat.group) {
-            // While something is not committed yet, the peer's acknowledgement may have been lost: it repeats it when told.
+            // While entries are uncommitted, the peer's acknowledgement may have been lost. This
+            // report makes it repeat the acknowledgement.
             Some(known) if beat.leads => known != beat || !beat.commit.covers(beat.head),
             Some(known) => {
                 let facts = |beat: &GroupBeat| (beat.released, beat.complete_to, beat.head);
@@ -408,7 +430,8 @@ impl Pair {
         }
     }
 
-    /// A beat on its way may have told the peer that the sender leads the group.
+    /// Returns true if an unacknowledged heartbeat may have told the peer that this node leads the
+    /// group.
     fn may_believe(&self, group: GroupId) -> bool {
         self.unacknowledged
             .iter()
@@ -452,7 +475,7 @@ mod tests {
         Witnessed { boot: boot(incarnation), flush }
     }
 
-    /// A node in this start, which has noted this of its only peer.
+    /// Creates a node in boot number `start`, with this record of its only peer.
     fn node(start: u64, peer: NodeId, noted: Witnessed) -> Heartbeats {
         let mut beats = Heartbeats::new(boot(start), [(peer, noted)].into_iter());
         assert!(beats.announce());

@@ -1,4 +1,5 @@
-//! The one door: what enters a node and what leaves it, as plain data.
+//! The node's interface to its driver: every [`Input`] that it takes and every [`Effect`] that it
+//! emits, as plain data.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,66 +16,67 @@ use crate::node::transfer::chunk::{ChunkGone, RequestChunk};
 use crate::node::transfer::snapshot::RequestSnapshot;
 use crate::types::{Blob, ClientId, GroupId, MembershipChange, Nanos, NodeId, Op, RequestNumber, View};
 
-/// What enters a node.
+/// An input to a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Input {
-    /// The deadline has passed.
+    /// The node's deadline has passed.
     Timeout,
-    /// A message of another node. The driver vouches for who sent it.
+    /// A message from another node. The driver is responsible for authenticating the sender.
     Message {
         /// The sender.
         from: NodeId,
-        /// What it says.
+        /// The message.
         message: Message,
     },
     /// A disk operation completed.
     Disk(DiskDone),
     /// A client's request.
     Client {
-        /// Where the reply goes: the driver's word for a connection.
+        /// The connection for the reply.
         route: Route,
         /// The request.
         request: Request,
     },
-    /// A question about a group's state, which any replica answers.
+    /// A read-only query of a group's state. Any replica can answer it.
     Query {
-        /// Where the answer goes.
+        /// The connection for the answer.
         route: Route,
-        /// The question.
+        /// The query.
         query: Query,
     },
-    /// An executor has ended an [`Effect::Execute`].
+    /// The result of an [`Effect::Execute`].
     SideEffectDone {
-        /// The group whose side effect it is.
+        /// The group that emitted the side effect.
         group: GroupId,
-        /// Which attempt, and how it ended.
+        /// The attempt and its result.
         done: AttemptDone,
     },
-    /// Somebody looks for an entry that was committed and applied here. It may be behind what is committed elsewhere.
+    /// A lookup of entries that this node has applied. The node may lag behind the group's commit
+    /// index.
     LookUp {
-        /// Where what is found goes.
+        /// The connection for the result.
         route: Route,
-        /// Of which group.
+        /// The group whose log is searched.
         group: GroupId,
-        /// Which entry, and how many more.
+        /// The entry to find, and the size limit for the entries after it.
         sought: LogLookup,
     },
-    /// A worker wants something of a group's queues.
+    /// A request from a worker that pulls side effects.
     Work {
-        /// Where the answer goes.
+        /// The connection for the answer.
         route: Route,
-        /// What it wants.
+        /// The request.
         work: Work,
     },
-    /// An operator wants something of a group. The answer is a [`Reply`] to client 0.
+    /// An admin request. The answer is a [`Reply`] to client 0.
     Order {
-        /// Where the answer goes.
+        /// The connection for the reply.
         route: Route,
-        /// What is wanted.
+        /// The request.
         order: AdminRequest,
     },
-    /// The node is about to end: it hands over what it leads, as far as somebody can take it. To be said again until it leads
-    /// nothing, or for as long as that may take.
+    /// The node is about to shut down, and transfers leadership of its groups where possible. The
+    /// driver repeats this input until the node leads no group or the shutdown times out.
     Leave,
 }
 
@@ -91,14 +93,16 @@ notation_enum!(Input {
     "order" => Order { route, order },
 });
 
-/// What leaves a node. A driver matches it with no wildcard.
+/// An action that a node asks its driver to perform. A driver should match it without a wildcard
+/// arm.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Effect {
-    /// Send a message. It may be lost, doubled, reordered; whatever it claims to be durable is.
+    /// Send a message. The network may lose, duplicate or reorder it. Anything that it claims to be
+    /// durable is already durable.
     Send {
         /// The receiver.
         to: NodeId,
-        /// What it says.
+        /// The message.
         message: Message,
     },
     /// Start a disk operation.
@@ -112,47 +116,47 @@ pub enum Effect {
     },
     /// Answer an [`Input::Query`].
     Answer {
-        /// Who asked.
+        /// The connection that the query came from.
         route: Route,
-        /// As it was asked.
+        /// The query's number.
         number: u64,
         /// The answer.
         answer: QueryAnswer,
     },
-    /// Execute a side effect, under a fencing token. The answer is an [`Input::SideEffectDone`]; one that does not come in time is
-    /// taken for a failure.
+    /// Execute a side effect under a fencing token, and report the result with
+    /// [`Input::SideEffectDone`]. An attempt without a timely result counts as failed.
     Execute {
-        /// The group whose side effect it is.
+        /// The group that emitted the side effect.
         group: GroupId,
-        /// What to do.
+        /// The attempt to execute.
         attempt: Attempt,
     },
     /// Answer an [`Input::Work`].
     Worked {
-        /// Which worker.
+        /// The worker's connection.
         route: Route,
-        /// The group whose side effects are meant.
+        /// The group that the request addressed.
         group: GroupId,
-        /// As it was asked.
+        /// The request's number.
         number: u64,
         /// The answer.
         answer: WorkAnswer,
     },
-    /// What was found for [`Input::LookUp`].
+    /// Answer an [`Input::LookUp`].
     Found {
-        /// Who looked for it.
+        /// The connection that the lookup came from.
         route: Route,
-        /// What became of it.
+        /// The result.
         found: LookupResult,
     },
-    /// A node that came later than this one's group was founded is to be found there.
+    /// Register the address of a node that joined a group after bootstrap.
     Meet {
         /// The node.
         node: NodeId,
-        /// As the operator gave it who added the node.
+        /// The address that the operator gave when adding the node.
         address: String,
     },
-    /// Stop the node: it emits nothing more.
+    /// Stop the node. It emits no further effects.
     Halt(HaltReason),
 }
 
@@ -168,36 +172,36 @@ notation_enum!(Effect {
     "halt" => Halt(reason),
 });
 
-/// The driver's word for a client's connection. Never used twice between two starts of a node.
+/// The driver's id for a client connection. It must not be reused within one boot of the node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub struct Route(pub u64);
 
 notation_newtype!(Route);
 
-/// What nodes say to each other.
+/// A message between nodes.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Message {
-    /// One a node pair, for all groups that the two share.
+    /// A heartbeat, covering all groups that the two nodes share.
     Heartbeat(Heartbeat),
-    /// Between two replicas of a group.
+    /// A consensus message between two replicas of a group.
     Group {
         /// The group.
         group: GroupId,
-        /// What is said.
+        /// The message.
         body: VsrMessage,
     },
-    /// Send me a snapshot, or chunks of one.
+    /// A request for a snapshot, or for some of its chunks.
     RequestSnapshot(RequestSnapshot),
     /// A chunk of a snapshot.
     SnapshotChunk(SnapshotChunk),
-    /// Send me a piece of a chunk of an archive.
+    /// A request for a piece of an archive chunk.
     RequestChunk(RequestChunk),
-    /// A piece of one.
+    /// A piece of an archive chunk.
     ChunkPiece(ChunkPiece),
-    /// There is no such chunk any more.
+    /// A notice that the sender has dropped the requested archive chunk.
     ChunkGone(ChunkGone),
-    /// What came of a log on the sender.
+    /// The sender's state digests, for divergence detection.
     Digests(Digests),
 }
 
@@ -216,7 +220,7 @@ notation_enum!(Message {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Request {
-    /// The group to be asked.
+    /// The target group.
     pub group: GroupId,
     /// The command.
     pub command: Command,
@@ -224,45 +228,46 @@ pub struct Request {
 
 notation_struct!("request" => Request { group, command });
 
-/// What a worker wants.
+/// A worker's request, with its number and target group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Work {
-    /// What tells it from others of its route.
+    /// A number that distinguishes this request from others on the same route.
     pub number: u64,
-    /// The group whose side effects are meant.
+    /// The group that owns the side effects.
     pub group: GroupId,
-    /// What it wants of them.
+    /// The requested operation.
     pub wish: WorkerRequest,
 }
 
 notation_struct!("work" => Work { number, group, wish });
 
-/// What a worker wants of side effects whose target is `worker:QUEUE`.
+/// A worker's operation on side effects whose target is `worker:QUEUE`.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum WorkerRequest {
-    /// To execute some.
+    /// Lease side effects in order to execute them.
     Claim {
-        /// Of this queue.
+        /// The queue to take them from.
         queue: String,
-        /// So many at most; 16 are granted at once.
+        /// Maximum number to lease. One request gets at most 16.
         most: u32,
-        /// For so long, from 100 ms to an hour; an attempt whose lease ends has failed.
+        /// Lease duration, from 100 ms to one hour. An attempt whose lease expires counts as
+        /// failed.
         lease: Nanos,
     },
-    /// To have one for longer.
+    /// Extend a lease.
     Renew {
-        /// Which.
+        /// The leased attempt.
         held: Held,
-        /// For so long from now on.
+        /// The new lease duration, counted from now.
         lease: Nanos,
     },
-    /// To say how an attempt ended.
+    /// Report the result of an attempt.
     End {
-        /// Which.
+        /// The leased attempt.
         held: Held,
-        /// How.
+        /// The result.
         result: AttemptResult,
     },
 }
@@ -273,36 +278,37 @@ notation_enum!(WorkerRequest {
     "end" => End { held, result },
 });
 
-/// How a worker is answered.
+/// The answer to a worker's request.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum WorkAnswer {
-    /// These are its own for as long as it asked; none when there are none.
+    /// The attempts leased to the worker. Empty if none is available.
     Granted(Vec<Attempt>),
-    /// It is its own for longer.
+    /// The lease was extended.
     Renewed,
-    /// How the attempt ended is in the log, and applied.
+    /// The result is committed and applied.
     Recorded,
-    /// Nobody here knows whether how the attempt ended came into the log: the node leads the group no more. If it did not, the side
-    /// effect is granted again, under the same idempotency key.
+    /// The node stopped leading the group, and does not know whether the result was committed. If
+    /// it was not, the side effect is granted again with the same idempotency key.
     Unknown,
-    /// Nothing was done: the worker holds no such lease any more.
+    /// Nothing was done: the worker no longer holds this lease.
     Stale {
-        /// Why, in words.
+        /// The reason, as text.
         why: String,
     },
     /// Nothing was done: this node is not the group's primary.
     NotPrimary {
         /// The latest view this node knows.
         view: View,
-        /// Its primary, if the view has started.
+        /// That view's primary. The view may not have started yet.
         primary: NodeId,
     },
-    /// Nothing was done: the node is still recovering, or not sure yet that it leads. Try again.
+    /// Nothing was done: the node is still recovering, or its leadership is not confirmed yet.
+    /// Retry.
     Busy,
-    /// Nothing was done: this node holds no such group.
+    /// Nothing was done: this node does not host the group.
     UnknownGroup,
-    /// Nothing is done: the group stands still.
+    /// Nothing was done: the group is halted.
     Halted(Halt),
 }
 
@@ -318,33 +324,34 @@ notation_enum!(WorkAnswer {
     "halted" => Halted(halt),
 });
 
-/// What an operator wants of a group.
+/// An operator's request to a group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct AdminRequest {
     /// The group.
     pub group: GroupId,
-    /// What is to be done.
+    /// The operation to perform.
     pub deed: AdminOp,
 }
 
 notation_struct!("order" => AdminRequest { group, deed });
 
-/// What an operator may have done: an entry of the group's log, where nothing else is said.
+/// An admin operation. Each is committed as an entry of the group's log unless stated otherwise.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum AdminOp {
-    /// Skip the event at which it stands still.
+    /// Skip the event at which the group is halted.
     Skip(EventPlace),
-    /// Behave as a later schema says, which the builds of all its voters know.
+    /// Activate a later application schema. The builds of all voters and learners must support it.
     Activate(Schema),
-    /// Change who its members are.
+    /// Change the group's membership.
     Change(MembershipChange),
-    /// Try a side effect again that was given up, under the same idempotency key.
+    /// Retry a dead-lettered side effect with the same idempotency key.
     Redrive(SideEffectId),
-    /// Forget a side effect that was given up.
+    /// Delete a dead-lettered side effect.
     Discard(SideEffectId),
-    /// Have this voter lead the group. No entry does it: the answer is [`Answer::NotYet`] until that node answers itself.
+    /// Transfer leadership to this voter. No entry is written. The answer is [`Answer::NotYet`]
+    /// until that node answers as the primary.
     Lead(NodeId),
 }
 
@@ -357,15 +364,15 @@ notation_enum!(AdminOp {
     "lead" => Lead(node),
 });
 
-/// The answer to a request; client and number tell which.
+/// The reply to a request, which `client` and `number` identify.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Reply {
-    /// The group that was asked.
+    /// The group that the request addressed.
     pub group: GroupId,
-    /// The client that asked.
+    /// The client that sent the request.
     pub client: ClientId,
-    /// Its request.
+    /// The request's number.
     pub number: RequestNumber,
     /// The answer.
     pub answer: Answer,
@@ -373,7 +380,7 @@ pub struct Reply {
 
 notation_struct!("reply" => Reply { group, client, number, answer });
 
-/// How a request was answered.
+/// The answer to a client or admin request.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Answer {
@@ -381,39 +388,41 @@ pub enum Answer {
     Committed {
         /// The op of the entry that first held the command.
         op: Op,
-        /// What became of it.
+        /// The command's outcome.
         outcome: Outcome,
     },
     /// Nothing was done: this node is not the group's primary.
     NotPrimary {
         /// The latest view this node knows.
         view: View,
-        /// Its primary, if the view has started.
+        /// That view's primary. The view may not have started yet.
         primary: NodeId,
     },
-    /// Nothing was done: the queue is full, or the node is still recovering. Try again.
+    /// Nothing was done: a queue or limit is full, or the node is still recovering. Retry.
     Busy,
-    /// Nothing was done: no space is left on the primary's disk, or on those of so many backups that none may be left over.
+    /// Nothing was done: the primary's disk is full, or too few voters have disk space to form a
+    /// quorum.
     Full,
-    /// Nothing was done: no majority of the voters' clocks agrees, as far as the primary knows.
+    /// Nothing was done: the primary finds no majority of the voters' clocks in agreement.
     NoTime,
-    /// Nothing was done: this node holds no such group.
+    /// Nothing was done: this node does not host the group.
     UnknownGroup,
     /// Nothing was done: the command's body is too long.
     TooLong {
-        /// Bytes allowed.
+        /// The size limit in bytes.
         max: u32,
     },
-    /// The group stands still. A command that is in its log already may still be executed: it is to be asked for again.
+    /// The group is halted. A command that is already in the log may still be executed later, so
+    /// the client should retry it.
     Halted(Halt),
-    /// Nothing was done: what an operator wants cannot be.
+    /// Nothing was done: the admin request is invalid.
     Declined {
-        /// Why, in words.
+        /// The reason, as text.
         why: String,
     },
-    /// What an operator wants cannot be done yet.
+    /// The admin request cannot complete yet. Retry.
     NotYet {
-        /// What it waits for.
+        /// The condition that it waits for, as text.
         why: String,
     },
 }
@@ -431,48 +440,51 @@ notation_enum!(Answer {
     "not-yet" => NotYet { why },
 });
 
-/// A question about a group's state.
+/// A read-only query of a group's state.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Query {
-    /// What tells it from others of its route.
+    /// A number that distinguishes this query from others on the same route.
     pub number: u64,
-    /// The group to be asked.
+    /// The target group.
     pub group: GroupId,
-    /// What it is about.
+    /// The part of the state to query.
     pub about: About,
-    /// The question, encoded: as what it is about says.
+    /// The encoded query. Its type depends on `about`.
     pub body: Blob,
-    /// How new the state must be that answers it.
+    /// The required consistency.
     pub freshness: Freshness,
 }
 
 notation_struct!("query" => Query { number, group, about, body, freshness });
 
-/// What a question is about.
+/// The part of a group's state that a query reads.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum About {
     /// The application's state.
     State,
-    /// Side effects that were given up: a [`crate::kernel::DeadQuery`], answered with a [`crate::kernel::DeadView`].
+    /// The dead-lettered side effects. The body is a [`crate::kernel::DeadQuery`] and the answer a
+    /// [`crate::kernel::DeadView`].
     Dead,
 }
 
 notation_enum!(About { "state" => State, "dead" => Dead });
 
-/// How new a state must be.
+/// The consistency level of a query.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Freshness {
-    /// It shows everything that was committed before the question came: reads are linearizable with all commands.
+    /// The answer reflects everything committed before the query arrived, so reads are linearizable
+    /// with all commands.
     Linearizable,
-    /// It is what the replica has, which may be far behind. A node that has just started tells it once a quorum knows that its
-    /// disk is what it was.
+    /// The answer reflects the replica's local state, which may lag far behind. A restarted node
+    /// answers only after the boot handshake has shown that its disk was not rolled back.
     Stale,
-    /// As stale, but not before the application has news for the question, or has had none for so long.
+    /// A long poll. Like `Stale`, but the answer waits until the application reports the query as
+    /// ready or the timeout expires.
     Awaited {
-        /// A minute at most.
+        /// The timeout, capped at one minute.
         patience: Nanos,
     },
 }
@@ -483,34 +495,34 @@ notation_enum!(Freshness {
     "awaited" => Awaited { patience },
 });
 
-/// How a question was answered.
+/// The answer to a query.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum QueryAnswer {
-    /// The answer of the application, or of the kernel.
+    /// The result, from the application or the kernel.
     State {
         /// The op that the state reflects.
         op: Op,
-        /// The answer, encoded.
+        /// The encoded result.
         body: Blob,
     },
-    /// Too many questions wait, the node is still recovering, or no quorum confirmed in time what is committed. Try again, or
-    /// elsewhere.
+    /// Too many queries are waiting, the node is still recovering, or no quorum confirmed the read
+    /// index in time. Retry here or on another node.
     Busy,
-    /// This node holds no such group.
+    /// This node does not host the group.
     UnknownGroup,
-    /// The application, or the kernel, cannot read the question.
+    /// The query's body cannot be decoded.
     Malformed,
-    /// The answer is longer than one may be.
+    /// The result exceeds the size limit.
     TooLong {
-        /// Bytes allowed.
+        /// The size limit in bytes.
         max: u32,
     },
-    /// This replica stands still, and has no state to show.
+    /// This replica is halted and has no state to query.
     Halted(Halt),
-    /// The application panicked over the question; nothing has changed.
+    /// The application panicked while answering. The state is unchanged.
     Panicked {
-        /// What it said.
+        /// The panic message.
         what: String,
     },
 }
@@ -525,29 +537,29 @@ notation_enum!(QueryAnswer {
     "panicked" => Panicked { what },
 });
 
-/// Why a node stopped.
+/// The reason a node stopped.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum HaltReason {
-    /// A write or a barrier failed: what is durable is unknown from here on.
+    /// A write or an fsync barrier failed, so the node no longer knows which data is durable.
     Disk {
-        /// What was being done.
+        /// The operation that failed.
         what: String,
     },
-    /// The configuration cannot work.
+    /// The configuration is invalid.
     Config {
-        /// What is wrong with it.
+        /// Description of the problem.
         what: String,
     },
-    /// The data directory cannot be used as it is.
+    /// The data directory is unusable in its current state.
     Storage {
-        /// What is wrong with it.
+        /// Description of the problem.
         what: String,
     },
-    /// The same log came to other outcomes here than on a majority of the voters.
+    /// Applying the same log gave different outcomes on this node than on a majority of the voters.
     Diverged {
-        /// Whose log.
+        /// The group that diverged.
         group: GroupId,
-        /// At this op or before it.
+        /// The divergence happened at or before this op.
         op: Op,
     },
 }
@@ -559,5 +571,5 @@ notation_enum!(HaltReason {
     "diverged" => Diverged { group, op },
 });
 
-/// The effects of steps, in order. A driver reuses the buffer.
+/// The effects of one or more steps, in order. A driver reuses the buffer.
 pub type Effects = Vec<Effect>;

@@ -1,9 +1,10 @@
-//! Composition: the one door, and the routing between the rooms below.
+//! A complete node as a pure state machine. [`Node::step`] takes an [`Input`], routes it to the
+//! storage engine or a consensus group, and returns [`Effect`]s for the driver to perform.
 //!
-//! Whatever an input leads to is done in its step, with two exceptions that wait for the end of a burst: preparing
-//! entries and flushing the journal. For these the node sets its deadline to the present, and does both at the next
-//! [`Input::Timeout`]. A driver that first hands over every input it has, and only then a due timeout, gets one flush
-//! for all of them; a driver that does not gets the same answers, later.
+//! A step does all the work that its input causes, with two exceptions that are batched: preparing
+//! entries and flushing the journal. For these the node sets its deadline to the current time, and
+//! does both at the next [`Input::Timeout`]. A driver that delivers all pending inputs before a due
+//! timeout gets one flush for all of them. Any other order gives the same answers, only later.
 
 mod admin;
 mod boot_handshake;
@@ -65,7 +66,7 @@ pub use self::AdminRequest as Order;
 /// The former name of [`WorkerRequest`].
 pub use self::WorkerRequest as Wish;
 
-/// A whole node, and what takes note of the paths that it takes.
+/// A node that hosts replicas of application `A`. `M` records coverage marks.
 #[derive(Clone)]
 pub struct Node<A: ChrApplication, M = NoMarks> {
     config: NodeConfig,
@@ -78,14 +79,14 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     now: Now,
     disk_ops: Vec<DiskOp>,
     outgoing: Vec<(NodeId, VsrMessage)>,
-    /// A long read wants unreferenced chunks to stay.
+    /// True while a long read, such as a backup, needs unreferenced archive chunks retained.
     holds_archives: bool,
     marks: M,
 }
 
 #[derive(Clone)]
 enum Life<A: ChrApplication> {
-    /// Nothing was asked of the disk yet.
+    /// No disk operation has been issued yet.
     Unborn,
     /// The disk is being read.
     Recovering,
@@ -95,30 +96,33 @@ enum Life<A: ChrApplication> {
 
 #[derive(Clone)]
 struct Running<A: ChrApplication> {
-    /// Ascending by group.
+    /// The groups, ascending by id.
     groups: Vec<Group<A>>,
-    /// Groups whose snapshot is lost: they take no part until one came from a peer.
+    /// Groups whose snapshot is lost. They do not participate until a peer has supplied one.
     waiting: BTreeMap<GroupId, Waiting>,
     /// The snapshot that is being written.
     writing: Option<WritingSnapshot<A>>,
     /// The snapshot that is being fetched.
     transfer: Option<Transfer>,
-    /// Whose snapshot was begun last, while groups take turns because one gave way.
+    /// The group whose snapshot transfer started last, while groups take turns after one transfer
+    /// yielded.
     last_in_round: Option<GroupId>,
-    /// The chunk of an archive that is being fetched, and how many were.
+    /// The archive chunk being fetched. `fetches` counts the fetches started.
     fetch: Option<ChunkFetch>,
     fetches: usize,
-    /// Who sent the last one of each group, and is asked first for the next: a peer that is silent costs a timeout.
+    /// For each group, the peer that sent the last chunk. It is asked first for the next, since
+    /// each unresponsive peer costs a timeout.
     chunk_senders: BTreeMap<GroupId, NodeId>,
-    /// Chunks that nobody could give, and until when they leave the turn to others.
+    /// Chunks that no peer could supply, each with the end of its backoff.
     resting_chunks: BTreeMap<(GroupId, u64), Monotonic>,
-    /// The last one is on its way to the disk: the next is asked for when it is there.
+    /// True while the last fetched chunk is being written. The next fetch waits for that write.
     keeps_fetched: bool,
-    /// The last one of those that had rotted.
+    /// The last corrupt chunk that was requested.
     last_rotten: (GroupId, u64),
     heartbeats: Heartbeats,
     next_beat: Monotonic,
-    /// A peer has known this disk otherwise: the node says nothing any more.
+    /// Set once a peer has shown that this disk was wiped or rolled back. The node is mute from
+    /// then on.
     amnesia: Option<Amnesia>,
 }
 
@@ -126,24 +130,26 @@ struct Running<A: ChrApplication> {
 #[derive(Clone)]
 struct Waiting {
     init: GroupInit,
-    /// Those that founded it, and those that the journal tells of: who may have the snapshot.
+    /// The nodes that may have the snapshot: the bootstrap voters and the members found in the
+    /// journal.
     members: BTreeSet<NodeId>,
     log: RecoveredLog,
-    /// The snapshot that is lost covered so much.
+    /// The op that the lost snapshot covered.
     at_least: Op,
-    /// What peers said of the group last: they will not say it again.
+    /// The peers' latest heartbeats for this group, kept because they are not repeated.
     beats: BTreeMap<NodeId, Beat>,
 }
 
 impl<A: ChrApplication> Node<A> {
-    /// A node that has not read its disk yet: its first deadline is at once. `entropy` must be fresh at each start.
+    /// Creates a node that has not read its disk yet. Its first deadline is immediate. `entropy`
+    /// must be fresh for each boot.
     pub fn new(config: NodeConfig, application: A, entropy: [u8; 32]) -> Self {
         Self::with_marks(config, application, entropy, NoMarks)
     }
 }
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// The same, with somebody who takes note of the paths that the node takes.
+    /// Like [`Node::new`], with a recorder for coverage marks.
     pub fn with_marks(config: NodeConfig, application: A, entropy: [u8; 32], marks: M) -> Self {
         let engine = Engine::new(config.engine);
         Self {
@@ -162,14 +168,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// The same, which survives panics of its application: the group in question alone stands still.
+    /// Makes the node catch its application's panics with `guard`. A panic then halts only the
+    /// affected group.
     #[must_use]
     pub fn guarded(mut self, guard: Guard) -> Self {
         self.guard = guard;
         self
     }
 
-    /// Takes `input` at `now` and appends what follows from it to `effects`.
+    /// Processes `input` at time `now` and appends the resulting effects to `effects`.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Effects) {
         self.now = self.clock.read(now, self.config.timeouts.patience());
         if self.clock.leaps() {
@@ -198,7 +205,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Input::Message { from, message: Message::Digests(digests) } => {
                 self.on_digests(from, digests, effects)
             }
-            // Who is mute commits nothing any more either.
+            // A mute node must not commit anything either.
             Input::Message { message: Message::Group { .. }, .. } if self.amnesia().is_some() => {}
             Input::Message { from, message: Message::Group { group, body } } => {
                 self.with_group(group, effects, |group, turn| {
@@ -222,13 +229,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Input::Order { route, order } => self.on_order(route, order, effects),
             Input::Work { route, work } => self.on_work(route, work, effects),
             Input::Leave => {
-                // Groups begin with different nodes, so that these share what is left to them.
+                // Each group tries a different voter first, which spreads the primaries over the
+                // remaining nodes.
                 self.for_each_group(effects, |group, turn| group.replica.leave(turn, group.id().get()));
             }
         }
     }
 
-    /// When `step(Input::Timeout)` is due. Never before; any lateness is allowed.
+    /// Returns the time at which `step(Input::Timeout)` is due. The driver must not deliver it
+    /// early, but may be arbitrarily late.
     pub fn deadline(&self) -> Option<Monotonic> {
         match &self.life {
             Life::Unborn => Some(Monotonic::default()),
@@ -249,12 +258,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// What took note of the paths taken.
+    /// Returns the recorder of coverage marks.
     pub fn marks(&self) -> &M {
         &self.marks
     }
 
-    /// What the node would tell an operator.
+    /// Returns the node's status.
     pub fn status(&self) -> NodeStatus {
         let (phase, incarnation) = match &self.life {
             Life::Unborn | Life::Recovering => (Phase::Recovering, Incarnation::default()),
@@ -282,7 +291,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         NodeStatus { phase, incarnation, full, clock_leaps, groups, waiting, left_behind, halted, amnesia }
     }
 
-    /// Why the node is mute, once a peer has told it.
+    /// Returns the evidence that this node's disk was wiped or rolled back, if a peer has supplied
+    /// any. Such a node is mute.
     pub fn amnesia(&self) -> Option<&Amnesia> {
         match &self.life {
             Life::Running(running) => running.amnesia.as_ref(),
@@ -290,7 +300,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// What the node would tell an operator about one group, once it runs.
+    /// Returns the status of one group, if it is running on this node.
     pub fn group_status(&self, group: GroupId) -> Option<GroupStatus> {
         self.group(group).map(|group| self.status_of(group))
     }
@@ -299,32 +309,33 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         group.status(&self.engine)
     }
 
-    /// The state of a group's application, once the node runs, unless the group stands still.
+    /// Returns a group's application state, if the group is running and not halted.
     pub fn state(&self, group: GroupId) -> Option<&A::State> {
         self.group(group).filter(|group| group.halted().is_none()).map(|group| group.executor().state())
     }
 
-    /// Who a group consists of, as far as this node knows, once it runs.
+    /// Returns a running group's membership as this node knows it.
     pub fn membership(&self, group: GroupId) -> Option<&Membership> {
         self.group(group).map(|group| group.replica.membership())
     }
 
-    /// Up to where a member of a group that is led here is known to hold its log durably.
+    /// Returns the op up to which `member` is known to hold the group's log durably. Returns `None`
+    /// unless this node is the primary.
     pub fn acknowledged(&self, group: GroupId, member: NodeId) -> Option<Op> {
         self.group(group)?.replica.acknowledged_by(member)
     }
 
-    /// An entry of a group that is known here to be committed, and is in memory still.
+    /// Returns a group's entry at `op` if it is known to be committed and is still in memory.
     pub fn committed_entry(&self, group: GroupId, op: Op) -> Option<Entry> {
         self.group(group)?.replica.committed_entry(op)
     }
 
-    /// Why a group stands still here, if it does.
+    /// Returns the reason a group is halted on this node, if it is.
     pub fn halted(&self, group: GroupId) -> Option<&Halt> {
         self.group(group)?.halted()
     }
 
-    /// Messages that the replicas of this node dropped, by reason.
+    /// Returns the number of messages that this node's replicas dropped, by group and reason.
     pub fn discards(&self) -> impl Iterator<Item = (GroupId, Discard, u64)> {
         let of = |group: &Group<A>| {
             let id = group.id();
@@ -372,7 +383,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                     if beats {
                         group.judge_own_use(turn, disk_owes_since);
                     }
-                    // Side effects that are due are seen to when the group settles.
+                    // Due side effects are started when the group settles.
                     if group.replica.deadline().is_some_and(|at| at <= now) {
                         group.replica.on_timeout(turn);
                     }
@@ -440,7 +451,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.introduce(effects);
     }
 
-    /// These records rotted on the disk: what is in memory is written again.
+    /// Rewrites corrupt journal records from memory.
     fn write_again(&mut self, records: &[RecordName], effects: &mut Effects) {
         for record in records {
             match *record {
@@ -450,7 +461,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 RecordName::Promise(group) => {
                     self.with_group(group, effects, |group, turn| group.replica.renew_promise(turn));
                 }
-                // The directory that named it held all of it, and stands in two flushes.
+                // The flush directory that named the record contains all of it, and is stored in
+                // two flushes.
                 RecordName::Truncation(..) => {}
             }
         }
@@ -465,7 +477,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         effects.push(Effect::Halt(reason));
     }
 
-    /// Why the engine stopped, as an operator reads it.
+    /// Halts the node because of a storage engine error.
     fn halt_over(&mut self, error: EngineError, effects: &mut Effects) {
         let reason = match error {
             EngineError::Disk(what) => HaltReason::Disk { what },
@@ -503,7 +515,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Whether an entry could be prepared or a flush be started at once.
+    /// Returns true if an entry could be prepared or a flush started right now.
     fn wants_to_pump(&self, running: &Running<A>) -> bool {
         let limits = &self.config.limits;
         let time = |group: &Group<A>| self.time_of(running, group);
@@ -516,9 +528,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.engine.wants_flush() || self.engine.flush_threshold().is_some_and(proposes)
     }
 
-    /// Prepares entries from what is queued and flushes what is staged. While a flush is on its way and no other may
-    /// be, requests wait: the next flush takes them all. Those that are enough for a long flush do not, and it takes along what other
-    /// groups have: behind a busy group the disk may never be idle.
+    /// Prepares entries from the queued commands and flushes the staged records.
+    ///
+    /// While a flush is in flight and no other may start, requests wait and join the next flush. If
+    /// one group has queued enough for a long flush, that flush starts anyway and includes the
+    /// other groups' requests. Otherwise a busy group could keep the disk occupied and starve them.
     fn pump(&mut self, effects: &mut Effects) {
         let is_long_flush_due =
             || matches!(&self.life, Life::Running(running) if self.wants_to_pump(running));
@@ -531,17 +545,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// The group's time, when a majority of its clocks agrees.
+    /// Returns the timestamp for the group's next entry, or `None` without a clock quorum.
     fn time_of(&self, running: &Running<A>, group: &Group<A>) -> Option<Timestamp> {
         group.replica.next_timestamp(self.now, running.heartbeats.clock(), &self.config.timeouts)
     }
 
-    /// When the group's next wake-up is due, if no clock jumps; while the time is not known, the next beat may tell it.
+    /// Returns the monotonic time of the group's next wake-up, assuming that no clock jumps.
+    /// Without a clock quorum it returns `None`, and the next heartbeat checks again.
     fn wakeup_deadline(&self, running: &Running<A>, group: &Group<A>) -> Option<Monotonic> {
         let at = group.wakeup()?;
-        // One that is due waits for a place in the pipeline or for the journal, not for time.
+        // A wake-up that is already due waits for the pipeline or the journal, not for a timer.
         self.time_of(running, group).filter(|next| *next < at)?;
-        // A log that is ahead of the clocks stands still until they are where it is.
+        // If the log's time is ahead of the clocks, it does not advance until they catch up.
         let time = group.replica.time(self.now, running.heartbeats.clock(), &self.config.timeouts)?;
         Some(self.now.monotonic.after(at.since(time)))
     }
@@ -611,7 +626,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 }
 
-/// How this node paces the side effects of each group that it leads.
+/// Returns the limits and the timeout for the side effects of each group that this node leads.
 fn pace(config: &NodeConfig) -> Pace {
     let limits = &config.limits;
     Pace {

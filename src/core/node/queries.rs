@@ -1,4 +1,8 @@
-//! Questions about a group's state that wait: for a read index, and then for the state to reach it.
+//! Answers read-only queries of a group's state.
+//!
+//! A stale query is answered at once. A linearizable query waits for a read index, and then for the
+//! state to reach that index. A long poll waits until the application reports it as ready, or until
+//! its timeout.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,14 +14,14 @@ use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt}
 use crate::node::io::{About, Effect, Freshness, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId, Mark, Marks, Monotonic, Nanos, Op, u64_of};
 
-/// Those of one group.
+/// The pending queries of one group.
 #[derive(Clone)]
 pub(in crate::node) struct Queries<A: ChrApplication> {
-    /// Oldest first: who asked earlier is answered no later.
+    /// Linearizable queries, answered in order of arrival.
     waiting: VecDeque<Waiting<A>>,
-    /// Who waits for news.
+    /// Long polls.
     awaiting: Vec<Awaiting<A>>,
-    /// Up to here the state has had none for them.
+    /// The applied op at which the long polls were last checked.
     looked_at: Op,
 }
 
@@ -38,7 +42,7 @@ struct Awaiting<A: ChrApplication> {
     until: Monotonic,
 }
 
-/// A question that was read.
+/// A decoded query.
 #[derive(Clone)]
 enum Asked<A: ChrApplication> {
     State(A::QueryRequest),
@@ -46,7 +50,7 @@ enum Asked<A: ChrApplication> {
 }
 
 impl<A: ChrApplication> Asked<A> {
-    /// Whether there is something to be told; a panic is.
+    /// Returns true if a long poll can be answered now. A panic counts as an answer.
     fn is_query_ready(&self, executor: &Executor<A>) -> bool {
         match self {
             Self::State(request) => executor.is_query_ready(request).unwrap_or(true),
@@ -71,7 +75,8 @@ impl<A: ChrApplication> Default for Queries<A> {
 }
 
 impl<A: ChrApplication> Queries<A> {
-    /// Answers those whose index is confirmed and applied.
+    /// Answers the queries whose read index is confirmed and applied, and the long polls that are
+    /// ready.
     pub(in crate::node) fn settle(
         &mut self,
         replica: &VsrNode,
@@ -96,7 +101,7 @@ impl<A: ChrApplication> Queries<A> {
         }
     }
 
-    /// Answers those whose waiting is over.
+    /// Answers the long polls that satisfy `is_over`.
     fn answer_awaiting(
         &mut self,
         mut is_over: impl FnMut(&Awaiting<A>) -> bool,
@@ -110,7 +115,7 @@ impl<A: ChrApplication> Queries<A> {
         }
     }
 
-    /// Tells all of them that the replica stands still.
+    /// Answers all pending queries with `Halted`.
     pub(in crate::node) fn halt(&mut self, halt: &Halt, effects: &mut Effects) {
         let waiting = self.waiting.drain(..).map(|waiting| (waiting.route, waiting.number));
         let awaiting = self.awaiting.drain(..).map(|awaiting| (awaiting.route, awaiting.number));
@@ -119,7 +124,7 @@ impl<A: ChrApplication> Queries<A> {
         }
     }
 
-    /// Turns away those that have waited for so long.
+    /// Answers `Busy` to the linearizable queries that have waited for `patience` or longer.
     fn give_up(&mut self, now: Monotonic, patience: Nanos, effects: &mut Effects, marks: &mut dyn Marks) {
         let is_over = |waiting: &mut Waiting<A>| now.since(waiting.since) >= patience;
         while let Some(Waiting { route, number, .. }) = self.waiting.pop_front_if(is_over) {
@@ -153,14 +158,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Has the question wait for its index; what it is answered at once otherwise.
+    /// Queues the query, or returns its immediate answer as `Err`.
     fn take_query(&mut self, route: Route, query: &Query, effects: &mut Effects) -> Result<(), QueryAnswer> {
         if !self.may_show(query.group) {
             return Err(QueryAnswer::Busy);
         }
         let group = self.group(query.group).ok_or(QueryAnswer::UnknownGroup)?;
         let request = Asked::read(query)?;
-        // The disk may have been wiped, and what this node has shown before be gone from it: a quorum knows.
+        // The disk may have been wiped and have lost state that this node showed before. Only a
+        // quorum can rule that out.
         if group.is_arriving() {
             self.marks.hit(Mark::QueryBeforeArrival);
             return Err(QueryAnswer::Busy);
@@ -196,13 +202,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Ok(())
     }
 
-    /// Whether the node runs, on a disk that nobody has disowned, and the group, if it is one of its, is not to come from a peer.
+    /// Returns true if the node is running, no disk rollback was detected, and the group is not
+    /// waiting for a peer's snapshot.
     fn may_show(&self, group: GroupId) -> bool {
         let Life::Running(running) = &self.life else { return false };
         running.amnesia.is_none() && !running.waiting.contains_key(&group)
     }
 
-    /// Turns away what no quorum has confirmed for long, and tells those who have waited long enough what there is.
+    /// Rejects linearizable queries that no quorum confirmed in time, and answers expired long
+    /// polls from the current state.
     pub(super) fn give_up_queries(&mut self, effects: &mut Effects) {
         let (now, patience) = (self.now.monotonic, self.config.timeouts.abdicate);
         let Life::Running(running) = &mut self.life else { return };
@@ -215,5 +223,5 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 }
 
-/// Nobody waits longer for news.
+/// Maximum timeout of a long poll.
 const PATIENCE_MAX: Nanos = Nanos::from_secs(60);

@@ -1,4 +1,4 @@
-//! What a node tells an operator, and an oracle, about itself.
+//! The status that a node reports to operators and to the simulator's oracles.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -8,35 +8,38 @@ use crate::kernel::Schema;
 use crate::kernel::{EventPlace, Halt};
 use crate::types::{CommitIndex, GroupId, Hash, Incarnation, Nanos, NodeId, Op, View};
 
-/// A node from outside.
+/// The status of a node.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct NodeStatus {
-    /// How far it is.
+    /// The node's lifecycle phase.
     pub phase: Phase,
-    /// How many times it has started; 0 until its manifest was read.
+    /// Number of times the node has booted. 0 until its manifest has been read.
     pub incarnation: Incarnation,
-    /// No space is left on its disk: its primaries take no new commands.
+    /// True if the disk is full. The node's primaries then reject new commands.
     pub full: bool,
-    /// Its wall clock has leapt, and is not followed yet.
+    /// True if the wall clock has jumped and the node has not accepted the jump yet.
     pub clock_leaps: bool,
-    /// Its replicas, ascending by group; empty until it runs.
+    /// The node's replicas, ascending by group. Empty until the node is running.
     pub groups: Vec<GroupStatus>,
-    /// Groups that take no part, for their snapshot is lost: one that goes at least so far is to come from a peer.
+    /// Groups that wait for a peer's snapshot because their own is lost, each with the op that it
+    /// must cover.
     pub waiting: Vec<(GroupId, Op)>,
-    /// Voters that lack entries which this node has let go of, as far as it knows: they are to fetch a snapshot.
+    /// Members that are believed to lack entries which this node has dropped. They must fetch a
+    /// snapshot.
     pub left_behind: Vec<(GroupId, NodeId)>,
-    /// Groups that stand still here, and why.
+    /// The groups that are halted on this node, with the reasons.
     pub halted: Vec<(GroupId, Halt)>,
-    /// Its disk is not what a peer knows that it was: the node says nothing, and must come back under another id.
+    /// Evidence of a disk rollback: the disk lacks state that a peer knows it had. The node is
+    /// mute, and must rejoin under a new id.
     pub amnesia: Option<Amnesia>,
 }
 
-/// What has rotted of an archive.
+/// A corrupt part of an archive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ArchiveRot {
-    /// The chunk of this number.
+    /// The chunk with this number.
     Chunk(u64),
-    /// An entry that is in no chunk yet.
+    /// An entry that has not been sealed into a chunk yet.
     Entry(Op),
 }
 
@@ -49,82 +52,87 @@ impl fmt::Display for ArchiveRot {
     }
 }
 
-/// How far a node is.
+/// The lifecycle phase of a node.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Phase {
-    /// It reads its disk.
+    /// The node is reading its disk.
     #[default]
     Recovering,
-    /// It takes part.
+    /// The node has recovered and is running.
     Running,
-    /// It stopped and says nothing more.
+    /// The node has stopped and sends nothing more.
     Halted,
 }
 
-/// What a replica is in its view.
+/// The role of a replica in its view.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Role {
-    /// It leads the view.
+    /// Leads the view.
     Primary,
-    /// It follows the view.
+    /// Follows the primary and votes.
     Backup,
-    /// It holds the log, and does not vote.
+    /// Replicates the log but does not vote.
     Learner,
-    /// It is no member: it is to be added, or was removed.
+    /// Not a member: the node has not been added yet, or was removed.
     Outside,
-    /// The view has not started here.
+    /// The view has not started on this replica.
     ViewChange,
 }
 
-/// A replica from outside.
+/// The status of one replica.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct GroupStatus {
     /// The group.
     pub group: GroupId,
-    /// What it is in its view.
+    /// The replica's role.
     pub role: Role,
-    /// Its view.
+    /// The current view.
     pub view: View,
-    /// The view whose log it holds.
+    /// The view whose log the replica holds.
     pub log_view: View,
-    /// What it knows to be committed.
+    /// The commit index.
     pub commit: CommitIndex,
-    /// The highest op of its log.
+    /// The highest op in the log.
     pub head: Op,
-    /// The highest op it has applied.
+    /// The highest applied op.
     pub applied: Op,
-    /// A snapshot on its disk covers it up to here.
+    /// The op up to which the snapshot on disk covers the log.
     pub saved: Op,
-    /// Its archive on its disk reaches up to here.
+    /// The last op in the archive on disk.
     pub archived: Op,
-    /// What that has beyond its length, for the application refers to it.
+    /// The part of the archive beyond its configured length, retained because the application
+    /// references it.
     pub overlong: Option<Overlong>,
-    /// It keeps too much of the journal, and takes no new commands until that is less.
+    /// True if the group has reached its journal limit. It rejects new commands until its share
+    /// shrinks.
     pub keeps_too_much: bool,
-    /// At this op or before it the log came to other outcomes on some voter than here.
+    /// An op at or before which some voter's outcomes diverged from this replica's.
     pub differs_at: Option<Op>,
-    /// No majority of its voters' clocks agrees, as far as it knows: it could prepare nothing.
+    /// True if the replica finds no majority of the voters' clocks in agreement. As primary it
+    /// could prepare no entry.
     pub lacks_clock: bool,
-    /// A majority of its voters' clocks agrees, and not with this node's.
+    /// True if a majority of the voters' clocks agrees on a time that excludes this node's clock.
     pub is_outvoted: bool,
-    /// The time of its log is ahead of its voters' clocks by so much, and stands still until they have caught up.
+    /// Lead of the log's time over the voters' clocks. The log's time stalls until they catch up.
     pub ahead: Nanos,
-    /// The lowest op above `applied` whose payload is not here, if there is one: it is to come from a peer.
+    /// The lowest op above `applied` whose payload is missing and must come from a peer.
     pub missing: Option<Op>,
-    /// The first thing that its archive is to keep and that has rotted. Where no peer has it either, no learner comes to vote.
+    /// The first corrupt part of the archive. If no peer has an intact copy, no learner can be
+    /// promoted.
     pub archive_rot: Option<ArchiveRot>,
-    /// The event that the application could not execute: the replica stands still there.
+    /// The event that the application could not execute, if the replica is halted.
     pub halted: Option<EventPlace>,
-    /// It stands still, and its snapshot, which went up to this op, has rotted: without one of a peer no skip lets it go on.
+    /// The op of the local snapshot, if the replica is halted and that snapshot is corrupt. Even
+    /// after a skip, the replica needs a peer's snapshot to resume.
     pub lost_snapshot: Option<Op>,
-    /// The behaviour of its application that is in force.
+    /// The application's active schema.
     pub schema: Schema,
-    /// Side effects that have not ended.
+    /// Number of unfinished side effects.
     pub side_effects: u64,
-    /// The op that emitted the oldest of them.
+    /// The op that emitted the oldest unfinished side effect.
     pub oldest_side_effect: Option<Op>,
-    /// Side effects that were given up and wait for an operator.
+    /// Number of dead-lettered side effects, which wait for an operator.
     pub dead: u64,
-    /// Chained hash of (op, outcomes) over all that was applied.
+    /// Chained hash of (op, outcomes) over all applied entries.
     pub applied_digest: Hash,
 }

@@ -1,7 +1,8 @@
-//! Messages between nodes in the words of each protocol version.
+//! Encodes and decodes messages between nodes for each protocol version.
 //!
-//! Two nodes speak as the older of them does, so that a cluster is upgraded one node after the other. What a version says, and how,
-//! never changes: what is to look different keeps its old look here, and `versions/` has the bytes of each kind of message.
+//! Two nodes use the older of their versions, so that a cluster can be upgraded one node at a time.
+//! A released version's encoding never changes. When a message changes, its old layout stays in
+//! this module. `versions/` holds the expected bytes of each kind of message.
 
 use alloc::vec::Vec;
 
@@ -14,13 +15,15 @@ use crate::engine::{ChunkPiece, SnapshotChunk, Witnessed};
 use crate::types::{BootId, GroupId};
 
 impl Message {
-    /// Whether a version has words for it. What it has none for is not sent.
+    /// Returns true if `version` can encode this message. Other messages are not sent to a peer of
+    /// that version.
     pub fn is_known_to(&self, version: ProtocolVersion) -> bool {
         version >= ProtocolVersion::V4 || !matches!(self, Self::Digests(_))
     }
 }
 
-/// A message, to be encoded as a version has it that knows it.
+/// A message paired with the protocol version in which to encode it. The version must support the
+/// message.
 #[derive(Clone, Copy, Debug)]
 pub struct Worded<'a>(pub ProtocolVersion, pub &'a Message);
 
@@ -34,10 +37,10 @@ impl Encode for Worded<'_> {
     }
 }
 
-/// The message whose encoding in this version is exactly `bytes`.
+/// Decodes one message in the given version. It must span all of `bytes`.
 ///
 /// # Errors
-/// [`CodecError`] when there is none.
+/// [`CodecError`] if `bytes` is not exactly one valid message.
 pub fn read_message(version: ProtocolVersion, bytes: &[u8]) -> Result<Message, CodecError> {
     match version {
         ProtocolVersion::V1 => codec::decode::<MessageV1>(bytes).map(Message::from),
@@ -45,10 +48,10 @@ pub fn read_message(version: ProtocolVersion, bytes: &[u8]) -> Result<Message, C
     }
 }
 
-/// The messages whose encoding as a list is exactly `bytes`.
+/// Decodes a list of messages in the given version. It must span all of `bytes`.
 ///
 /// # Errors
-/// [`CodecError`] when there are none.
+/// [`CodecError`] if `bytes` is not exactly one valid list.
 pub fn read_messages(version: ProtocolVersion, bytes: &[u8]) -> Result<Vec<Message>, CodecError> {
     match version {
         ProtocolVersion::V1 => codec::decode::<Vec<MessageV1>>(bytes)
@@ -69,7 +72,7 @@ enum MessageV1 {
     ChunkGone(ChunkGone),
 }
 
-/// Without the schema that the sender's build knows.
+/// A version 1 heartbeat, which has no `schema` field.
 #[derive(EncodeDerive, DecodeDerive)]
 #[bincode(crate = "crate::codec::wire")]
 struct HeartbeatV1 {
@@ -154,11 +157,11 @@ mod tests {
     use crate::codec::frame::ProtocolVersion;
     use crate::node::Message;
 
-    /// Lines of a message in words, and what it is in bytes.
+    /// For each version, lines that hold a message in the text notation and its encoding in hex.
     const GOLDEN: [(ProtocolVersion, &str); 4] = [
         (ProtocolVersion::V1, include_str!("versions/1.txt")),
         (ProtocolVersion::V2, include_str!("versions/2.txt")),
-        // What is new in it is no message.
+        // Version 3 adds no message between nodes.
         (ProtocolVersion::V3, include_str!("versions/2.txt")),
         (ProtocolVersion::V4, concat!(include_str!("versions/2.txt"), include_str!("versions/4.txt"))),
     ];

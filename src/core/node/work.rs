@@ -1,4 +1,4 @@
-//! Workers that pull side effects.
+//! Routes requests from workers, which pull side effects and execute them, to their group.
 
 use super::io::{Effect, Route, Work, WorkAnswer};
 use super::{Effects, Life, Node, pace};
@@ -6,7 +6,7 @@ use crate::kernel::{Caller, ChrApplication};
 use crate::types::Marks;
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// A worker wants something.
+    /// Handles a worker's request.
     pub(super) fn on_work(&mut self, route: Route, work: Work, effects: &mut Effects) {
         let Work { number, group, wish } = work;
         let mut answer = match &self.life {

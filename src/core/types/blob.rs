@@ -1,4 +1,4 @@
-//! Bytes that go over the wire: shared, so that a clone costs nothing.
+//! [`Blob`], a reference-counted byte string for messages. Cloning one does not copy the bytes.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -8,12 +8,12 @@ use bytes::Bytes;
 use crate::codec::wire::{self, Reader as _, de, enc, error};
 use crate::types::notation::{Notation, NotationError, Scanner, scan_bytes, show_bytes};
 
-/// A run of bytes with a wire form and a notation.
+/// A byte string with a wire encoding and a text notation.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct Blob(pub Bytes);
 
 impl Blob {
-    /// The bytes.
+    /// Returns the bytes.
     pub fn as_slice(&self) -> &[u8] {
         &self.0
     }

@@ -1,22 +1,23 @@
-//! Which start of a node, on which copy of its disk.
+//! The boot id, which identifies one start of a node on one copy of its disk.
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::Incarnation;
 
-/// One start of a node. Two copies of a disk count alike; what they draw differs.
+/// Identifies one start of a node. Two copies of a disk can reach the same incarnation, but their
+/// nonces differ.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct BootId {
-    /// How often the node has started; 0 where none is known.
+    /// Number of times the node has started, or 0 if the boot is unknown.
     pub incarnation: Incarnation,
-    /// Drawn at the start.
+    /// Random value drawn at startup.
     pub nonce: u64,
 }
 
 notation_struct!("boot" => BootId { incarnation, nonce });
 
 impl BootId {
-    /// Whether it names a start at all.
+    /// Returns true unless this is the placeholder for an unknown boot.
     pub fn is_known(self) -> bool {
         self.incarnation > Incarnation::default()
     }

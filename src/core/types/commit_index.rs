@@ -1,4 +1,4 @@
-//! How far a log is known to be committed.
+//! The commit index: the highest op of a log that is known to be committed.
 
 use core::fmt;
 
@@ -6,8 +6,10 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::Op;
 use crate::types::notation::{Notation, NotationError, Scanner};
 
-/// The highest op known to be committed. `None` (nothing is known yet, not even that the group exists) is not the
-/// same as `At(0)` (the genesis is committed, nothing above it is known to be).
+/// The highest op known to be committed.
+///
+/// `None` means that nothing is known, not even that the group exists. `At(0)` means that the
+/// genesis is committed and nothing later is known to be.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum CommitIndex {
@@ -19,12 +21,12 @@ pub enum CommitIndex {
 }
 
 impl CommitIndex {
-    /// Whether `op` is known to be committed.
+    /// Returns true if `op` is known to be committed.
     pub fn covers(self, op: Op) -> bool {
         self >= Self::At(op)
     }
 
-    /// The op, or the genesis when nothing is known: the genesis is committed by definition.
+    /// Returns the op, or the genesis if nothing is known. The genesis is committed by definition.
     pub fn op_or_genesis(self) -> Op {
         match self {
             Self::None => Op::GENESIS,
@@ -32,7 +34,7 @@ impl CommitIndex {
         }
     }
 
-    /// The form in fixed layouts: 0 for `None`, one more than the op otherwise.
+    /// Encodes the index for fixed binary layouts: 0 for `None`, otherwise the op plus one.
     pub fn to_layout(self) -> u64 {
         match self {
             Self::None => 0,
@@ -40,7 +42,7 @@ impl CommitIndex {
         }
     }
 
-    /// Reads the form that [`CommitIndex::to_layout`] writes.
+    /// Decodes a value from [`CommitIndex::to_layout`].
     pub fn from_layout(layout: u64) -> Self {
         match layout.checked_sub(1) {
             None => Self::None,

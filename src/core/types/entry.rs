@@ -1,8 +1,11 @@
-//! A slot of a group's log: a fixed header that chains to the one before it, and a payload.
+//! Log entries. Each has a payload and a fixed-size header that is hash-chained to the previous
+//! entry.
+//!
+//! Header layout, with little-endian integers:
 //!
 //! ```text
 //! 0    own hash        32  blake3 of bytes 32..176
-//! 32   parent hash     32  own hash of the entry one op below
+//! 32   parent hash     32  own hash of the previous entry
 //! 64   payload hash    32  blake3 of the payload
 //! 96   zero            32
 //! 128  view            u64 in which the entry was first prepared; it never changes
@@ -21,30 +24,30 @@ use crate::codec::{ByteReader, Truncated};
 use crate::types::numbers::COUNT_MAX;
 use crate::types::{Blob, GroupId, Hash, Op, Timestamp, View};
 
-/// Bytes of an entry's header.
+/// Size of an entry header in bytes.
 pub const ENTRY_HEADER_BYTES: usize = 176;
 const UNUSED: [u8; 32] = [0; 32];
 
-/// What an entry holds.
+/// The type of an entry's payload.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum EntryKind {
-    /// Op 0: the founding facts.
+    /// Op 0, derived from the group's bootstrap parameters.
     Genesis,
-    /// A batch of clients' commands.
+    /// A batch of client commands.
     Commands,
     /// A wake-up that the application asked for.
     Wakeup,
-    /// What became of side effects.
+    /// The results of side effect attempts.
     SideEffects,
-    /// An operator has an event skipped that the application cannot execute.
+    /// An operator's request to skip an event that the application cannot execute.
     Skip,
-    /// From here on the application behaves as a later schema says.
+    /// The activation of a later application schema.
     Activation,
-    /// A new membership. The last entry of its epoch.
+    /// A new membership. This is the last entry of its epoch.
     Membership,
-    /// An operator has a side effect tried again that was given up.
+    /// An operator's request to retry a dead-lettered side effect.
     Redrive,
-    /// An operator has a side effect forgotten that was given up.
+    /// An operator's request to delete a dead-lettered side effect.
     Discard,
 }
 
@@ -91,25 +94,25 @@ notation_enum!(EntryKind {
     "discard" => Discard,
 });
 
-/// Why bytes are not an entry.
+/// The reason bytes could not be decoded as an entry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum EntryError {
-    /// The bytes end early.
+    /// The input is shorter than a header.
     #[error("entry ends early")]
     Truncated,
-    /// The header does not hash to what it says.
+    /// The header does not match its own hash.
     #[error("entry header checksum is wrong")]
     HeaderHash,
-    /// The payload does not hash to what the header says.
+    /// The payload does not match the hash or length in the header.
     #[error("entry payload checksum is wrong")]
     PayloadHash,
-    /// View, op or timestamp is beyond what any running system counts to.
+    /// The view, op or timestamp exceeds 2^62, which no running system reaches.
     #[error("a view, op or timestamp beyond 2^62")]
     OutOfRange,
-    /// Bytes that mean nothing to this build say something.
+    /// The reserved header bytes are not zero.
     #[error("bytes 96 to 127 of an entry header are not zero")]
     Unused,
-    /// The kind is not one we know.
+    /// This build does not know the entry's kind.
     #[error("unknown entry kind {code}")]
     Kind {
         /// The code found.
@@ -123,8 +126,8 @@ impl From<Truncated> for EntryError {
     }
 }
 
-/// The header of a log entry. Whoever holds one holds a header whose hash is right: it is made by sealing or by
-/// verified parsing alone.
+/// The header of a log entry. Its hash is always valid, because a header can only be created by
+/// computing or verifying that hash.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct EntryHeader {
     hash: Hash,
@@ -139,52 +142,53 @@ pub struct EntryHeader {
 }
 
 impl EntryHeader {
-    /// Own hash: names the entry and, by the chain, everything below it.
+    /// Returns the header's hash. It identifies this entry and, through the chain, all earlier
+    /// ones.
     pub fn hash(&self) -> Hash {
         self.hash
     }
 
-    /// Own hash of the entry one op below.
+    /// Returns the hash of the previous entry.
     pub fn parent(&self) -> Hash {
         self.parent
     }
 
-    /// Hash of the payload.
+    /// Returns the hash of the payload.
     pub fn payload_hash(&self) -> Hash {
         self.payload_hash
     }
 
-    /// The view in which the entry was first prepared.
+    /// Returns the view in which the entry was first prepared.
     pub fn view(&self) -> View {
         self.view
     }
 
-    /// The slot.
+    /// Returns the entry's position in the log.
     pub fn op(&self) -> Op {
         self.op
     }
 
-    /// Consensus time.
+    /// Returns the entry's consensus time.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
     }
 
-    /// The group.
+    /// Returns the group that the entry belongs to.
     pub fn group(&self) -> GroupId {
         self.group
     }
 
-    /// What the entry holds.
+    /// Returns the type of the payload.
     pub fn kind(&self) -> EntryKind {
         self.kind
     }
 
-    /// Length of the payload.
+    /// Returns the payload's length in bytes.
     pub fn payload_bytes(&self) -> u32 {
         self.payload_bytes
     }
 
-    /// The layout of the module's diagram.
+    /// Encodes the header in its fixed binary layout.
     pub fn to_layout(&self) -> [u8; ENTRY_HEADER_BYTES] {
         let fields: [&[u8]; 10] = [
             self.hash.as_bytes(),
@@ -206,10 +210,10 @@ impl EntryHeader {
         layout
     }
 
-    /// Reads a header and verifies its hash.
+    /// Decodes a header and verifies its hash.
     ///
     /// # Errors
-    /// [`EntryError`] when the bytes are short, damaged, or of an unknown kind.
+    /// [`EntryError`] if the bytes are truncated, corrupt, or of an unknown kind.
     pub fn from_layout(bytes: &[u8]) -> Result<Self, EntryError> {
         let layout = bytes.get(..ENTRY_HEADER_BYTES).ok_or(EntryError::Truncated)?;
         let mut reader = ByteReader::new(layout);
@@ -240,7 +244,7 @@ impl EntryHeader {
         }
     }
 
-    /// A header with its hash computed.
+    /// Creates a header and computes its hash.
     #[expect(
         clippy::too_many_arguments,
         reason = "one argument a field of the layout; every caller is in this room"
@@ -262,7 +266,8 @@ impl EntryHeader {
     }
 }
 
-/// A log entry: a header and the payload it names. Made by [`Entry::next`] or by verified parsing alone.
+/// A log entry: a header and the payload that matches it. Only [`Entry::next`] and verified
+/// decoding create one.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Entry {
     header: EntryHeader,
@@ -270,10 +275,10 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The entry that follows `parent` in its group's log.
+    /// Creates the entry that follows `parent` in its group's log.
     ///
     /// # Panics
-    /// When the payload is longer than u32 tells; callers bound it far below.
+    /// Panics if the payload's length exceeds `u32::MAX`. Callers enforce a much lower limit.
     pub fn next(
         parent: &EntryHeader,
         kind: EntryKind,
@@ -290,10 +295,10 @@ impl Entry {
         Self { header, payload }
     }
 
-    /// The entry with this header.
+    /// Combines a header with its payload, after verifying the payload.
     ///
     /// # Errors
-    /// [`EntryError::PayloadHash`] when `payload` is not the one that the header names.
+    /// [`EntryError::PayloadHash`] if `payload` does not match the header.
     pub fn verified(header: EntryHeader, payload: Bytes) -> Result<Self, EntryError> {
         if Hash::of(&payload) != header.payload_hash || payload.len() != payload_length(&header) {
             return Err(EntryError::PayloadHash);
@@ -301,41 +306,42 @@ impl Entry {
         Ok(Self { header, payload })
     }
 
-    /// The entry with this header, its payload known to be the one that the header names.
+    /// Combines a header with a payload that is already known to match it.
     pub(crate) fn trusted(header: EntryHeader, payload: Bytes) -> Self {
         Self { header, payload }
     }
 
-    /// Reads an entry as it lies in the journal: header, then payload, nothing after it.
+    /// Decodes an entry in its journal layout: the header, then the payload, with no trailing
+    /// bytes.
     ///
     /// # Errors
-    /// [`EntryError`] when the bytes are short, damaged, or of an unknown kind.
+    /// [`EntryError`] if the bytes are truncated, corrupt, or of an unknown kind.
     pub fn from_layout(bytes: &Bytes) -> Result<Self, EntryError> {
         let header = EntryHeader::from_layout(bytes)?;
         Self::verified(header, bytes.slice(ENTRY_HEADER_BYTES..))
     }
 
-    /// The header.
+    /// Returns the header.
     pub fn header(&self) -> &EntryHeader {
         &self.header
     }
 
-    /// The payload.
+    /// Returns the payload.
     pub fn payload(&self) -> &Bytes {
         &self.payload
     }
 
-    /// The same, to be kept.
+    /// Consumes the entry and returns its payload.
     pub fn into_payload(self) -> Bytes {
         self.payload
     }
 
-    /// The slot.
+    /// Returns the entry's position in the log.
     pub fn op(&self) -> Op {
         self.header.op
     }
 
-    /// The hash of the header, which names the entry.
+    /// Returns the header's hash, which identifies the entry.
     pub fn hash(&self) -> Hash {
         self.header.hash
     }
@@ -381,7 +387,7 @@ impl<C> wire::Decode<C> for Entry {
 
 wire::impl_borrow_decode!(Entry);
 
-/// The text of a header leaves its own hash out: reading it back computes it.
+/// Text notation of entries. It omits the header's own hash, which parsing recomputes.
 mod text {
     use core::fmt;
 

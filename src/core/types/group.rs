@@ -1,4 +1,4 @@
-//! What a consensus group is made from.
+//! The bootstrap parameters of a consensus group.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -7,11 +7,11 @@ use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{ClusterId, EntryHeader, EntryKind, GroupId, Hash, NodeId, Op, Timestamp, View};
 
-/// A group has at most this many voters.
+/// Maximum number of voters in a group.
 pub const VOTERS_MAX: usize = 7;
 
-/// The founding facts of a group, equal on all of its replicas; its genesis hash covers them, so logs of groups that
-/// were founded differently never mix.
+/// The bootstrap parameters of a group, identical on all its replicas. The genesis hash covers
+/// them, so the logs of groups with different parameters can never mix.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct GroupInit {
@@ -19,31 +19,34 @@ pub struct GroupInit {
     pub cluster: ClusterId,
     /// The group.
     pub group: GroupId,
-    /// The application that runs on it, by name.
+    /// Name of the application that the group runs.
     pub kind: String,
-    /// Its voters, ascending. A replica's index is its place in this list.
+    /// The initial voters, ascending. A replica's index is its position in this list.
     pub voters: Vec<NodeId>,
-    /// Sessions held at most; beyond that the one with the oldest last request goes. So it does when their last answers take
-    /// more than [`crate::kernel::SESSION_BYTES_MAX`].
+    /// Maximum number of client sessions. Beyond it, the least recently used session is evicted.
+    /// Sessions are also evicted when their cached answers exceed
+    /// [`crate::kernel::SESSION_BYTES_MAX`].
     pub sessions_max: u32,
-    /// What it keeps of its committed entries beside its state; nothing when it keeps no archive.
+    /// Settings for the archive of committed entries, or `None` if the group has no archive.
     pub archive: Option<Archiving>,
 }
 
-/// How a group archives. Equal on all replicas: where a chunk ends follows from it and from the log.
+/// A group's archive settings. They are identical on all replicas, because they and the log
+/// determine the chunk boundaries.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Archiving {
-    /// A chunk ends with the entry with which headers and payloads reach so many bytes.
+    /// Target chunk size. A chunk ends with the entry that brings its headers and payloads to this
+    /// many bytes.
     pub chunk_bytes: u32,
-    /// Chunks kept at most; beyond that the oldest goes.
+    /// Maximum number of chunks retained. Beyond it, the oldest is dropped.
     pub chunks_max: u32,
 }
 
-/// Bounds of [`Archiving::chunk_bytes`].
+/// The valid range of [`Archiving::chunk_bytes`].
 pub const ARCHIVE_CHUNK_BYTES: core::ops::RangeInclusive<u32> = 1 << 10..=64 << 20;
 
-/// Why a group cannot be founded.
+/// The reason a group's bootstrap parameters are invalid.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum GroupInitError {
     /// Too few or too many voters.
@@ -51,7 +54,7 @@ pub enum GroupInitError {
     Voters {
         /// The group.
         group: u32,
-        /// How many it names.
+        /// The number of voters given.
         found: usize,
     },
     /// The list of voters is not strictly ascending.
@@ -60,13 +63,13 @@ pub enum GroupInitError {
         /// The group.
         group: u32,
     },
-    /// No session could ever be opened.
+    /// `sessions_max` is 0, so no client could open a session.
     #[error("group {group}: sessions_max is 0; at least 1 is needed")]
     Sessions {
         /// The group.
         group: u32,
     },
-    /// Chunks of its archive have no sensible length, or none is kept.
+    /// The archive's chunk size is out of range, or `chunks_max` is 0.
     #[error(
         "group {group}: an archive of {chunks_max} chunks of {chunk_bytes} bytes; at least 1 chunk is needed, of {} to {} bytes",
         ARCHIVE_CHUNK_BYTES.start(),
@@ -75,18 +78,18 @@ pub enum GroupInitError {
     Archive {
         /// The group.
         group: u32,
-        /// What was asked for.
+        /// The chunk size given.
         chunk_bytes: u32,
-        /// What was asked for.
+        /// The chunk count given.
         chunks_max: u32,
     },
 }
 
 impl GroupInit {
-    /// Checks the founding facts.
+    /// Validates the bootstrap parameters.
     ///
     /// # Errors
-    /// [`GroupInitError`] naming what is wrong.
+    /// [`GroupInitError`] for the first invalid parameter.
     pub fn validate(&self) -> Result<(), GroupInitError> {
         let group = self.group.get();
         if !(1..=VOTERS_MAX).contains(&self.voters.len()) {
@@ -106,13 +109,14 @@ impl GroupInit {
         Ok(())
     }
 
-    /// The header of op 0, which no journal holds: every replica derives it.
+    /// Returns the header of op 0. Every replica derives it, and no journal stores it.
     pub fn genesis(&self) -> EntryHeader {
         let founding = Hash::of(&codec::encode(self));
         EntryHeader::genesis(self.group, founding)
     }
 
-    /// The first view: primaries are spread over the voters by group.
+    /// Returns the first view. It depends on the group id, which spreads the groups' primaries over
+    /// the voters.
     pub fn first_view(&self) -> View {
         let voters = crate::types::u64_of(self.voters.len());
         View::new(1 + u64::from(self.group.get()) % voters)

@@ -1,32 +1,32 @@
-//! Blake3 hashes: of payloads, headers, flushes and states.
+//! BLAKE3 hashes, used for payloads, headers, flushes and state digests.
 
 use core::fmt;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::notation::{Notation, NotationError, Scanner, from_hex};
 
-/// A blake3 hash of 32 bytes.
+/// A 32-byte BLAKE3 hash.
 #[derive(Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd, Hash, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Hash([u8; 32]);
 
 impl Hash {
-    /// Stands where there is nothing to hash.
+    /// The placeholder for an absent hash.
     pub const ZERO: Self = Self([0; 32]);
 
-    /// The hash with these bytes.
+    /// Wraps the bytes of an existing hash.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The hash of `bytes`.
+    /// Hashes `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
         Self(*blake3::hash(bytes).as_bytes())
     }
 
-    /// The hash of several pieces, one after the other.
+    /// Hashes the concatenation of `pieces`.
     pub fn of_pieces(pieces: &[&[u8]]) -> Self {
-        // To set a hasher up takes about as long as to hash a block.
+        // Setting up a hasher takes about as long as hashing one block.
         if pieces.iter().map(|piece| piece.len()).sum::<usize>() <= JOINED_BYTES_MAX {
             let (mut joined, mut end) = ([0; JOINED_BYTES_MAX], 0);
             for piece in pieces {
@@ -42,23 +42,23 @@ impl Hash {
         Self(*hasher.finalize().as_bytes())
     }
 
-    /// The 32 bytes.
+    /// Returns the hash's bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 }
 
-/// The hash of pieces that come one after the other.
+/// An incremental hasher.
 #[derive(Clone, Debug, Default)]
 pub struct Hasher(blake3::Hasher);
 
 impl Hasher {
-    /// Goes on with `piece`.
+    /// Appends `piece` to the input.
     pub fn update(&mut self, piece: &[u8]) {
         self.0.update(piece);
     }
 
-    /// The hash of all pieces so far.
+    /// Returns the hash of the input so far.
     pub fn finish(&self) -> Hash {
         Hash(*self.0.finalize().as_bytes())
     }
@@ -87,5 +87,5 @@ impl Notation for Hash {
 
 notation_text!(Hash);
 
-/// Pieces that are no longer in all are put together before they are hashed.
+/// Pieces up to this total size are concatenated and hashed in one call.
 const JOINED_BYTES_MAX: usize = 2 * blake3::BLOCK_LEN;

@@ -1,19 +1,23 @@
-//! Coverage marks: names for the paths that a test wants to know it has taken.
+//! Coverage marks: named code paths that the simulator counts, to show that its runs reach them.
 //!
-//! A node is built over a [`Marks`], and whoever steps it for production takes [`NoMarks`]: nothing is counted, nothing
-//! is kept, and no name is in the binary. A simulator counts, one recorder a node, so that worlds stay apart and a
-//! clone counts on by itself. A mark belongs on a rare branch: one that every run takes tells nothing.
+//! A node is generic over a [`Marks`] recorder. Production uses [`NoMarks`], which records nothing
+//! and keeps the marks' texts out of the binary. The simulator gives each node its own recorder, so
+//! that simulated worlds stay independent and a cloned world keeps counting separately. Put a mark
+//! on a rare branch: a branch that every run takes gives no information.
 
 use core::fmt;
 
-/// Takes note of the marks that a node passes. All but the node itself take it as a trait object: a mark is rare enough for a
-/// call, and engine and consensus are compiled once, here, instead of once for each recorder.
+/// A recorder of the marks that a node hits.
+///
+/// Only the node is generic over it. Other code takes a trait object, so that the engine and
+/// consensus are compiled once instead of once per recorder. Marks are rare enough that the dynamic
+/// call does not matter.
 pub trait Marks: fmt::Debug {
-    /// `mark` was passed.
+    /// Records one hit of `mark`.
     fn hit(&mut self, mark: Mark);
 }
 
-/// Nobody wants to know.
+/// A recorder that ignores all marks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoMarks;
 
@@ -24,17 +28,17 @@ impl Marks for NoMarks {
 
 macro_rules! marks {
     ($($name:ident => $text:literal,)+) => {
-        /// A path worth knowing about.
+        /// A code path whose coverage is counted.
         #[derive(Clone, Copy, Eq, PartialEq)]
         pub enum Mark {
             $(#[doc = $text] $name,)+
         }
 
         impl Mark {
-            /// All of them, in the order of their discriminants.
+            /// All marks, in discriminant order.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// The room, and what happened there.
+            /// Returns the mark's text, in the form `component: description`.
             pub fn text(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)+
@@ -45,7 +49,7 @@ macro_rules! marks {
 }
 
 marks! {
-    // The engine: start.
+    // Engine: startup.
     TornFlush => "engine: torn flush cut",
     BlockUnreadable => "engine: block of the journal that cannot be read",
     ReadsDiffer => "engine: two reads of the journal differ",
@@ -61,7 +65,7 @@ marks! {
     ManifestWrittenAgain => "engine: manifest written once more",
     SnapshotLost => "engine: snapshot lost, it is to come from a peer",
     TransferResumed => "engine: chunks of a coming snapshot found after a start",
-    // The engine: archives.
+    // Engine: archives.
     ChunkSealed => "engine: chunk of an archive sealed",
     ChunksOverlap => "engine: chunk sealed while another is on its way",
     ChunkDurableEarly => "engine: chunk durable before an older one",
@@ -74,14 +78,14 @@ marks! {
     ChunkRepaired => "engine: rotten chunk written over with a peer's",
     RottenChunkLetGo => "engine: rotten chunk let go that peers keep no more",
     ChunkDropped => "engine: oldest chunk dropped",
-    // Consensus: what archives lack.
+    // VSR: backfill for archives.
     AskedBelow => "vsr: entries below the log asked for",
     FaultyFilledForArchive => "vsr: payload taken that only the archive wants",
     LogGrewDownward => "vsr: log grown downward",
-    // The node: the journal's length.
+    // Node: journal length.
     CopiedForward => "node: what the oldest segment holds written again",
     RefusedOverQuota => "node: command refused, for its group keeps too much of the journal",
-    // The node: archives.
+    // Node: archives.
     ChunkFetchBegun => "node: chunk of an archive asked for",
     ChunkAskedAgain => "node: chunk asked for again, of another peer",
     DigestsCompared => "node: outcomes held against those of a voter",
@@ -89,7 +93,7 @@ marks! {
     ChunkGoneAtPeer => "node: chunk wanted that a peer keeps no more",
     PieceRefused => "node: piece of a chunk refused",
     ChunkWaits => "node: whole chunk waits for another to be written",
-    // The engine: running.
+    // Engine: normal operation.
     FlushSplit => "engine: flush split",
     SegmentRolled => "engine: segment rolled",
     RollBlocked => "engine: flush waits for a spare segment",
@@ -115,7 +119,7 @@ marks! {
     DiskFullNoMore => "engine: there is space again",
     ScrubPassOver => "engine: scrub has read everything once more",
     ScrubFound => "engine: scrub found what rotted",
-    // VSR: start.
+    // VSR: startup.
     FaultyCopiedForward => "vsr: header of a faulty entry written again so that its segment can go",
     FaultyRepairedInViewChange => "vsr: faulty entry repaired while logs are collected",
     RestartWithFaultyEntry => "vsr: restart with a faulty entry",
@@ -194,7 +198,7 @@ marks! {
     SnapshotJoinsLog => "vsr: snapshot of a peer covers the log up to where it goes",
     SnapshotReplacesLog => "vsr: snapshot of a peer takes the place of the log",
     SilentAfterSnapshot => "vsr: silent in the view after a snapshot",
-    // The kernel.
+    // Kernel.
     RetryCommitted => "kernel: retry committed twice, executed once",
     RegisteredAgain => "kernel: registration committed twice",
     SessionEvicted => "kernel: session evicted",
@@ -225,12 +229,12 @@ marks! {
     SideEffectsForsaken => "kernel: side effects under way when their primary lost its authority",
     AttemptTimedOut => "kernel: attempt at a side effect that nobody answered in time",
     AttemptEndedTooLate => "kernel: attempt at a side effect that ended too late",
-    // The node.
+    // Node.
     BusyRecovering => "node: request refused while the disk is read",
     QueueFull => "node: request refused, the queue is full",
     RefusedFull => "node: request refused, no space is left",
     NotPrimary => "node: request turned away, another leads",
-    // Reads beside the log.
+    // Linearizable reads.
     ReadsShareAnAsk => "vsr: read that shares the next ask for an index",
     ReadAskedAgain => "vsr: read index asked for again",
     ReadWaitsForTheViewsLog => "vsr: read that waits for what the view began with",

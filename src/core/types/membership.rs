@@ -1,12 +1,11 @@
-//! Who a group consists of: its configuration, and how one follows from the other.
+//! A group's membership (its voters and learners), and the rules for changing it.
 //!
-//! ```text
-//! founded with voters          epoch 0
-//! an entry of a new membership epoch + 1, from its commit on; nothing follows that entry in its own epoch
-//! ```
+//! A group starts in epoch 0 with its bootstrap voters. Each membership entry is the last entry of
+//! its epoch, and the next epoch starts when it commits (Viewstamped Replication Revisited, VRR,
+//! section 7).
 //!
-//! Learners hold the log and count for nothing. A voter was a learner before, so that what a quorum is to hold is there when
-//! the quorum changes (the Raft thesis, 4.2.1; VRR section 7, whose epochs these are).
+//! Learners replicate the log but count toward no quorum. A node must be a learner before it
+//! becomes a voter, so that it already holds the log when the quorum changes (Raft thesis, 4.2.1).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -14,64 +13,65 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Epoch, GroupInit, NodeId, Op, VOTERS_MAX, View, u64_of, usize_of};
 
-/// A group has at most this many learners.
+/// Maximum number of learners in a group.
 pub const LEARNERS_MAX: usize = 8;
-/// So many former members are remembered.
+/// Number of removed members that a membership remembers.
 const FORMER_MAX: usize = 4;
-/// An address is at most this long, in bytes.
+/// Maximum length of a node's address in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 255;
 
 /// The members of a group in one epoch.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Membership {
-    /// Counts the changes.
+    /// Number of membership changes so far.
     pub epoch: Epoch,
-    /// The entry that made it; the genesis for the founding one.
+    /// The op of the entry that created this membership, or the genesis for the initial one.
     pub at: Op,
     /// The epoch's first view.
     pub first_view: View,
-    /// The voters, ascending. A replica's index is its place in this list.
+    /// The voters, ascending. A replica's index is its position in this list.
     pub voters: Vec<NodeId>,
-    /// Nodes that hold the log and do not vote, ascending.
+    /// Nodes that replicate the log but do not vote, ascending.
     pub learners: Vec<NodeId>,
-    /// Those that changes left out last, oldest first: they are told so, and may ask for what tells it.
+    /// The most recently removed members, oldest first. They still get heartbeats and may fetch
+    /// entries, so that they learn of their removal.
     pub former: Vec<NodeId>,
-    /// Where members are to be found that came later than the group was founded, ascending by node.
+    /// Addresses of the members that joined after bootstrap, ascending by node.
     pub addresses: Vec<(NodeId, String)>,
 }
 
-/// What an operator wants of a group's membership. One step each.
+/// A single-step membership change that an operator requests.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum MembershipChange {
-    /// A new node is to hold the log.
+    /// Add a node as a learner.
     AddLearner {
         /// The node.
         node: NodeId,
-        /// Where the others find it.
+        /// The address at which the other nodes reach it.
         address: String,
     },
-    /// A learner is to vote.
+    /// Promote a learner to voter.
     Promote {
         /// The learner.
         node: NodeId,
     },
-    /// A voter or a learner is to leave.
+    /// Remove a voter or a learner.
     Remove {
         /// The member.
         node: NodeId,
     },
-    /// A learner is to vote in the place of a voter, who leaves.
+    /// Promote a learner and remove a voter in one step.
     Replace {
-        /// The voter.
+        /// The voter to remove.
         node: NodeId,
-        /// The learner.
+        /// The learner to promote.
         by: NodeId,
     },
-    /// Of two voters this one is lost: the other one goes on alone.
+    /// Forced reconfiguration: one of two voters is lost, and the other continues alone.
     Outlive {
-        /// The voter that is lost.
+        /// The lost voter.
         node: NodeId,
     },
 }
@@ -84,64 +84,65 @@ notation_enum!(MembershipChange {
     "outlive" => Outlive { node },
 });
 
-/// Why a membership cannot be changed so.
+/// The reason a membership change is invalid.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum MembershipError {
-    /// It is there already.
+    /// The node to add is already a member.
     #[error("node {node} is a member already: {members}")]
     Member {
         /// The node.
         node: u64,
-        /// Who is one.
+        /// The current members, as text.
         members: String,
     },
-    /// It is no learner.
+    /// The node to promote is not a learner.
     #[error("node {node} is no learner: {members}; a node is added as one first")]
     NoLearner {
         /// The node.
         node: u64,
-        /// Who is a member.
+        /// The current members, as text.
         members: String,
     },
-    /// It is no member, or no voter where it must be one.
+    /// The node to remove is not a member, or is not a voter although the change requires one.
     #[error("node {node} is not one that could leave: {members}")]
     NoMember {
         /// The node.
         node: u64,
-        /// Who is a member.
+        /// The current members, as text.
         members: String,
     },
-    /// A majority is left, or nobody can be sure to have all that is committed.
+    /// A forced reconfiguration requires exactly two voters. With more, either a majority remains
+    /// or no survivor is certain to hold every committed entry.
     #[error(
         "only the other one of two voters is sure to hold all that is committed, and goes on alone: {members}; of more \
          than two, those that are left must be a majority"
     )]
     NotTwo {
-        /// Who is a member.
+        /// The current members, as text.
         members: String,
     },
-    /// Nobody would be left, or too many would vote.
+    /// The change would leave no voters, or too many.
     #[error("{voters} voters would be left; 1 to {VOTERS_MAX} are allowed")]
     Voters {
-        /// How many.
+        /// The resulting number of voters.
         voters: usize,
     },
-    /// Too many would learn.
+    /// The change would exceed the limit on learners.
     #[error("{learners} learners would be there; {LEARNERS_MAX} are allowed")]
     Learners {
-        /// How many.
+        /// The resulting number of learners.
         learners: usize,
     },
     /// The address is too long.
     #[error("an address of {bytes} bytes; {ADDRESS_BYTES_MAX} are allowed")]
     Address {
-        /// How long it is.
+        /// Its length in bytes.
         bytes: usize,
     },
 }
 
 impl MembershipChange {
-    /// Whether it says anything of `node`.
+    /// Returns true if the change names `node`.
     pub fn concerns(&self, node: NodeId) -> bool {
         match self {
             Self::AddLearner { node: one, .. }
@@ -154,7 +155,7 @@ impl MembershipChange {
 }
 
 impl Membership {
-    /// The one a group is founded with.
+    /// Returns a group's initial membership.
     pub fn founding(init: &GroupInit) -> Self {
         Self {
             epoch: Epoch::default(),
@@ -167,10 +168,11 @@ impl Membership {
         }
     }
 
-    /// The one that `change` makes of it by the entry at `at`, led by `lead`, or by the first voter where that one leaves.
+    /// Returns the membership that results from applying `change` in the entry at `at`. The primary
+    /// of its first view is `lead`, or the first voter if `lead` is no longer one.
     ///
     /// # Errors
-    /// [`MembershipError`] naming what is not allowed.
+    /// [`MembershipError`] if the change is invalid.
     pub fn changed(&self, change: &MembershipChange, at: Op, lead: NodeId) -> Result<Self, MembershipError> {
         let mut next = Self { epoch: self.epoch.next(), at, ..self.clone() };
         match change {
@@ -225,28 +227,29 @@ impl Membership {
         Ok(next)
     }
 
-    /// The primary of a view of this epoch: r((v - 1) mod N) (VRR section 4).
+    /// Returns the primary of a view in this epoch: voter (v - 1) mod N (VRR section 4).
     pub fn primary_of(&self, view: View) -> NodeId {
         let index = view.in_epoch().saturating_sub(1) % u64_of(self.voters.len());
         self.voters[usize_of(index)]
     }
 
-    /// Voters and learners.
+    /// Returns the voters, then the learners.
     pub fn members(&self) -> impl Iterator<Item = NodeId> {
         self.voters.iter().chain(&self.learners).copied()
     }
 
-    /// Whether the node is a voter or a learner.
+    /// Returns true if the node is a voter or a learner.
     pub fn is_member(&self, node: NodeId) -> bool {
         self.members().any(|member| member == node)
     }
 
-    /// Whether the node is to be heard: a member, or one that was left out not long ago.
+    /// Returns true if the node is a member or was removed recently. The group exchanges messages
+    /// with such nodes.
     pub fn concerns(&self, node: NodeId) -> bool {
         self.is_member(node) || self.former.contains(&node)
     }
 
-    /// Whether it is one that a node makes, by the entry at `at`.
+    /// Returns true if this is a well-formed membership for the entry at `at`.
     pub fn is_sound(&self, at: Op) -> bool {
         let sorted = |nodes: &[NodeId]| nodes.is_sorted_by(|a, b| a < b);
         let is_apart = self.learners.iter().chain(&self.former).all(|node| !self.voters.contains(node));

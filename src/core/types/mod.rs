@@ -1,4 +1,5 @@
-//! The words every room above shares: ids, units, hashes, entries, and the one notation.
+//! Basic types that all other modules share: ids, time units, hashes, log entries, memberships, and
+//! their text notation.
 
 #[macro_use]
 pub mod notation;

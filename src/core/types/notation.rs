@@ -1,4 +1,4 @@
-//! The one notation: the text of inputs, effects and messages, in unit tests, transcripts and traces.
+//! The text notation for inputs, effects and messages, used in unit tests, transcripts and traces.
 //!
 //! ```text
 //! number   12            hash    64 hex digits         bytes   "text" or x"6869"
@@ -6,41 +6,41 @@
 //! record   prepare-ok{view=3 from=5 to=7 hash=…}       wrapped message(…)
 //! ```
 //!
-//! What [`Notation::show`] writes, [`Notation::scan`] reads back to an equal value. `notation_enum!` and
-//! `notation_struct!` derive both, and `Display` and `FromStr` on top of them.
+//! [`Notation::scan`] parses the output of [`Notation::show`] back to an equal value.
+//! `notation_enum!` and `notation_struct!` derive both methods, as well as `Display` and `FromStr`.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-/// A type with a text that can be read back.
+/// A type that can be written as text and parsed back.
 pub trait Notation: Sized {
-    /// Writes the text.
+    /// Writes the value as text.
     ///
     /// # Errors
-    /// Only the formatter's own.
+    /// Fails only if the formatter does.
     fn show(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result;
 
-    /// Reads the text back.
+    /// Parses a value at the scanner's position.
     ///
     /// # Errors
-    /// [`NotationError`] naming the column and what was expected there.
+    /// [`NotationError`] with the column and what was expected there.
     fn scan(scanner: &mut Scanner<'_>) -> Result<Self, NotationError>;
 }
 
-/// What was wrong with a text, and where.
+/// A parse error and its position.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("column {column}: expected {expected}, found {found:?}")]
 pub struct NotationError {
     /// Column, counted from 1 in bytes.
     pub column: usize,
-    /// What is allowed there.
+    /// Description of the expected input.
     pub expected: String,
-    /// The beginning of what stands there.
+    /// The start of the input found instead.
     pub found: String,
 }
 
-/// Reads a text from left to right.
+/// A cursor that reads a text from left to right.
 #[derive(Clone, Debug)]
 pub struct Scanner<'a> {
     whole: &'a str,
@@ -48,23 +48,23 @@ pub struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// A scanner at the start of `text`.
+    /// Creates a scanner at the start of `text`.
     pub fn new(text: &'a str) -> Self {
         Self { whole: text, at: 0 }
     }
 
-    /// The text not read yet.
+    /// Returns the unread text.
     pub fn rest(&self) -> &'a str {
         &self.whole[self.at..]
     }
 
-    /// An error at the present column.
+    /// Creates an error at the current column.
     pub fn error(&self, expected: impl ToString) -> NotationError {
         let found = self.rest().chars().take(24).collect();
         NotationError { column: self.at + 1, expected: expected.to_string(), found }
     }
 
-    /// Reads `literal` if it stands here.
+    /// Consumes `literal` if it comes next, and returns true if it did.
     pub fn eat(&mut self, literal: &str) -> bool {
         let found = self.rest().starts_with(literal);
         if found {
@@ -73,10 +73,10 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Reads `literal`.
+    /// Consumes `literal`.
     ///
     /// # Errors
-    /// When something else stands here.
+    /// Fails if other text comes next.
     pub fn expect(&mut self, literal: &str) -> Result<(), NotationError> {
         if self.eat(literal) { Ok(()) } else { Err(self.error(literal)) }
     }
@@ -94,10 +94,10 @@ impl<'a> Scanner<'a> {
         self.run(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
     }
 
-    /// Reads ` name=value` inside a record; the first field has no space before it.
+    /// Reads ` name=value` inside a record. The first field has no leading space.
     ///
     /// # Errors
-    /// When another field or a malformed value stands here.
+    /// Fails on a different field or a malformed value.
     pub fn field<T: Notation>(&mut self, name: &str) -> Result<T, NotationError> {
         self.eat(" ");
         self.expect(name)?;
@@ -105,19 +105,19 @@ impl<'a> Scanner<'a> {
         T::scan(self)
     }
 
-    /// Ends the reading.
+    /// Checks that the entire text was read.
     ///
     /// # Errors
-    /// When text is left.
+    /// Fails if text remains.
     pub fn finish(&self) -> Result<(), NotationError> {
         if self.rest().is_empty() { Ok(()) } else { Err(self.error("the end")) }
     }
 }
 
-/// Reads all of `text` as one value.
+/// Parses all of `text` as one value.
 ///
 /// # Errors
-/// [`NotationError`] naming the column and what was expected there.
+/// [`NotationError`] with the column and what was expected there.
 pub fn parse<T: Notation>(text: &str) -> Result<T, NotationError> {
     let mut scanner = Scanner::new(text);
     let value = T::scan(&mut scanner)?;
@@ -203,10 +203,11 @@ impl Notation for String {
     }
 }
 
-/// Writes bytes as `"text"` when they are plain printable ASCII, else as `x"hex"`.
+/// Writes bytes as `"text"` if they are printable ASCII without a double quote, otherwise as
+/// `x"hex"`.
 ///
 /// # Errors
-/// Only the formatter's own.
+/// Fails only if the formatter does.
 pub fn show_bytes(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let plain = |b: &u8| (b.is_ascii_graphic() || *b == b' ') && *b != b'"';
     if bytes.iter().all(plain) {
@@ -223,10 +224,10 @@ pub fn show_bytes(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str("\"")
 }
 
-/// Reads what [`show_bytes`] writes.
+/// Parses the output of [`show_bytes`].
 ///
 /// # Errors
-/// When neither form stands here.
+/// Fails if the input has neither form.
 pub fn scan_bytes(scanner: &mut Scanner<'_>) -> Result<Vec<u8>, NotationError> {
     if scanner.eat("x\"") {
         let here = scanner.clone();
@@ -240,7 +241,7 @@ pub fn scan_bytes(scanner: &mut Scanner<'_>) -> Result<Vec<u8>, NotationError> {
     Ok(text.as_bytes().to_vec())
 }
 
-/// The bytes of pairs of hex digits.
+/// Decodes pairs of hex digits. Returns `None` if `text` is malformed.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.as_bytes();
     if !digits.len().is_multiple_of(2) {
@@ -249,7 +250,7 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     digits.chunks_exact(2).map(|pair| u8::from_str_radix(core::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
-/// Gives a type with [`Notation`] its `Display` and `FromStr`.
+/// Implements `Display` and `FromStr` for a type that implements [`Notation`].
 #[macro_export]
 macro_rules! notation_text {
     ($type:ty) => {
@@ -267,7 +268,7 @@ macro_rules! notation_text {
     };
 }
 
-/// Gives a wrapper of one value the notation of that value.
+/// Implements [`Notation`] for a newtype by delegating to its inner value.
 #[macro_export]
 macro_rules! notation_newtype {
     ($type:ident) => {

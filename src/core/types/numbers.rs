@@ -1,4 +1,4 @@
-//! Ids and counters: newtypes with private fields and named operations.
+//! Newtypes for ids and counters, such as nodes, groups, views and ops.
 
 use core::fmt;
 
@@ -23,12 +23,12 @@ macro_rules! number {
         wire::impl_borrow_decode!($name);
 
         impl $name {
-            /// The value with this number.
+            /// Wraps a raw number.
             pub const fn new(number: $inner) -> Self {
                 Self(number)
             }
 
-            /// The number.
+            /// Returns the raw number.
             pub const fn get(self) -> $inner {
                 self.0
             }
@@ -60,15 +60,15 @@ macro_rules! number {
 macro_rules! counter {
     ($($name:ident),*) => {$(
         impl $name {
-            /// The number after this one.
+            /// Returns the next number.
             ///
             /// # Panics
-            /// At the end of u64, which no running system reaches.
+            /// Panics on `u64` overflow, which no running system reaches.
             pub const fn next(self) -> Self {
                 Self(self.0 + 1)
             }
 
-            /// The number before this one; `None` at zero.
+            /// Returns the previous number, or `None` at zero.
             pub const fn previous(self) -> Option<Self> {
                 match self.0.checked_sub(1) {
                     Some(number) => Some(Self(number)),
@@ -76,12 +76,12 @@ macro_rules! counter {
                 }
             }
 
-            /// This number plus `count`.
+            /// Returns this number plus `count`.
             pub const fn plus(self, count: u64) -> Self {
                 Self(self.0 + count)
             }
 
-            /// How far this number is above `other`; zero when it is not above it.
+            /// Returns this number minus `other`, saturating at zero.
             pub const fn above(self, other: Self) -> u64 {
                 self.0.saturating_sub(other.0)
             }
@@ -90,52 +90,57 @@ macro_rules! counter {
 }
 
 number!(
-    /// A cluster, drawn at random when it is formatted.
+    /// A cluster's id, assigned when the cluster is formatted.
     ClusterId(u128) where any_number
 );
 number!(
-    /// A node of a cluster. Never reused: a wiped disk comes back under a new id.
+    /// A node's id. It is never reused: a node with a wiped disk rejoins under a new id.
     NodeId(u64) where any_number
 );
 number!(
-    /// A consensus group. Never reused.
+    /// A consensus group's id. It is never reused.
     GroupId(u32) where any_number
 );
 number!(
-    /// A client, drawn at random by itself; its registration opens a session under this id.
+    /// A client's id, which the client picks at random. Registering opens a session under this id.
     ClientId(u128) where any_number
 );
 number!(
-    /// The session that a client's registration opened: the op of that registration.
+    /// A session's id: the op of the registration that opened it.
     SessionId(u64) where any_number
 );
 number!(
-    /// A client's count of its requests within a session, from 1.
+    /// The sequence number of a request within its session, starting at 1.
     RequestNumber(u64) where counts
 );
 number!(
-    /// Counts the memberships of a group (VRR section 7).
+    /// The number of membership changes that a group has made (VRR section 7).
     Epoch(u32) where any_number
 );
 number!(
-    /// A view of a group (VRR section 4.1). The first is 1 + g mod N. Epochs are part of it, so that whatever is later in
-    /// either sense is the greater number: the upper bits count epochs, the lower ones the views of an epoch, from 1.
+    /// A view number (VRR section 4.1). Group g with N voters starts in view 1 + g mod N.
+    ///
+    /// The upper bits hold the epoch, and the lower bits count the views within it from 1. A view
+    /// of a later epoch is therefore always greater.
     View(u64) where is_view
 );
 number!(
-    /// A slot of a group's log. 0 is the genesis, which every replica holds without a record.
+    /// A position in a group's log. Op 0 is the genesis, which every replica derives without a
+    /// journal record.
     Op(u64) where counts
 );
 number!(
-    /// The node-wide number of a journal record: of two records of an op, the higher ordinal is the newer.
+    /// The node-wide sequence number of a journal record. Of two records for one op, the higher
+    /// ordinal is the newer.
     Ordinal(u64) where counts
 );
 number!(
-    /// How many times a node has started, from its manifest.
+    /// The number of times a node has started, stored in its manifest.
     Incarnation(u64) where counts
 );
 
-/// No running system counts so far. A number beyond it, from a peer, is refused before anybody adds to it.
+/// A bound that no running system reaches. Decoding rejects larger counters, so that adding to a
+/// peer's value cannot overflow.
 pub(in crate::types) const COUNT_MAX: u64 = 1 << 62;
 
 const OUT_OF_RANGE: DecodeError = DecodeError::Other("a count beyond 2^62");
@@ -144,7 +149,8 @@ fn counts(number: u64) -> bool {
     number <= COUNT_MAX
 }
 
-/// So many views has no epoch, either: the one behind the last one that is allowed belongs to the same epoch still.
+/// Returns true if `number` is an acceptable view. The bound ensures that its successor is in the
+/// same epoch.
 fn is_view(number: u64) -> bool {
     counts(number) && View(number).in_epoch() <= VIEWS_MAX
 }
@@ -153,33 +159,33 @@ fn any_number<N>(_: N) -> bool {
     true
 }
 
-/// Views of an epoch are counted in so many bits.
+/// Number of low bits that count the views within an epoch.
 const VIEW_BITS: u32 = 40;
-/// The last view of an epoch that is taken from a peer.
+/// The highest view number within an epoch that decoding accepts.
 const VIEWS_MAX: u64 = 1 << (VIEW_BITS - 1);
 
 impl Epoch {
-    /// The number after this one.
+    /// Returns the next epoch.
     ///
     /// # Panics
-    /// At the end of u32, which no running system reaches.
+    /// Panics on `u32` overflow, which no running system reaches.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 }
 
 impl View {
-    /// The view with this number in an epoch.
+    /// Returns the view with this number within `epoch`.
     pub fn of(epoch: Epoch, number: u64) -> Self {
         Self((u64::from(epoch.0) << VIEW_BITS) + number)
     }
 
-    /// The epoch that it belongs to.
+    /// Returns the view's epoch.
     pub fn epoch(self) -> Epoch {
         Epoch(u32::try_from(self.0 >> VIEW_BITS).unwrap_or(u32::MAX))
     }
 
-    /// Its number in its epoch.
+    /// Returns the view's number within its epoch.
     pub const fn in_epoch(self) -> u64 {
         self.0 & ((1 << VIEW_BITS) - 1)
     }
@@ -188,14 +194,14 @@ impl View {
 counter!(RequestNumber, View, Op, Ordinal, Incarnation);
 
 impl Op {
-    /// The genesis of a group's log.
+    /// Op 0, the start of every group's log.
     pub const GENESIS: Self = Self(0);
 }
 
-/// A length or count as it goes to disk or wire.
+/// Converts a length or count to the `u64` used on disk and on the wire.
 ///
 /// # Panics
-/// Never on machines with at most 64-bit addresses.
+/// Never panics on machines with addresses of at most 64 bits.
 pub fn u64_of(count: usize) -> u64 {
     match u64::try_from(count) {
         Ok(count) => count,
@@ -203,10 +209,10 @@ pub fn u64_of(count: usize) -> u64 {
     }
 }
 
-/// A length or count from disk or wire, as an index.
+/// Converts a length or count from disk or the wire to a `usize`.
 ///
 /// # Panics
-/// When it does not fit this machine's addresses; callers bound the number first.
+/// Panics if it does not fit. Callers must bound the number first.
 pub fn usize_of(count: u64) -> usize {
     match usize::try_from(count) {
         Ok(count) => count,

@@ -1,39 +1,39 @@
-//! A generator whose numbers are the same on every machine and in every version.
+//! A seeded random number generator whose output is the same on every machine and in every version.
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-/// ChaCha8 with draws of our own making: the streams of library distributions change between versions, raw words do
-/// not.
+/// A ChaCha8 generator with its own range sampling. Library distributions change their output
+/// between versions, but the raw words do not.
 #[derive(Clone, Debug)]
 pub struct Prng(ChaCha8Rng);
 
 impl Prng {
-    /// The generator with this key.
+    /// Creates a generator seeded with `key`.
     pub fn from_key(key: [u8; 32]) -> Self {
         Self(ChaCha8Rng::from_seed(key))
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A number below `bound`, by the high word of a product (Lemire 2019, without the rejection step: the bias is
-    /// below bound / 2^64).
+    /// Returns a number in `0..bound`. Uses the high word of a product (Lemire 2019) without the
+    /// rejection step, so the bias is below bound / 2^64.
     ///
     /// # Panics
-    /// When `bound` is zero.
+    /// Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "a number below zero does not exist");
         let product = u128::from(self.next_u64()) * u128::from(bound);
         u64::try_from(product >> 64).unwrap_or(u64::MAX)
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     ///
     /// # Panics
-    /// When `low` is above `high`.
+    /// Panics if `low` is greater than `high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         assert!(low <= high, "the range {low}..={high} is empty");
         match (high - low).checked_add(1) {
@@ -42,7 +42,7 @@ impl Prng {
         }
     }
 
-    /// True once in `total / part` draws.
+    /// Returns true with probability `part / total`.
     pub fn chance(&mut self, part: u64, total: u64) -> bool {
         self.below(total) < part
     }

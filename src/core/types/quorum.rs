@@ -1,57 +1,58 @@
-//! Majorities of a group's voters, and sets of replicas.
+//! Quorum sizes, and sets of replicas for counting acknowledgements.
 
 use crate::types::{LEARNERS_MAX, VOTERS_MAX};
 
-/// The quorums of a group with a given number of voters (`consensus.md`, rule 17): majorities, and as many nacks as
-/// make a majority of copies impossible.
+/// The quorum sizes for a given number of voters (`docs/internals/consensus.md`, rule 17).
+/// Replication and view changes need a majority. A nack quorum is large enough to rule out a
+/// majority of copies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Quorums {
     voters: u8,
 }
 
 impl Quorums {
-    /// The quorums of a group of `voters`.
+    /// Returns the quorums for `voters` voters.
     ///
     /// # Panics
-    /// Unless there are 1 to 7 voters: [`super::GroupInit`] refuses other numbers before.
+    /// Panics unless there are 1 to 7 voters. [`super::GroupInit::validate`] rejects other counts.
     pub fn of(voters: usize) -> Self {
         assert!((1..=VOTERS_MAX).contains(&voters), "a group has 1 to {VOTERS_MAX} voters, not {voters}");
         Self { voters: u8::try_from(voters).unwrap_or(u8::MAX) }
     }
 
-    /// Durable copies that commit an op.
+    /// Returns the number of durable copies that commit an op.
     pub fn replication(self) -> u32 {
         u32::from(self.voters / 2 + 1)
     }
 
-    /// View-change messages that let a new primary choose a log.
+    /// Returns the number of view change messages that a new primary needs to choose a log.
     pub fn view_change(self) -> u32 {
         u32::from(self.voters / 2 + 1)
     }
 
-    /// Nacks that prove an op was never committed.
+    /// Returns the number of nacks that prove that an op was never committed.
     pub fn nack(self) -> u32 {
         u32::from(self.voters) - self.replication() + 1
     }
 
-    /// The number of voters.
+    /// Returns the number of voters.
     pub fn voters(self) -> u32 {
         u32::from(self.voters)
     }
 }
 
-/// A group has at most this many members.
+/// Maximum number of members in a group.
 const MEMBERS_MAX: usize = VOTERS_MAX + LEARNERS_MAX;
 
-/// A set of replicas of one group, by their index among its members.
+/// A set of one group's replicas, by member index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ReplicaSet(u16);
 
 impl ReplicaSet {
-    /// Adds the replica with this index; false when it was in the set before.
+    /// Adds the replica with this index. Returns false if it was already in the set.
     ///
     /// # Panics
-    /// When the index is beyond the largest group.
+    /// Panics if the index exceeds the maximum group size.
     pub fn insert(&mut self, replica: usize) -> bool {
         assert!(replica < MEMBERS_MAX, "replica index {replica} is beyond the largest group");
         let bit = 1_u16 << replica;
@@ -60,7 +61,7 @@ impl ReplicaSet {
         new
     }
 
-    /// How many replicas are in both sets.
+    /// Returns the number of replicas that are in both sets.
     pub fn count_in(self, other: Self) -> u32 {
         (self.0 & other.0).count_ones()
     }
@@ -76,7 +77,7 @@ impl FromIterator<usize> for ReplicaSet {
     }
 }
 
-/// A majority of some replicas.
+/// The requirement that a majority of a given set of replicas agrees.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Majority {
     of: ReplicaSet,
@@ -84,13 +85,13 @@ pub struct Majority {
 }
 
 impl Majority {
-    /// More than half of these.
+    /// Requires more than half of `replicas`.
     pub fn of(replicas: impl IntoIterator<Item = usize>) -> Self {
         let of: ReplicaSet = replicas.into_iter().collect();
         Self { of, least: of.count_in(of) / 2 + 1 }
     }
 
-    /// Whether `set` holds one.
+    /// Returns true if `set` contains such a majority.
     pub fn is_in(self, set: ReplicaSet) -> bool {
         set.count_in(self.of) >= self.least
     }

@@ -1,4 +1,4 @@
-//! Entries and texts: whatever is damaged is told, whatever is whole is read back.
+//! Tests that entries and their text notation round-trip, and that damage is detected.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! Time, in nanoseconds. Three clocks that must never be mixed up, and a span.
+//! Time types, in nanoseconds: three clocks that must not be mixed up (monotonic, wall and
+//! consensus time) and a duration.
 
 use core::fmt;
 
@@ -13,12 +14,12 @@ macro_rules! nanoseconds {
         pub struct $name(u64);
 
         impl $name {
-            /// The value at `ns` nanoseconds.
+            /// Creates a value from nanoseconds.
             pub const fn from_nanos(ns: u64) -> Self {
                 Self(ns)
             }
 
-            /// Nanoseconds.
+            /// Returns the value in nanoseconds.
             pub const fn as_nanos(self) -> u64 {
                 self.0
             }
@@ -42,24 +43,25 @@ macro_rules! nanoseconds {
 }
 
 nanoseconds!(
-    /// A node's clock that never goes back. Its origin means nothing outside the node.
+    /// A reading of a node's monotonic clock. Its origin has no meaning outside that node.
     Monotonic
 );
 nanoseconds!(
-    /// A node's wall clock, since the Unix epoch. It may jump either way.
+    /// A reading of a node's wall clock, since the Unix epoch. It may jump in either direction.
     Wall
 );
 nanoseconds!(
-    /// Consensus time, since the Unix epoch: what the primary put on an entry. Strictly increasing by op.
+    /// Consensus time, since the Unix epoch: the timestamp that the primary assigns to an entry. It
+    /// strictly increases with the op.
     Timestamp
 );
 nanoseconds!(
-    /// A span of time.
+    /// A duration.
     Nanos
 );
 
 impl Monotonic {
-    /// The sooner of two deadlines, of which none is never.
+    /// Returns the earlier of two deadlines. `None` means never.
     pub fn sooner(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         match (one, other) {
             (Some(one), Some(other)) => Some(one.min(other)),
@@ -67,57 +69,57 @@ impl Monotonic {
         }
     }
 
-    /// The moment `span` later.
+    /// Returns the time `span` later.
     pub const fn after(self, span: Nanos) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// How long ago `earlier` was; zero when it was not.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     pub const fn since(self, earlier: Self) -> Nanos {
         Nanos(self.0.saturating_sub(earlier.0))
     }
 }
 
 impl Timestamp {
-    /// The next nanosecond.
+    /// Returns the timestamp one nanosecond later.
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// The moment `span` later.
+    /// Returns the timestamp `span` later.
     pub const fn after(self, span: Nanos) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// How long before this `earlier` was; zero when it was not.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     pub const fn since(self, earlier: Self) -> Nanos {
         Nanos(self.0.saturating_sub(earlier.0))
     }
 }
 
 impl Nanos {
-    /// A span of `ms` milliseconds.
+    /// Creates a duration of `ms` milliseconds.
     pub const fn from_millis(ms: u64) -> Self {
         Self(ms * 1_000_000)
     }
 
-    /// A span of `s` seconds.
+    /// Creates a duration of `s` seconds.
     pub const fn from_secs(s: u64) -> Self {
         Self(s * 1_000_000_000)
     }
 
-    /// This span `factor` times.
+    /// Multiplies the duration by `factor`, saturating on overflow.
     pub const fn times(self, factor: u64) -> Self {
         Self(self.0.saturating_mul(factor))
     }
 }
 
-/// The driver's word for the time of a step: the core has no other.
+/// The clock readings that the driver supplies for a step. The core has no other source of time.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Now {
-    /// The clock that never goes back: deadlines are measured on it.
+    /// The monotonic clock, used for deadlines.
     pub monotonic: Monotonic,
-    /// The clock that people read: consensus timestamps derive from it.
+    /// The wall clock, from which consensus timestamps are derived.
     pub wall: Wall,
 }
 

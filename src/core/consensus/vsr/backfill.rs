@@ -1,8 +1,11 @@
-//! What an archive wants and the log has not: entries below the log, where a snapshot of a peer took their place, and payloads that
-//! rotted and are in a snapshot here.
+//! Log backfill: fetches committed entries that the archive needs but the log lacks.
 //!
-//! All of it is committed, and hashes name it: headers of the log the payloads, the hash of its base what lies below. So
-//! whatever comes is held against these, and the log grows downward by what fits. Nothing else of the protocol hears of it.
+//! There are two cases. Entries below the log's base are missing after the replica installs a
+//! peer's snapshot. Payloads that the local snapshot already covers may have become corrupt.
+//!
+//! All these entries are committed and identified by hashes. A payload is checked against its
+//! header in the log. An earlier entry is checked against the hash of the log's base, and the log
+//! then grows downward. Backfill does not affect the rest of the protocol.
 
 use alloc::vec::Vec;
 
@@ -11,7 +14,8 @@ use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op};
 
 impl VsrNode {
-    /// Asks a peer for what the archive, which reaches `archived`, wants and the log has not, when there is any.
+    /// Asks a peer for any entries that the archive needs and the log lacks. The archive ends at
+    /// `archived`.
     pub fn ask_below(&mut self, turn: &mut StepContext<'_>, archived: Op) {
         self.wants_below = Some(archived);
         if let Some(lacking) = self.lacks_below(archived) {
@@ -29,13 +33,13 @@ impl VsrNode {
         Some((self.rotted_above(archived)?, self.applied))
     }
 
-    /// The first op above `archived` that was applied, and whose payload has rotted since.
+    /// Returns the first applied op above `archived` whose payload has become corrupt.
     pub fn rotted_above(&self, archived: Op) -> Option<Op> {
         self.log.first_missing_above(archived).filter(|op| *op <= self.applied)
     }
 
-    /// Takes those of `entries` that the archive wants, and gives back the others. Who has helped is asked for the rest at once: it
-    /// may be the only one that has it.
+    /// Consumes the `entries` that the archive needs and returns the others. If `peer` supplied
+    /// something new, it is asked for the rest at once, since it may have the only copy.
     pub(super) fn take_below(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -65,7 +69,7 @@ impl VsrNode {
             if !self.log.grow_downward(&entry) {
                 break;
             }
-            // Until a chunk holds it, it is not to be in memory alone.
+            // Journal the entry, so that it is not only in memory until a chunk holds it.
             let op = entry.op();
             let ordinal = self.record(turn, entry);
             self.log.note_recorded(op, ordinal);

@@ -1,14 +1,15 @@
-//! Catching up by a snapshot: where peers have let go of the entries that a replica lacks (VRR 5.2, 5.3).
+//! State transfer: a replica catches up from a snapshot when its peers have already dropped the
+//! entries it lacks (VRR 5.2, 5.3).
 //!
-//! A snapshot holds what was committed and nothing else. To take one over is to take all entries up to its op at once, as
-//! [`super::repair`] takes committed entries one by one: the log view stays what it was.
+//! A snapshot contains only committed state. Installing one is equivalent to receiving all entries
+//! up to its op through [`super::repair`], so the log view does not change.
 
 use super::{Phase, Status, ViewChange, VsrNode};
 use crate::consensus::{Discard, StepContext};
 use crate::types::{CommitIndex, EntryHeader, Mark, Membership, NodeId, Op};
 
 impl VsrNode {
-    /// `from` has let go of entries that this replica may lack.
+    /// Notes that `from` has the entries up to `to` only in its snapshot.
     pub(super) fn on_covered(&mut self, from: NodeId, to: Op) -> Result<(), Discard> {
         if self.lacks_nothing() || to <= self.applied {
             return Err(Discard::OutOfPlace);
@@ -17,13 +18,14 @@ impl VsrNode {
         Ok(())
     }
 
-    /// The node that said last that entries which this replica lacks are in its snapshot alone, and up to where.
+    /// Returns the peer that last reported having needed entries only in its snapshot, and the last
+    /// op of those entries.
     pub fn needs_snapshot(&self) -> Option<(NodeId, Op)> {
         self.covered_by.filter(|(_, to)| *to > self.applied)
     }
 
-    /// Takes over a snapshot, which is in force on this disk, ends with the entry of `last`, and tells the members there;
-    /// whether it was of use.
+    /// Installs a snapshot that is already current on this disk. `last` is its last entry and
+    /// `membership` the membership at that op. Returns false if the replica does not need it.
     pub fn install(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -57,15 +59,16 @@ impl VsrNode {
             self.set_phase(Phase::Silent);
             self.wish(turn);
         }
-        // Its primary may have said that entries behind the snapshot are committed, while one that the snapshot holds was
-        // missing here. It has heard that this was heard, and in a group that goes idle nobody says so again.
+        // The primary may have announced commits beyond the snapshot while an earlier entry was
+        // missing here. That heartbeat was acknowledged, so an idle group will not repeat it.
         self.commit_as_told(turn);
         self.on_durable(turn);
         self.ask(turn);
         true
     }
 
-    /// All up to `op` counts as applied, for a snapshot has it, and the log stays as it is; whether it is committed so far here.
+    /// Marks all ops up to `op` as applied, because a snapshot covers them, and leaves the log
+    /// unchanged. Does nothing and returns false if `op` is not known to be committed.
     pub fn pass_to(&mut self, op: Op) -> bool {
         let is_committed = op <= self.commit;
         if is_committed {
@@ -74,13 +77,14 @@ impl VsrNode {
         is_committed
     }
 
-    /// A primary has every entry, and learns from its backups what is committed; but those in a later epoch acknowledge nothing of
-    /// its own. To resign would not help a sole voter, who leads the next view at once.
+    /// Returns true for a primary that knows of no later epoch. A primary has every entry and
+    /// learns the commit index from its backups, but backups in a later epoch acknowledge nothing.
+    /// Stepping down would not help a sole voter, which leads the next view at once.
     fn lacks_nothing(&self) -> bool {
         matches!(self.status, Status::Primary(_)) && !self.is_behind()
     }
 
-    /// Whether peers may rely on the log being what this replica has told of it in its view.
+    /// Returns true if peers may rely on the `DoViewChange` that this replica sent in this view.
     fn has_told_its_log(&self) -> bool {
         matches!(
             &self.status,
@@ -88,7 +92,8 @@ impl VsrNode {
         )
     }
 
-    /// Whether the log that this replica is about to adopt does not go through `last`: a later view committed that.
+    /// Returns true if the log that this replica is about to adopt conflicts with `last`. In that
+    /// case a later view committed `last`.
     fn contradicts_log_of_view(&self, last: &EntryHeader) -> bool {
         let Status::ViewChange(ViewChange { phase: Phase::CatchingUp(chosen), .. }) = &self.status else {
             return false;

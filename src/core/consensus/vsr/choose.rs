@@ -1,35 +1,37 @@
-//! Choosing the log of a new view from a quorum of view-change messages (`consensus.md`, rules 5 and 6).
+//! Chooses a new view's log from a quorum of `DoViewChange` messages
+//! (`docs/internals/consensus.md`, rules 5 and 6).
 //!
-//! Canonical headers are those of the highest log view: replicas of one log view hold prefixes of one log, so the
-//! longest of them holds every op that view can have committed. Above the highest known commit, an op without a copy
-//! anywhere is dropped, with all above it, once nacks prove that no quorum ever held it.
+//! The canonical headers are those of the highest log view. Replicas with the same log view hold
+//! prefixes of one log, so the longest of them contains every op that this view can have committed.
+//! An op above the highest known commit may have no copy anywhere. It is dropped, together with all
+//! later ops, once enough nacks prove that no quorum ever held it.
 
 use alloc::vec::Vec;
 
 use crate::consensus::DoViewChange;
 use crate::types::{EntryHeader, Mark, Marks, Op, Quorums};
 
-/// What the messages so far allow.
+/// The decision that the messages received so far allow.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) enum Choice {
-    /// Too few messages, or too few to judge an op without a copy.
+    /// More messages are needed, either for a quorum or to decide about an op without a copy.
     Wait,
     /// The log of the view.
     Log(ChosenLog),
 }
 
-/// A log that a view starts with.
+/// The log with which a view starts.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct ChosenLog {
     /// Every op up to here is committed.
     pub commit: Op,
-    /// From an op that is committed to the head, ascending.
+    /// Headers from a committed op up to the head, ascending.
     pub headers: Vec<EntryHeader>,
-    /// The replica whose headers these are.
+    /// Index of the replica that sent these headers.
     pub source: usize,
 }
 
-/// Chooses from the messages of one view, one slot a replica.
+/// Chooses the log from the messages of one view. `messages` has one slot per voter.
 pub(super) fn choose(messages: &[Option<DoViewChange>], quorums: Quorums, marks: &mut dyn Marks) -> Choice {
     let heard = || messages.iter().enumerate().filter_map(|(replica, m)| m.as_ref().map(|m| (replica, m)));
     let count = u32::try_from(heard().count()).unwrap_or(0);
@@ -46,8 +48,8 @@ pub(super) fn choose(messages: &[Option<DoViewChange>], quorums: Quorums, marks:
         marks.hit(Mark::ShorterLogChosen);
     }
 
-    // The lowest header is that of the commit: below it the new primary catches up before it adopts anything, so that
-    // nothing at or below its commit is a header alone, but for what rotted.
+    // Start at the commit. The new primary fetches everything up to it before adopting the log, so
+    // at or below its commit only corrupt entries lack a payload.
     let from_commit = canonical.suffix.iter().map(|slot| slot.header).filter(|header| header.op() >= commit);
     let mut headers: Vec<EntryHeader> = from_commit.collect();
     for (index, header) in headers.iter().enumerate().filter(|(_, header)| header.op() > commit) {
@@ -66,7 +68,7 @@ pub(super) fn choose(messages: &[Option<DoViewChange>], quorums: Quorums, marks:
 }
 
 impl DoViewChange {
-    /// The highest op of the sender's log.
+    /// Returns the highest op of the sender's log.
     fn head(&self) -> Op {
         self.suffix.last().map_or(self.commit, |slot| slot.header.op())
     }
@@ -75,8 +77,8 @@ impl DoViewChange {
         self.suffix.iter().any(|slot| slot.present && slot.header.hash() == header.hash())
     }
 
-    /// Whether the sender is sure that it never acknowledged the entry: its log ends below, holds another entry
-    /// there, or holds the header alone and says so.
+    /// Returns true if the sender certainly never acknowledged the entry: its log ends earlier, has
+    /// a different entry at that op, or has only the header and sets the nack bit.
     fn nacks(&self, header: &EntryHeader) -> bool {
         match self.suffix.iter().find(|slot| slot.header.op() == header.op()) {
             Some(slot) if slot.header.hash() == header.hash() => slot.nack,
@@ -85,7 +87,8 @@ impl DoViewChange {
         }
     }
 
-    /// Whether the suffix begins at the commit and is a chain.
+    /// Returns true if the suffix is a hash chain that starts at the commit, and the log view does
+    /// not exceed the view.
     pub(super) fn is_consistent(&self) -> bool {
         let links = self.suffix.windows(2).all(|pair| match pair {
             [below, above] => chains(&below.header, &above.header),
@@ -97,7 +100,7 @@ impl DoViewChange {
     }
 }
 
-/// Whether `above` is the slot that follows `below`.
+/// Returns true if `above` directly follows `below` in the hash chain.
 pub(super) fn chains(below: &EntryHeader, above: &EntryHeader) -> bool {
     above.op() == below.op().next() && above.parent() == below.hash()
 }

@@ -1,14 +1,16 @@
-//! New memberships (VRR section 7, in one group's own log).
+//! Membership changes (reconfiguration, VRR section 7), committed through the group's own log.
 //!
-//! ```text
-//! primary       entry of a new membership: the last one of its epoch. Nothing is prepared behind it
-//! committed     once majorities of the voters before and after hold it: so the epochs share every commit
-//! whoever knows that it is, and holds all up to it, is in the first view of the next epoch: its log is known, so nobody
-//!               needs to be asked. Later views of the epoch begin as views do
-//! ```
+//! 1. The primary prepares a membership entry. It is the last entry of its epoch, so nothing is
+//!    prepared after it.
+//! 2. The entry commits once majorities of both the old and the new voters hold it. Both epochs
+//!    therefore share every commit.
+//! 3. A replica that knows of the commit and holds the log up to it enters the first view of the
+//!    next epoch. That view's log is already known, so no view change is needed. Later views of the
+//!    epoch start with a normal view change.
 //!
-//! A word of a later epoch means nothing to who does not know its members: it asks for the entries between, and follows the log
-//! there. So does a node that is to join, from the genesis on.
+//! A replica cannot act on a message from a later epoch, because it does not know that epoch's
+//! members. It requests the missing entries and follows the log into the epoch. A joining node does
+//! the same, starting from the genesis.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -24,65 +26,71 @@ use crate::types::{
     Quorums, Timestamp, View, u64_of,
 };
 
-/// Somebody who is in a later epoch.
+/// A peer that is in a later epoch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ahead {
     pub(super) node: NodeId,
     view: View,
-    /// What the primary of the latest view said that is known to have begun there: it will not say it again.
+    /// The heartbeat from the primary of the latest view known to have started in that epoch. It is
+    /// kept because the primary will not repeat it.
     beat: Option<(NodeId, Beat)>,
 }
 
-/// Why a membership is not changed now.
+/// The reason a membership change was not proposed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum NotNow {
-    /// Another change is on its way, the pipeline has no room, or the view's log is not committed yet.
+    /// Another change is in progress, the pipeline is full, or the log with which the view started
+    /// is not committed yet.
     Busy,
-    /// A learner that is to vote lacks so many ops.
+    /// The learner to be promoted lags too far behind.
     Lags {
-        /// How many.
+        /// Number of ops that it lacks.
         ops: u64,
     },
-    /// A node that is to vote lacks something that the group keeps, or nobody but one that leaves is known to have all of it.
+    /// A future voter lacks part of the group's retained history, or only a departing node is known
+    /// to have all of it.
     Lacks {
-        /// Who lacks something, or who leaves.
+        /// The node that lacks history, or the departing node.
         node: NodeId,
     },
-    /// Without these, which are not heard of, those that are to vote are no majority.
+    /// Too few of the future voters are reachable to form a majority.
     Silent {
-        /// Who, ascending.
+        /// The unreachable nodes, ascending.
         nodes: Vec<NodeId>,
     },
-    /// It may not be changed so.
+    /// The change is invalid.
     Refused(MembershipError),
 }
 
 impl VsrNode {
-    /// Who the group consists of, as far as this replica knows.
+    /// Returns the group's membership as this replica knows it.
     pub fn membership(&self) -> &Membership {
         self.members.membership()
     }
 
-    /// Whether this node votes.
+    /// Returns true if this node is a voter.
     pub fn votes(&self) -> bool {
         self.members.is_voter(self.members.me())
     }
 
-    /// Whether this node is no member.
+    /// Returns true if this node is not a member, or is a new voter that does not participate yet.
     pub fn is_outside(&self) -> bool {
         matches!(self.status, Status::Outside)
     }
 
-    /// What of a member's log is known to be durable on its disk; on the primary alone.
+    /// Returns the op up to which a member's log is known to be durable. Returns `None` unless this
+    /// replica is the primary.
     pub fn acknowledged_by(&self, node: NodeId) -> Option<Op> {
         let Status::Primary(primary) = &self.status else { return None };
         let index = self.members.index(node)?;
-        // An acknowledgement of this view that was lost is not repeated once all is committed; beats say as much.
+        // A lost acknowledgement is not repeated once everything is committed, but heartbeats carry
+        // the same information.
         let acknowledged = primary.acknowledged[index].max(self.complete[index]);
         Some(if index == self.members.me() { self.log.durable_to() } else { acknowledged })
     }
 
-    /// Whether a member is known to have all that the group keeps up to `least`, and no gap behind it.
+    /// Returns true if the member is known to hold the retained history up to `least`, with no gap
+    /// after it.
     fn keeps_all(&self, node: NodeId, least: Op) -> bool {
         match self.members.index(node) {
             Some(index) if index == self.members.me() => self.complete_to() >= least && !self.has_gap(),
@@ -91,10 +99,10 @@ impl VsrNode {
         }
     }
 
-    /// Makes a new membership the next entry; its op.
+    /// Proposes a membership change as the next entry and returns its op.
     ///
     /// # Errors
-    /// [`NotNow`]: why not, or why never.
+    /// [`NotNow`] if the change is invalid or cannot be made yet.
     pub fn propose_change(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -131,12 +139,14 @@ impl VsrNode {
         self.propose(turn, timestamp, EntryKind::Membership, payload)
     }
 
-    /// Whether these may vote: who is new among them has the log, but for what may be on its way, and knows that it is a member;
-    /// and what somebody who leaves has kept does not leave with it.
+    /// Checks that `next` may become the voters. Each new voter must know that it is a member, and
+    /// hold the log except for entries that may be in flight. No retained history may leave the
+    /// group with a departing node.
     fn may_vote(&self, next: &[NodeId], limits: &Limits) -> Result<(), NotNow> {
         let head = self.head();
         let on_its_way = u64::from(limits.pipeline_entries_max);
-        // What this log has let go of is on its way to nobody: a snapshot would take its place.
+        // Entries that this log has dropped are not in flight: the voter would need a snapshot for
+        // them.
         let begins = self.membership().at.max(self.log.base_op());
         let least = Op::new(head.get().saturating_sub(on_its_way)).max(begins);
         let is_new = |voter: &&NodeId| !self.membership().voters.contains(voter);
@@ -158,8 +168,9 @@ impl VsrNode {
         if is_kept { Ok(()) } else { Err(NotNow::Lacks { node: me }) }
     }
 
-    /// Whether a majority of these is alive. Nothing follows the entry that makes them the voters, and nothing takes it back: without
-    /// them the group would stand still until one returns, as when of three one is dead and another one is removed.
+    /// Checks that a majority of `next` is alive. The membership entry cannot be revoked and
+    /// nothing may follow it, so without that majority the group would stall until a node returns.
+    /// An example is removing a live voter out of three while another is dead.
     fn hears_majority(&self, next: &[NodeId], turn: &StepContext<'_>) -> Result<(), NotNow> {
         let me = self.members.node(self.members.me());
         let is_silent = |voter: &NodeId| *voter != me && !turn.hears(*voter);
@@ -169,25 +180,27 @@ impl VsrNode {
         if is_majority { Ok(()) } else { Err(NotNow::Silent { nodes }) }
     }
 
-    /// What earlier views prepared is committed before the membership changes (Ongaro, "bug in single-server membership
-    /// changes", raft-dev 2015).
+    /// Returns true if the primary may propose a membership change. Entries from earlier views must
+    /// be committed first (Ongaro, "bug in single-server membership changes", raft-dev 2015).
     pub(super) fn can_change(&self, limits: &Limits) -> bool {
         let Status::Primary(primary) = &self.status else { return false };
         self.can_propose(limits) && self.commit >= primary.confirming.began_with()
     }
 
-    /// Whether the group is known to be in a later epoch.
+    /// Returns true if the group is known to be in a later epoch.
     pub(super) fn is_behind(&self) -> bool {
         self.ahead.is_some_and(|ahead| ahead.view.epoch() > self.view.epoch())
     }
 
-    /// Whether the log ends its epoch: nothing follows until that is committed.
+    /// Returns true if the log's head is a membership entry that ends this epoch. Nothing may
+    /// follow it until it is committed.
     pub(super) fn ends_epoch(&self) -> bool {
         let head = self.log.header(self.log.head_op());
         head.is_some_and(|head| head.kind() == EntryKind::Membership && head.op() > self.membership().at)
     }
 
-    /// The majority that the head of the log needs beside the usual one.
+    /// Returns the majority of the next epoch's voters, which must also acknowledge the head if the
+    /// head is a membership entry.
     pub(super) fn next_majority(&self) -> Option<Majority> {
         if !self.ends_epoch() {
             return None;
@@ -196,7 +209,8 @@ impl VsrNode {
         Some(self.members.majority_of(&next))
     }
 
-    /// The membership that the entry at `op` makes, when it makes one and is here.
+    /// Decodes the membership entry at `op`. Returns `None` for another kind of entry or a missing
+    /// payload.
     pub(super) fn membership_at(&self, op: Op) -> Option<Membership> {
         let entry = self.log.entry(op).filter(|entry| entry.header().kind() == EntryKind::Membership)?;
         match codec::decode(entry.payload()) {
@@ -205,7 +219,8 @@ impl VsrNode {
         }
     }
 
-    /// The first op above the commit, up to `op`, that ends its epoch, or `op`.
+    /// Returns the first op from the commit up to `op` that ends the current epoch, or `op` if
+    /// there is none.
     pub(super) fn end_of_epoch(&self, op: Op) -> Op {
         if self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             return self.commit;
@@ -218,7 +233,7 @@ impl VsrNode {
         self.log.header(op).is_some_and(|header| header.kind() == EntryKind::Membership)
     }
 
-    /// Goes into the next epoch where the last one is known to be over.
+    /// Enters the next epoch if the entry that ends the current one is committed.
     pub(super) fn settle_epoch(&mut self, turn: &mut StepContext<'_>) {
         while self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             let Some(next) = self.membership_at(self.commit) else { return };
@@ -230,7 +245,8 @@ impl VsrNode {
         }
     }
 
-    /// The primary tells everybody that its epoch is over: nothing that it prepares would.
+    /// On the primary, broadcasts the committed membership entry. No later `Prepare` would carry
+    /// that commit.
     fn tell_of_the_end(&self, turn: &mut StepContext<'_>) {
         let Some(entry) = self.log.entry(self.commit).filter(|_| self.leads()) else { return };
         let message =
@@ -238,7 +254,7 @@ impl VsrNode {
         self.send_to_others(turn, &message);
     }
 
-    /// The first view of an epoch, whose log is what is committed here.
+    /// Enters the first view of an epoch. That view's log is the committed log of this replica.
     pub(super) fn enter_epoch(&mut self, turn: &mut StepContext<'_>, membership: Membership) {
         turn.marks.hit(Mark::EpochEntered);
         let has_voted = self.votes() && !self.waits_to_vote;
@@ -278,7 +294,8 @@ impl VsrNode {
         self.ask_later(turn);
     }
 
-    /// Who was here before said what it has on its disk, and in a group that goes idle it does not say so again.
+    /// Applies the saved heartbeats of peers that reached this epoch earlier. They report what
+    /// those peers have on disk, and an idle group will not repeat them.
     fn note_later_beats(&mut self, marks: &mut dyn Marks) {
         for (node, beat) in core::mem::take(&mut self.later_beats) {
             if let Some(member) = self.members.index(node) {
@@ -299,14 +316,17 @@ impl VsrNode {
         }
     }
 
-    /// Whether this replica has become a voter, and says nothing as one yet: not before a quorum knows its node's start. Who was
-    /// none when its node started had nobody to convince then that its disk is what it was; a disk that was wiped, and
-    /// formatted once more as one that is to join, comes the same way.
+    /// Returns true if this replica has become a voter but may not act as one until a quorum has
+    /// recorded its node's boot.
+    ///
+    /// A node that was not a voter when it booted did not have to prove that its disk is intact.
+    /// The same holds for a node whose disk was wiped and formatted again to join.
     pub fn waits_to_vote(&self) -> bool {
         self.waits_to_vote
     }
 
-    /// A quorum of the voters knows this start of the node: the replica takes part.
+    /// Starts participating as a voter. The node calls this once a quorum of the voters has
+    /// recorded its boot.
     pub fn take_part(&mut self, turn: &mut StepContext<'_>) {
         if !core::mem::take(&mut self.waits_to_vote) {
             return;
@@ -322,7 +342,8 @@ impl VsrNode {
         self.on_durable(turn);
     }
 
-    /// Goes where somebody ahead is, if that is in this epoch by now.
+    /// Moves to the view of the peer that was ahead if this replica has reached its epoch.
+    /// Otherwise requests more entries.
     fn follow(&mut self, turn: &mut StepContext<'_>) {
         let Some(ahead) = self.ahead else { return };
         if ahead.view.epoch() > self.view.epoch() {
@@ -334,7 +355,7 @@ impl VsrNode {
         }
     }
 
-    /// What is known of each member goes with its node.
+    /// Switches to `membership` and moves the per-member state to the new indexes.
     fn take_membership(&mut self, membership: Membership) {
         let me = self.members.node(self.members.me());
         let members = Members::new(membership, me);
@@ -351,7 +372,7 @@ impl VsrNode {
         self.members = members;
     }
 
-    /// Somebody speaks of a view of a later epoch.
+    /// Notes that `node` mentioned a view of a later epoch, and schedules a repair request.
     pub(super) fn hear_of_later_epoch(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -361,7 +382,8 @@ impl VsrNode {
         turn.marks.hit(Mark::LaterEpochHeardOf);
         let known = self.ahead;
         let before = known.and_then(|known| known.beat);
-        // A wish for a view that may never begin takes nothing back of what a primary has said.
+        // A StartViewChange for a view that may never start must not displace a primary's
+        // heartbeat.
         let led = beat.filter(|beat| beat.leads).map(|beat| (node, beat));
         let led = led.filter(|(_, beat)| before.is_none_or(|(_, known)| known.view <= beat.view));
         let is_news = known.is_none_or(|known| {
@@ -374,7 +396,7 @@ impl VsrNode {
 }
 
 impl VsrMessage {
-    /// The view that its sender is in, or would go to.
+    /// Returns the view that the sender is in or asks for, if the message has one.
     pub(super) fn view(&self) -> Option<View> {
         match self {
             Self::Prepare { view, .. }

@@ -1,5 +1,7 @@
-//! The floor: every member has released its journal up to there, for its snapshot goes so far, and its archive if it keeps one.
-//! Journals and logs keep what lies above it, as long as they are not too long.
+//! Log truncation: tracks the floor, the op up to which every member has released its journal.
+//!
+//! A member releases an op once its snapshot covers it, and its archive too if it has one. Journals
+//! and in-memory logs retain the entries above the floor unless they grow too long.
 
 use alloc::vec::Vec;
 
@@ -9,46 +11,49 @@ use crate::engine::Record;
 use crate::types::{Mark, Marks, NodeId, Op, Ordinal};
 
 impl VsrNode {
-    /// Every member has released its journal up to here: nobody will ever ask for what lies below, whatever of a journal rots.
+    /// Returns the op up to which every member has released its journal. No member will request
+    /// earlier entries, even if its journal becomes corrupt.
     pub fn floor(&self) -> Op {
         let members = self.members_released().iter().copied().min().unwrap_or_default();
         members.min(self.released())
     }
 
-    /// Whether this replica is the one that keeps the floor down: a member has released more.
+    /// Returns true if this replica holds the floor back while another member has released more.
     pub fn holds_floor_down(&self) -> bool {
         let own = self.released();
         own == self.floor() && self.members_released().iter().any(|released| *released > own)
     }
 
-    /// Of voters and learners.
+    /// Returns the released op of each voter and learner.
     fn members_released(&self) -> &[Op] {
         &self.released[..self.members.taking_part()]
     }
 
-    /// Up to here this disk has all that the group keeps: in snapshot and archive, and in the log behind them. What is missing
-    /// above, only peers have.
+    /// Returns the op up to which this disk holds the group's entire retained history: in the
+    /// snapshot, the archive and the log that follows them. Anything missing above it must come
+    /// from peers.
     pub fn complete_to(&self) -> Op {
         let released = self.released();
         if released < self.log.base_op() { released } else { self.log.recorded_to(released) }
     }
 
-    /// Whether something is behind a snapshot here that its archive is still to have from peers.
+    /// Returns true if the archive still needs entries from peers that the local snapshot already
+    /// covers.
     pub fn has_gap(&self) -> bool {
         self.complete_to() < self.log.durable_to()
     }
 
-    /// Up to where this log is durable, or covered by a snapshot.
+    /// Returns the op up to which the log is durable or covered by a snapshot.
     pub fn durable_to(&self) -> Op {
         self.log.durable_to()
     }
 
-    /// Snapshot and archive on this disk cover the replica up to `op`.
+    /// Records that the snapshot and archive on this disk cover the log up to `op`.
     pub fn set_released(&mut self, op: Op, marks: &mut dyn Marks) {
         self.note_released(self.members.me(), op, marks);
     }
 
-    /// Up to where snapshot and archive on this disk cover the replica.
+    /// Returns the op up to which the snapshot and archive on this disk cover the log.
     pub fn released(&self) -> Op {
         self.released[self.members.me()]
     }
@@ -61,10 +66,10 @@ impl VsrNode {
         }
     }
 
-    /// A member says what its disk has of what the group keeps.
+    /// Records how much of the retained history a member reports in its heartbeat.
     pub(super) fn note_complete(&mut self, member: usize, beat: &Beat) {
         self.complete[member] = self.complete[member].max(beat.complete_to);
-        // Of what a primary has prepared some is always on its way to its disk: that is no gap.
+        // A primary always has some prepared entries that are not yet durable. That is not a gap.
         if !beat.leads && beat.complete_to < beat.head {
             self.gaps.insert(member);
         } else if !beat.leads {
@@ -72,7 +77,8 @@ impl VsrNode {
         }
     }
 
-    /// Forgets the log up to `op`, which is released here. Who asks for it is told so.
+    /// Drops the log up to `op`, which this replica has released. Requests for those entries get a
+    /// `Covered` response.
     pub fn forget_to(&mut self, op: Op) {
         assert!(op <= self.applied, "op {op} is in a snapshot, and was not applied");
         self.log.forget_to(op);
@@ -81,18 +87,20 @@ impl VsrNode {
         self.left_behind.extend(lagging);
     }
 
-    /// Whether what of the entries up to `to` has no record after `through` is all here: none of it rotted.
+    /// Returns true if no entry up to `to` whose newest record is at or before `through` is
+    /// corrupt.
     pub fn is_whole(&self, to: Op, through: Ordinal) -> bool {
         self.live_ops(to, through).all(|op| !self.log.is_missing(op))
     }
 
-    /// Bytes of all that the journal is to keep of the group.
+    /// Returns the size in bytes of the entries that the journal must retain for this group.
     pub fn live_bytes(&self) -> u64 {
         self.log.bytes()
     }
 
-    /// Writes once more what of the entries up to `to` has no record after `through`; of one that rotted its header, so that it
-    /// is still known to have been here.
+    /// Appends new records for the entries up to `to` whose newest record is at or before
+    /// `through`. For a corrupt entry it writes the header, so that the replica still knows that it
+    /// once held the entry.
     pub fn copy_forward(&mut self, turn: &mut StepContext<'_>, to: Op, through: Ordinal) {
         for op in self.live_ops(to, through).collect::<Vec<_>>() {
             let ordinal = match (self.log.entry(op), self.log.header(op)) {
@@ -113,10 +121,10 @@ impl VsrNode {
         ops.map(Op::new).filter(is_behind)
     }
 
-    /// Members that were not waited for, and that are not known to have released what was forgotten.
+    /// Returns the members that may still need entries which this replica has dropped.
     pub fn left_behind(&self) -> impl Iterator<Item = NodeId> {
         let base = self.log.base_op();
-        // Who has all of the log up to there needs no snapshot to go on.
+        // A member that holds the log up to the base needs no snapshot.
         let lacks = move |voter: usize| self.released[voter].max(self.complete[voter]) < base;
         let lagging = self.left_behind.iter().filter(move |voter| lacks(**voter));
         lagging.map(|voter| self.members.node(*voter))

@@ -1,64 +1,69 @@
-//! The survivor of two voters (`consensus.md`, rule 12).
+//! Forced reconfiguration: one of two voters continues alone after an operator declares the other
+//! lost (`docs/internals/consensus.md`, rule 12).
 //!
-//! A majority of two is both, so neither can do anything without the other, and each holds every commit. Where an operator says that
-//! one is lost, the other is a quorum by itself, in this epoch and for one purpose:
+//! With two voters every quorum contains both, so each holds every committed entry. On the
+//! operator's command the survivor acts as a quorum by itself, only in this epoch and only to
+//! remove the lost voter. With voters {1, 3} and node 1 lost, node 3:
 //!
-//! ```text
-//! {1, 3}, and 1 is lost
-//! 3    enters a view that it leads, alone, with its own log: nothing was committed that it does not hold
-//!      commits all of that, and behind it the membership {3}
-//!      has that commit on its disk: after a start there is nobody from whom to learn it again
-//! {3}  the next epoch
-//! ```
+//! 1. Enters a view that it leads, with its own log. That log contains everything that was
+//!    committed.
+//! 2. Commits the entire log, followed by the membership {3}.
+//! 3. Makes that commit durable, because no peer could report it after a restart.
+//! 4. Enters the next epoch.
 //!
-//! The other one may be alive, and even hear clients: it commits nothing without an acknowledgement of this one, and what this one has
-//! acknowledged is in the log that it commits. Once they meet, it learns of the epoch in which it is no member. All of that rests on
-//! one condition, which nobody here can see to: that it is not told the same of this one.
+//! The other voter may be alive and may even receive client requests. It cannot commit without the
+//! survivor's acknowledgement, and the survivor commits everything that it has acknowledged. When
+//! the two reconnect, the other voter learns that it is no longer a member.
+//!
+//! Safety depends on one condition that the code cannot check: the operator must not also tell the
+//! other voter that this one is lost.
 
 use super::{VsrNode, Write};
 use crate::consensus::StepContext;
 use crate::types::{Mark, Marks, MembershipChange, MembershipError, NodeId, Op};
 
-/// Why a voter does not go on alone.
+/// The reason a voter refuses a forced reconfiguration.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum NoOutliving {
-    /// There are not two voters, or it is none of them.
+    /// The group does not have exactly two voters, or the lost node is not one of them.
     #[error(transparent)]
     Refused(#[from] MembershipError),
-    /// It does not vote, or is the one that is said to be lost.
+    /// This node is not a voter, or is itself the node declared lost.
     #[error("node {node} is not the other voter, which goes on alone")]
     NotTheOther {
-        /// Who was asked.
+        /// The node that received the request.
         node: u64,
     },
-    /// The members are others by now, or may be.
+    /// The membership has changed, or may have changed, without this node.
     #[error("the members may have changed without this node: node {node} may have gone on with others")]
     MayHaveLeft {
-        /// Who was said to be lost.
+        /// The node declared lost.
         node: u64,
     },
-    /// What rotted here may have been committed.
+    /// An entry that is corrupt on this disk may have been committed.
     #[error("op {op} rotted on this disk, and may be committed: only node {node} could have it")]
     Lacks {
         /// The lowest such op.
         op: Op,
-        /// Who was said to be lost.
+        /// The node declared lost.
         node: u64,
     },
 }
 
 impl VsrNode {
-    /// Whether this voter can go on without `lost`, the only other one: it is sure to hold all that is committed.
+    /// Checks that this voter can continue without `lost`, the only other voter. It must be certain
+    /// to hold every committed entry.
     ///
     /// # Errors
-    /// [`NoOutliving`]: why not.
+    /// [`NoOutliving`] with the reason it cannot.
     pub fn check_outliving(&self, lost: NodeId, marks: &mut dyn Marks) -> Result<(), NoOutliving> {
         let me = self.members.node(self.members.me());
         self.membership().changed(&MembershipChange::Outlive { node: lost }, self.head().next(), me)?;
         if me == lost || !self.votes() {
             return Err(NoOutliving::NotTheOther { node: me.get() });
         }
-        // A change that is on its way was committed if both voters held it: then others go on where it leads.
+        // A pending change was committed if both voters held it. Other nodes may then be running
+        // the new membership.
         let next = self.membership_at(self.head()).filter(|_| self.ends_epoch());
         if self.is_behind() || next.is_some_and(|next| !next.voters.contains(&me)) {
             return Err(NoOutliving::MayHaveLeft { node: lost.get() });
@@ -70,14 +75,15 @@ impl VsrNode {
         Ok(())
     }
 
-    /// Goes on without `lost`, the only other voter. Asked again, it goes on with that.
+    /// Starts a forced reconfiguration that removes `lost`, the only other voter. Repeating the
+    /// call has no effect.
     pub fn outlive(&mut self, turn: &mut StepContext<'_>, lost: NodeId) {
         if self.outlives.replace(lost) == Some(lost) {
             return;
         }
         turn.marks.hit(Mark::GoesOnAlone);
         self.members.stand_alone();
-        // Nobody is left who could know its start.
+        // No other voter is left to record this node's boot.
         self.take_part(turn);
         if self.leads() {
             self.acknowledge_own(turn);
@@ -87,8 +93,10 @@ impl VsrNode {
         self.settle(turn);
     }
 
-    /// Whether a start after this would know that the epoch is over. Elsewhere a quorum commits its end again; here nobody would, and
-    /// who said that the other one is lost is told that it is done.
+    /// Returns true if the replica may enter the next epoch. In a forced reconfiguration, the
+    /// commit that ends the epoch must be durable first, so this writes the hard state if needed.
+    /// After a restart no quorum could commit it again, and the operator may already have been told
+    /// that it succeeded.
     pub(super) fn is_sure_to_outlive(&mut self, turn: &mut StepContext<'_>) -> bool {
         if self.outlives.is_some() && self.promised_commit < self.commit {
             self.promise(turn, None);
@@ -96,7 +104,8 @@ impl VsrNode {
         self.outlives.is_none() || !self.writes.iter().any(Write::is_promise)
     }
 
-    /// Leads, and makes the membership without the one that is lost as soon as all of the log is committed.
+    /// Advances a forced reconfiguration: takes the lead, then proposes the membership without the
+    /// lost voter once the view's initial log is committed.
     pub(super) fn settle_outliving(&mut self, turn: &mut StepContext<'_>) {
         let Some(lost) = self.outlives else { return };
         let me = self.members.me();
@@ -106,7 +115,7 @@ impl VsrNode {
             self.outlives = None;
             return;
         };
-        // A change that was on its way may have begun another epoch of the same two.
+        // A pending change may have started another epoch with the same two voters.
         self.members.stand_alone();
         if self.primary_of(self.view) != me {
             self.enter(turn, self.next_view_of(me));

@@ -1,21 +1,24 @@
-//! Gray failure: a primary that hears and is heard, and is of no use. Its heartbeats go on, so nobody else can tell; it gives
-//! the view up itself, and quickly enough that nothing waits for it for ever, slowly enough that a stall of a disk is
-//! waited for (Huang et al., "Gray Failure: The Achilles' Heel of Cloud-Scale Systems", HotOS'17).
+//! Gray-failure detection: a primary that is reachable but cannot make progress steps down.
 //!
-//! | what does not go on | for how long |
+//! Its heartbeats continue, so no other node can detect the failure (Huang et al., "Gray Failure:
+//! The Achilles' Heel of Cloud-Scale Systems", HotOS'17). The timeouts bound how long clients wait,
+//! but are long enough to ride out a disk stall.
+//!
+//! | Condition | Timeout |
 //! |---|---|
 //! | its oldest entry is not committed | `abdicate` |
 //! | no majority of clocks agrees | `abdicate` |
-//! | its disk completes nothing | `disk_patience` |
-//! | no peer gives it the state that it has lost | `abdicate` |
+//! | its disk completes no operation | `disk_patience` |
+//! | no peer supplies the state that it has lost | `abdicate` |
 
 use super::{Phase, Status, ViewChange, VsrNode};
 use crate::consensus::StepContext;
 use crate::types::{Mark, Monotonic};
 
 impl VsrNode {
-    /// A primary that does not know the time, or whose disk has owed it something since `disk_owes_since`, gives its view
-    /// up after a while. Asked with every heartbeat.
+    /// Steps down if this primary has had no clock quorum, or a stalled disk, for too long.
+    /// `disk_owes_since` is the time since which the disk has completed no pending operation.
+    /// Called at every heartbeat.
     pub fn judge_own_use(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -36,8 +39,8 @@ impl VsrNode {
         self.arm_patience(turn);
     }
 
-    /// So does one that cannot go on without a snapshot of a peer: they may stand still over a later event, which it cannot skip for
-    /// them. Asked with every heartbeat.
+    /// Steps down if this primary has waited too long for a peer's snapshot. The peers may be
+    /// halted at a later event, which this primary cannot skip for them. Called at every heartbeat.
     pub fn judge_own_state(&mut self, turn: &mut StepContext<'_>, lacks_state: bool) {
         let now = turn.now.monotonic;
         let Status::Primary(primary) = &mut self.status else { return };
@@ -50,14 +53,14 @@ impl VsrNode {
         }
     }
 
-    /// Gives the view up, and says nothing in it any more.
+    /// Steps down as primary and asks for the next view.
     pub(super) fn resign(&mut self, turn: &mut StepContext<'_>) {
         turn.marks.hit(Mark::Resigned);
         self.fall_silent();
         self.wish(turn);
     }
 
-    /// Says nothing in this view any more.
+    /// Stops participating in the current view.
     pub(super) fn fall_silent(&mut self) {
         let message = self.view_change_message(self.commit, &self.suffix_headers());
         self.status = Status::ViewChange(ViewChange { message, phase: Phase::Silent });

@@ -1,4 +1,5 @@
-//! What a replica has promised, as the journal keeps it, and the log that follows from it after a start.
+//! A replica's durable hard state, and the reconstruction of its log from the journal after a
+//! restart.
 
 use alloc::vec::Vec;
 
@@ -10,24 +11,24 @@ use crate::codec::{self, CodecError};
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{EntryHeader, Mark, Marks, Membership, Op, Ordinal, View};
 
-/// The promise: view, log view, and the headers that a view-change message of that view carries. One record.
+/// The view, the log view, and the headers for that view's `DoViewChange`, written as one record.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(super) struct HardState {
     pub view: View,
     pub log_view: View,
-    /// Every op up to here was known to be committed.
+    /// The commit index at the time of writing.
     pub commit: Op,
-    /// The header at `commit`, and all above it, ascending.
+    /// The header at `commit` and all later headers, ascending.
     pub suffix: Vec<EntryHeader>,
-    /// Who the members are in the epoch of the view.
+    /// The membership of the view's epoch.
     pub membership: Membership,
 }
 
-/// What a replica knows after a start.
+/// The state that a replica recovers after a restart.
 #[derive(Clone, Debug)]
 pub(super) struct Recovered {
-    /// `None` when the replica never promised anything: it has never said a word.
+    /// `None` if the replica never wrote a hard state, and therefore never sent a message.
     pub promise: Option<HardState>,
     pub log: Log,
     pub commit: Op,
@@ -39,11 +40,13 @@ impl HardState {
     }
 }
 
-/// Puts promise and records together, on top of `snapshot`: the header of the last entry that a snapshot covers, or the
-/// genesis. The log reaches below the snapshot as far as the journal does: peers may ask for it.
+/// Rebuilds the log from the hard state and the journal's records, on top of `snapshot`. That is
+/// the header of the snapshot's last entry, or the genesis. The log extends below the snapshot as
+/// far as the journal does, because peers may request those entries.
 ///
 /// # Errors
-/// When the promise is unreadable although its checksum held: another build wrote it.
+/// Fails if the hard state passed its checksum but cannot be decoded, which means that another
+/// build wrote it.
 pub(super) fn recover(
     snapshot: EntryHeader,
     recovered: &RecoveredLog,
@@ -71,7 +74,7 @@ pub(super) fn recover(
     Ok(Recovered { promise, log, commit })
 }
 
-/// The lowest entry that the journal links with the snapshot.
+/// Returns the lowest base from which the journal's entries chain up to the snapshot.
 fn lowest_base(snapshot: &EntryHeader, recovered: &RecoveredLog) -> Base {
     let mut base = Base::entry(*snapshot);
     let (mut op, mut hash) = (snapshot.op(), snapshot.hash());
@@ -83,8 +86,8 @@ fn lowest_base(snapshot: &EntryHeader, recovered: &RecoveredLog) -> Base {
     base
 }
 
-/// Follows the chain up from `base`. Where the header suffix and an older record differ, the suffix is right: it was
-/// promised after that record was written. A record newer than the promise is right in its turn.
+/// Follows the hash chain upward from `base`. On a conflict the later write wins: the header suffix
+/// overrides older records, and newer records override the suffix.
 fn rebuild(base: Base, promise: Option<&(Ordinal, HardState)>, recovered: &RecoveredLog) -> Log {
     let promised_at = promise.map_or(Ordinal::new(0), |(ordinal, _)| *ordinal);
     let suffix: &[EntryHeader] = promise.map_or(&[], |(_, state)| &state.suffix);

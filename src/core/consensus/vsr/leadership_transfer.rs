@@ -1,17 +1,18 @@
-//! A view that goes to the primary that an operator wants (leadership transfer of the Raft thesis, 3.10).
+//! Leadership transfer: the primary passes its role to a chosen voter (Raft thesis, 3.10).
 //!
 //! ```text
 //! primary                         target                        other voters
-//! | prepares nothing any more
-//! | <------- PrepareOk(its head) -|
-//! | HandOver(w) ----------------> | --------------------------> |    w: the target's next view
-//! | enters w                      | enters w                    | enters w
-//! | DoViewChange(w) ------------> | <---------- DoViewChange(w) |    and so on, as in any view change
+//!    | stops preparing entries      |                              |
+//!    | <------ PrepareOk(head) ---- |                              |
+//!    | HandOver(w) ---------------> | ---------------------------> |   w: the target's next view
+//!    | enters w                     | enters w                     | enters w
+//!    | DoViewChange(w) -----------> | <--------- DoViewChange(w) - |   a normal view change follows
 //! ```
 //!
-//! Nothing rests on it. A word that a view is to begin is a quorum's wish in one message: who hears it leaves its view as it
-//! would by wishes, and the target chooses the log of a quorum as any new primary does. That it holds all of the old one's log
-//! makes the change short. When it does not come to hold that within a time, the primary goes on as if nobody had asked.
+//! Safety does not depend on this module. `HandOver` has the same effect as a quorum of
+//! `StartViewChange` messages, and the target chooses the log from a quorum like any new primary.
+//! The view change is short because the target already holds the old primary's entire log. If the
+//! target does not catch up in time, the primary resumes normal operation.
 
 use alloc::vec::Vec;
 
@@ -19,42 +20,42 @@ use super::{Status, VsrNode};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, NodeId, View, usize_of};
 
-/// To whom a primary hands its group over.
+/// The state of a leadership transfer on the primary.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandingOver {
     to: usize,
-    /// Until then nothing is prepared.
+    /// Deadline for the target to catch up. Nothing is prepared meanwhile.
     until: Monotonic,
-    /// The target did not come to hold everything in time. The next attempt waits until then: an operator who asks again and
-    /// again must not keep the group from its work.
+    /// End of the backoff after the target failed to catch up in time. It keeps repeated operator
+    /// requests from blocking the group.
     rests_until: Option<Monotonic>,
 }
 
-/// Why a group is not handed over.
+/// The reason a leadership transfer was not started.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum NoHandOver {
-    /// Who is to lead has no vote.
+    /// The target is not a voter.
     NoVoter,
-    /// It leads the group.
+    /// The target is already the primary.
     Leads,
-    /// A change of the membership is on its way.
+    /// A membership change is in progress.
     Changing,
-    /// It was not heard of for so long that it may be dead.
+    /// The target has sent no recent heartbeat and may be dead.
     Silent,
-    /// It lacks so many ops: more than may be on their way to it.
+    /// The target lacks more ops than can be in flight to it.
     Lags {
-        /// How many.
+        /// Number of ops that it lacks.
         ops: u64,
     },
-    /// The last attempt was given up just now.
+    /// The previous attempt timed out, and its backoff has not ended.
     Rests,
 }
 
 impl VsrNode {
-    /// Has this primary hand its group over to `node`, as soon as that one holds all of the log.
+    /// Starts a leadership transfer to `node`, which completes once that node holds the entire log.
     ///
     /// # Errors
-    /// [`NoHandOver`]: why not, or why not now. Everything goes on then.
+    /// [`NoHandOver`] if the transfer is impossible or must wait. The group continues unaffected.
     pub fn hand_over(&mut self, turn: &mut StepContext<'_>, node: NodeId) -> Result<(), NoHandOver> {
         let now = turn.now.monotonic;
         let to = self.members.index(node).filter(|index| self.members.is_voter(*index));
@@ -78,7 +79,7 @@ impl VsrNode {
             Some(HandingOver { rests_until: Some(until), .. }) if now < until => {
                 return Err(NoHandOver::Rests);
             }
-            // It is on its way, and its time does not begin anew.
+            // This transfer is already running. Keep its deadline.
             Some(HandingOver { to: known, rests_until: None, .. }) if known == to => {}
             _ => {
                 let until = now.after(turn.timeouts.view_change);
@@ -90,8 +91,8 @@ impl VsrNode {
         Ok(())
     }
 
-    /// Has this primary hand its group over to whoever can take it, for its node is about to end; the others are asked in turn, from
-    /// the `first` on.
+    /// Transfers leadership to any eligible voter before the node shuts down. The other voters are
+    /// tried in order, starting at index `first` modulo their number.
     pub fn leave(&mut self, turn: &mut StepContext<'_>, first: u32) {
         if !self.leads() || self.hands_over() {
             return;
@@ -100,24 +101,25 @@ impl VsrNode {
         others.retain(|voter| *voter != self.members.node(self.members.me()));
         let Some(first) = usize_of(first.into()).checked_rem(others.len()) else { return };
         others.rotate_left(first);
-        // Who cannot take it now may later.
+        // A voter that is not eligible now may be on a later call.
         others.into_iter().any(|node| self.hand_over(turn, node).is_ok());
     }
 
-    /// What acknowledged the head may have been lost: it is not repeated once all is committed, but for a prepare.
+    /// Resends the head's `Prepare`. Its acknowledgement may have been lost, and once everything is
+    /// committed only a `Prepare` makes the backup repeat it.
     fn prepare_head_again(&self, turn: &mut StepContext<'_>, to: usize) {
         let Some(entry) = self.log.entry(self.log.head_op()) else { return };
         let (view, commit) = (self.view, self.commit());
         self.send(turn, to, VsrMessage::Prepare { view, commit, entry });
     }
 
-    /// Whether this primary prepares nothing, for it hands its group over.
+    /// Returns true while a leadership transfer blocks new entries.
     pub(super) fn hands_over(&self) -> bool {
         matches!(&self.status, Status::Primary(primary)
             if primary.handing_over.is_some_and(|handing| handing.rests_until.is_none()))
     }
 
-    /// Gives the view to the target once that one holds the whole log; goes on with it when that takes too long.
+    /// Completes the transfer once the target holds the entire log, or aborts it at the deadline.
     pub(super) fn settle_hand_over(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         let Status::Primary(primary) = &self.status else { return };
@@ -138,13 +140,13 @@ impl VsrNode {
         }
     }
 
-    /// When the target has had its time.
+    /// Returns the deadline of the running transfer.
     pub(super) fn hand_over_deadline(&self) -> Option<Monotonic> {
         let Status::Primary(primary) = &self.status else { return None };
         primary.handing_over.filter(|handing| handing.rests_until.is_none()).map(|handing| handing.until)
     }
 
-    /// The first view above the present one that this voter leads.
+    /// Returns the first view after the current one in which `voter` is the primary.
     pub(super) fn next_view_of(&self, voter: usize) -> View {
         let mut view = self.view.next();
         while self.primary_of(view) != voter {
@@ -153,7 +155,7 @@ impl VsrNode {
         view
     }
 
-    /// A primary has given its view up, and says which one is to follow.
+    /// Handles `HandOver` by entering the view that the old primary names.
     pub(super) fn on_hand_over(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -172,5 +174,5 @@ impl VsrNode {
     }
 }
 
-/// After an attempt that was given up the group works for so many times as long as it stood.
+/// Backoff after an aborted transfer, as a multiple of the time for which it blocked the group.
 const RESTS_FOR: u64 = 4;

@@ -1,4 +1,5 @@
-//! A group's log in memory: headers without gaps, chained by hash, and the payloads that are here.
+//! A replica's in-memory log: a gapless hash chain of headers, with the payloads that are
+//! available.
 
 use bytes::Bytes;
 
@@ -8,25 +9,27 @@ use crate::types::{Entry, EntryHeader, Hash, Op, Ordinal, Timestamp, u64_of, usi
 
 /// The log of a replica.
 ///
-/// Invariant: every slot's parent is the hash of the slot below, down to the base.
+/// Invariant: each slot's parent hash is the hash of the previous slot, down to the base.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     base: Base,
     slots: ChunkedDeque<Slot>,
-    /// A snapshot covers the log up to here, the base included: what is faulty below is not needed.
+    /// A snapshot covers the log up to this op, which is at or above the base. Corrupt entries up
+    /// to it are not needed.
     covered_to: Op,
-    /// Every slot up to this one is durable, or covered.
+    /// Every slot up to this op is durable or covered by a snapshot.
     durable_to: Op,
-    /// Every slot from what was released up to here is whole and has a durable record, as far as was looked.
+    /// Every slot from the released op up to this one is intact and has a durable record. Advanced
+    /// lazily.
     recorded_to: Op,
 }
 
-/// What the lowest slot follows.
+/// The entry that precedes the lowest slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Base {
     op: Op,
     hash: Hash,
-    /// Known unless the base is only the parent of an entry in the journal.
+    /// `None` if the base is known only as the parent of an entry in the journal.
     header: Option<EntryHeader>,
 }
 
@@ -34,32 +37,33 @@ pub(super) struct Base {
 struct Slot {
     header: EntryHeader,
     body: Body,
-    /// The entry was on this disk, and may have been acknowledged: a replica never says that it was not.
+    /// True if the entry was ever durable here. It may then have been acknowledged, so the replica
+    /// must never nack it.
     was_durable: bool,
-    /// Its newest record has this ordinal, if it has any.
+    /// Ordinal of the entry's newest journal record, if it has one.
     recorded: Option<Ordinal>,
 }
 
-/// Where a slot's payload is.
+/// The location of a slot's payload.
 #[derive(Clone, Debug)]
 enum Body {
-    /// Nowhere here: the header came with a view change.
+    /// Not received yet: only the header arrived, in a view change.
     Missing,
-    /// It was on the disk, and is not readable any more.
+    /// Written to disk earlier, but now corrupt.
     Faulty,
-    /// In memory, its record on the way to the disk under this ordinal.
+    /// In memory. Its record has this ordinal and is not durable yet.
     Held(Bytes, Ordinal),
-    /// In memory and on the disk.
+    /// In memory and durable.
     Durable(Bytes),
 }
 
 impl Base {
-    /// The genesis, or the last entry that a snapshot covers.
+    /// Creates a base from the genesis or from the last entry of a snapshot.
     pub(super) fn entry(header: EntryHeader) -> Self {
         Self { op: header.op(), hash: header.hash(), header: Some(header) }
     }
 
-    /// What `lowest` follows.
+    /// Creates the base that precedes `lowest`.
     pub(super) fn parent_of(lowest: &EntryHeader) -> Option<Self> {
         lowest.op().previous().map(|op| Self { op, hash: lowest.parent(), header: None })
     }
@@ -85,24 +89,24 @@ impl Log {
         self.slots.back().map_or(self.base.hash, |slot| slot.header.hash())
     }
 
-    /// Consensus time of the head; zero where only the parent of the lowest entry is known.
+    /// Returns the head's timestamp, or zero if the log is empty and the base has no header.
     pub(super) fn head_timestamp(&self) -> Timestamp {
         self.header(self.head_op()).map(EntryHeader::timestamp).unwrap_or_default()
     }
 
-    /// Whether `header` may follow the head.
+    /// Returns true if `header` is a valid successor of the head.
     pub(super) fn can_follow(&self, header: &EntryHeader) -> bool {
         header.op() == self.head_op().next()
             && header.parent() == self.head_hash()
             && header.timestamp() > self.head_timestamp()
     }
 
-    /// The op below the lowest slot.
+    /// Returns the op below the lowest slot.
     pub(super) fn base_op(&self) -> Op {
         self.base.op
     }
 
-    /// Every slot up to this one is durable.
+    /// Returns the op up to which every slot is durable or covered by a snapshot.
     pub(super) fn durable_to(&self) -> Op {
         self.durable_to
     }
@@ -111,7 +115,7 @@ impl Log {
         if op == self.base.op { self.base.header.as_ref() } else { self.slot(op).map(|slot| &slot.header) }
     }
 
-    /// Whether the log goes through the entry with this op and hash.
+    /// Returns true if the log's chain contains the entry with this op and hash.
     pub(super) fn contains(&self, op: Op, hash: Hash) -> bool {
         if op == self.base.op {
             return self.base.hash == hash;
@@ -119,7 +123,7 @@ impl Log {
         self.slot(op).is_some_and(|slot| slot.header.hash() == hash)
     }
 
-    /// The entry at `op`, when its payload is here.
+    /// Returns the entry at `op` if its payload is available.
     pub(super) fn entry(&self, op: Op) -> Option<Entry> {
         let slot = self.slot(op)?;
         let payload = match &slot.body {
@@ -133,44 +137,44 @@ impl Log {
         self.slot(op).is_some_and(Slot::is_missing)
     }
 
-    /// A record of the entry at `op` is on its way under this ordinal.
+    /// Notes that the entry at `op` was staged in the journal with this ordinal.
     pub(super) fn note_recorded(&mut self, op: Op, ordinal: Ordinal) {
         if let Some(slot) = self.slot_mut(op) {
             slot.recorded = Some(ordinal);
         }
     }
 
-    /// The ordinal of the newest record of the entry at `op`.
+    /// Returns the ordinal of the newest record of the entry at `op`.
     pub(super) fn recorded(&self, op: Op) -> Option<Ordinal> {
         self.slot(op)?.recorded
     }
 
-    /// Bytes of all entries of the log.
+    /// Returns the total size of the log's entries in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.slots.from(0).map(|slot| archived_bytes(&slot.header)).sum()
     }
 
-    /// Whether the entry with this op and hash was on this disk once.
+    /// Returns true if the entry with this op and hash was ever durable on this disk.
     pub(super) fn was_durable(&self, op: Op, hash: Hash) -> bool {
         self.slot(op).is_some_and(|slot| slot.was_durable && slot.header.hash() == hash)
     }
 
-    /// Whether the entry at `op` survives a crash: in the journal, or in the snapshot.
+    /// Returns true if the entry at `op` would survive a crash, in the journal or in the snapshot.
     pub(super) fn is_durable(&self, op: Op) -> bool {
         op <= self.covered_to || self.slot(op).is_some_and(|slot| matches!(slot.body, Body::Durable(_)))
     }
 
-    /// The lowest slot above `op` without a payload.
+    /// Returns the lowest op above `op` that has no payload.
     pub(super) fn first_missing_above(&self, op: Op) -> Option<Op> {
         self.slots_above(op).find(|slot| slot.is_missing()).map(|slot| slot.header.op())
     }
 
-    /// Every slot from `released` up to here is whole and has a durable record: it is not in memory alone.
+    /// Returns the op up to which every slot above `released` is intact and has a durable record.
     pub(super) fn recorded_to(&self, released: Op) -> Op {
         self.recorded_to.max(released)
     }
 
-    /// Takes note of records that became durable: all up to this ordinal are.
+    /// Advances `recorded_to`, given that all records up to the ordinal `durable` are durable.
     pub(super) fn advance_recorded(&mut self, released: Op, durable: Ordinal) {
         let is_recorded =
             |slot: &Slot| !slot.is_missing() && slot.recorded.is_some_and(|ordinal| ordinal <= durable);
@@ -181,13 +185,13 @@ impl Log {
         self.recorded_to = op;
     }
 
-    /// The lowest slot above `op` whose payload was on this disk, and is not here.
+    /// Returns the lowest op above `op` whose payload was durable once but is now missing.
     pub(super) fn first_faulty_above(&self, op: Op) -> Option<Op> {
         let is_faulty = |slot: &&Slot| slot.is_missing() && slot.was_durable;
         self.slots_above(op).find(is_faulty).map(|slot| slot.header.op())
     }
 
-    /// The highest op up to `to` below which, from `from` on, no payload is missing.
+    /// Returns the highest op, at most `to`, up to which every slot after `from` has its payload.
     pub(super) fn held_to(&self, from: Op, to: Op) -> Op {
         let mut held = from;
         while held < to && held < self.head_op() && !self.is_missing(held.next()) {
@@ -196,7 +200,7 @@ impl Log {
         held
     }
 
-    /// Appends an entry whose record is on its way under `ordinal`.
+    /// Appends an entry whose record was staged with `ordinal`.
     pub(super) fn append(&mut self, entry: Entry, ordinal: Ordinal) {
         self.push(*entry.header(), Body::Held(entry.into_payload(), ordinal), Some(ordinal));
     }
@@ -206,7 +210,7 @@ impl Log {
         self.push(header, Body::Missing, None);
     }
 
-    /// Appends an entry that the journal held at the start, whole or not.
+    /// Appends an entry recovered from the journal, intact or corrupt.
     pub(super) fn append_recovered(&mut self, ordinal: Ordinal, entry: &RecoveredEntry) {
         let body = match entry {
             RecoveredEntry::Whole(entry) => Body::Durable(entry.payload().clone()),
@@ -219,19 +223,19 @@ impl Log {
         self.advance_durable();
     }
 
-    /// A snapshot covers the log up to `op`: what is faulty up to there is not needed here.
+    /// Notes that a snapshot covers the log up to `op`, so corrupt entries up to it need no repair.
     pub(super) fn cover(&mut self, op: Op) {
         self.covered_to = op;
         self.durable_to = self.durable_to.max(op);
         self.advance_durable();
     }
 
-    /// Whether the slot of `entry` is its own and waits for the payload.
+    /// Returns true if the log has the header of `entry` but lacks its payload.
     pub(super) fn wants(&self, entry: &Entry) -> bool {
         self.is_missing(entry.op()) && self.contains(entry.op(), entry.hash())
     }
 
-    /// Gives the slot of `entry` its payload, whose record is on its way under `ordinal`.
+    /// Fills in the payload of `entry`, whose record was staged with `ordinal`.
     pub(super) fn fill(&mut self, entry: &Entry, ordinal: Ordinal) {
         assert!(self.wants(entry), "op {} is not missing, or another entry's", entry.op());
         if let Some(slot) = self.slot_mut(entry.op()) {
@@ -240,8 +244,9 @@ impl Log {
         self.note_recorded(entry.op(), ordinal);
     }
 
-    /// The record with this op and ordinal is on the disk. Without effect when the slot has another record by now: an
-    /// entry can be cut, come back and be written again while its first write is still on its way.
+    /// Marks the entry at `op` durable if `written` is the ordinal of its pending record. The
+    /// ordinals can differ: an entry can be truncated, received again and rewritten while its first
+    /// write is still in flight.
     pub(super) fn mark_durable(&mut self, op: Op, written: Ordinal) {
         if let Some(slot) = self.slot_mut(op)
             && let Body::Held(payload, ordinal) = &mut slot.body
@@ -253,7 +258,7 @@ impl Log {
         self.advance_durable();
     }
 
-    /// Cuts everything above `op`.
+    /// Removes all slots above `op`.
     pub(super) fn truncate_above(&mut self, op: Op) {
         let keep = usize_of(op.above(self.base.op));
         self.slots.truncate(keep);
@@ -261,7 +266,7 @@ impl Log {
         self.recorded_to = self.recorded_to.min(op);
     }
 
-    /// Forgets the slots up to `op`, which becomes the base.
+    /// Drops the slots up to `op`, which becomes the base.
     pub(super) fn forget_to(&mut self, op: Op) {
         if let Some(last) = self.slot(op.min(self.head_op())).map(|slot| slot.header) {
             self.slots.drop_front(usize_of(last.op().above(self.base.op)));
@@ -270,8 +275,8 @@ impl Log {
         self.covered_to = self.covered_to.max(self.base.op);
     }
 
-    /// A snapshot that ends with the entry of `header` takes the place of everything up to there, and of what does not follow
-    /// from it; whether the log went through that entry.
+    /// Replaces the log up to `header` with a snapshot that ends there. Later slots are kept only
+    /// if the log contains that entry. Returns true if it does.
     pub(super) fn install(&mut self, header: EntryHeader) -> bool {
         let joins = self.contains(header.op(), header.hash());
         if joins {
@@ -285,7 +290,8 @@ impl Log {
         joins
     }
 
-    /// The log begins with `entry`, if that is what it follows; a snapshot covers it.
+    /// Prepends `entry`, which a snapshot covers. Does nothing and returns false unless `entry` is
+    /// the log's base.
     pub(super) fn grow_downward(&mut self, entry: &Entry) -> bool {
         let header = *entry.header();
         let is_base = (header.op(), header.hash()) == (self.base.op, self.base.hash);

@@ -1,22 +1,22 @@
-//! The members of a group as one of its replicas sees them: each has an index.
+//! Maps a group's members to the indexes that a replica uses for its per-member state.
 
 use alloc::vec::Vec;
 
 use crate::types::{Majority, Membership, NodeId, Quorums, View};
 
-/// Voters come first, then learners: the two take part. Then those that were left out last, and this node, where it is none of
-/// them.
+/// The indexed nodes, in this order: voters, learners, recently removed members, and this node if
+/// it is none of those. Only voters and learners participate.
 #[derive(Clone, Debug)]
 pub(super) struct Members {
     membership: Membership,
     list: Vec<NodeId>,
     me: usize,
-    /// The other one of two voters is lost: see [`super::forced_reconfiguration`].
+    /// True during a forced reconfiguration: see [`super::forced_reconfiguration`].
     is_alone: bool,
 }
 
 impl Members {
-    /// As node `me` sees them.
+    /// Indexes `membership` for the node `me`.
     pub(super) fn new(membership: Membership, me: NodeId) -> Self {
         let mut list: Vec<NodeId> = membership.members().chain(membership.former.iter().copied()).collect();
         let me = list.iter().position(|node| *node == me).unwrap_or_else(|| {
@@ -34,7 +34,7 @@ impl Members {
         &self.membership.voters
     }
 
-    /// From here on this voter, one of two, is a quorum.
+    /// Makes this voter, one of two, a quorum by itself.
     pub(super) fn stand_alone(&mut self) {
         self.is_alone = true;
     }
@@ -43,12 +43,13 @@ impl Members {
         Quorums::of(if self.is_alone { 1 } else { self.voters().len() })
     }
 
-    /// A majority of the voters.
+    /// Returns the majority of the current voters.
     pub(super) fn majority(&self) -> Majority {
         if self.is_alone { Majority::of([self.me]) } else { Majority::of(0..self.voters().len()) }
     }
 
-    /// A majority of the voters of the membership that is to follow, all of whom take part in this one.
+    /// Returns the majority of the voters of `next`, all of which participate in the current
+    /// membership.
     pub(super) fn majority_of(&self, next: &Membership) -> Majority {
         if next.voters == self.voters() {
             return self.majority();
@@ -56,7 +57,7 @@ impl Members {
         Majority::of(next.voters.iter().filter_map(|voter| self.index(*voter)))
     }
 
-    /// How many have an index.
+    /// Returns the number of indexed nodes.
     pub(super) fn len(&self) -> usize {
         self.list.len()
     }
@@ -77,23 +78,23 @@ impl Members {
         index < self.voters().len()
     }
 
-    /// Voters and learners but for this one.
+    /// Returns the indexes of all voters and learners except this node.
     pub(super) fn others(&self) -> impl Iterator<Item = usize> {
         let (me, count) = (self.me, self.taking_part());
         (0..count).filter(move |index| *index != me)
     }
 
-    /// Whether it is a voter or a learner.
+    /// Returns true if the index belongs to a voter or a learner.
     pub(super) fn takes_part(&self, index: usize) -> bool {
         index < self.taking_part()
     }
 
-    /// How many voters and learners there are.
+    /// Returns the number of voters and learners.
     pub(super) fn taking_part(&self) -> usize {
         self.voters().len() + self.membership.learners.len()
     }
 
-    /// The primary of a view of this epoch.
+    /// Returns the index of the primary of a view in this epoch.
     pub(super) fn primary_of(&self, view: View) -> usize {
         let primary = self.membership.primary_of(view);
         self.voters().iter().position(|voter| *voter == primary).unwrap_or(self.me)

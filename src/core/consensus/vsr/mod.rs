@@ -1,26 +1,35 @@
-//! Viewstamped Replication Revisited (Liskov, Cowling 2012), with logs that live on disks and view changes that ask
-//! what the disks still hold (Alagappan et al., FAST'18).
+//! The consensus protocol: Viewstamped Replication Revisited (VRR; Liskov and Cowling 2012).
+//!
+//! Unlike in the paper, logs are stored on disk, and view changes account for corrupt entries
+//! (protocol-aware recovery; Alagappan et al., FAST'18).
 //!
 //! ```text
-//! normal      client    primary            backups
-//!             request ->  | entry, Prepare ->|
-//!                         | <- PrepareOk     |  once durable in the current view
-//!             <- reply    | commit at a quorum of durable copies
+//! normal        client      primary             backups
+//!               request ->  | Prepare ->        |
+//!                           |      <- PrepareOk |   once durable in the current view
+//!               <- reply    | commits at a quorum of durable copies
 //!
-//! view change   every replica: silence -> StartViewChange(v), a wish; at a quorum of wishes:
-//!               view := v, durable -> DoViewChange(log) to the primary of v
-//!               primary: quorum -> choose, log view := v, durable; repair -> StartView(log) to all
-//!               backups: adopt, log view := v, durable -> PrepareOk
+//! view change   any replica:   on a timeout, sends StartViewChange(v)
+//!               each replica:  at a quorum of those, sets view := v;
+//!                              once durable, sends DoViewChange(log) to the primary of v
+//!               new primary:   at a quorum, chooses the log and sets log view := v;
+//!                              once durable and repaired, sends StartView(log) to all
+//!               backups:       adopt the log and set log view := v; once durable, send PrepareOk
 //! ```
 //!
+//! The log view is the view whose log a replica holds.
+//!
 //! Invariants:
-//! * Log view <= view; equal while normal. Nothing authored in a view leaves before that view is durable, and no
-//!   `PrepareOk`, `DoViewChange` or `StartView` before the log view is.
-//! * The log has no gaps and is a chain. It changes in three ways: the primary of the view extends it, a view's start
-//!   replaces its uncommitted end, committed entries of peers, or a snapshot of them, replace what contradicts them.
-//! * commit <= head; applied <= commit; none of them goes back.
-//! * An entry that rotted on this disk is faulty: never nacked, and not acknowledged before it is durable here again.
-//! * A primary that restarts or gives up never leads the same view again.
+//! * Log view <= view. They are equal in normal operation.
+//! * A replica sends nothing that it authored in a view until that view is durable. `PrepareOk`,
+//!   `DoViewChange` and `StartView` also wait until the log view is durable.
+//! * The log is a gapless hash chain, and changes in only three ways. The view's primary extends
+//!   it. A new view replaces its uncommitted tail. Committed entries or a snapshot from a peer
+//!   replace conflicting entries.
+//! * applied <= commit <= head. Applied and commit never decrease.
+//! * An entry that is corrupt on this disk is never nacked, and is not acknowledged until it is
+//!   durable again.
+//! * A primary that restarts or steps down never leads the same view again.
 
 mod backfill;
 mod catch_up;
@@ -74,114 +83,121 @@ pub struct VsrNode {
     members: Members,
     view: View,
     log_view: View,
-    /// View and log view that a restart would find.
+    /// The durable view and log view, which a restart would recover.
     durable: (View, View),
     status: Status,
     log: Log,
     commit: Op,
     applied: Op,
-    /// Up to where each member has released its journal, as far as is known.
+    /// For each member, the op up to which it is known to have released its journal.
     released: Vec<Op>,
-    /// Up to where each member has said that it has all that the group keeps.
+    /// For each member, the op up to which it reported holding the entire retained history.
     complete: Vec<Op>,
-    /// Members that have said last that their archive has a gap.
+    /// Members whose last heartbeat reported a gap in their archive.
     gaps: BTreeSet<usize>,
-    /// Members that had not released what was forgotten when it was.
+    /// Members that had not yet released the entries that this replica dropped.
     left_behind: BTreeSet<usize>,
-    /// What each replica wished for last.
+    /// The latest `StartViewChange` from each replica.
     wishes: Vec<Wish>,
-    /// The last beat of a primary. Heartbeats do not repeat themselves: it must wait for a view that starts here later.
+    /// The latest heartbeat from a primary. Heartbeats do not repeat their contents, so it is kept
+    /// in case its view starts here later.
     last_beat: Option<Beat>,
-    /// Records on their way to the disk, in order.
+    /// Staged records that are not durable yet, in order.
     writes: VecDeque<Write>,
     timers: Timers,
-    /// Counts repair requests, so that they go round the peers.
+    /// Number of repair requests, used to rotate through the peers.
     attempts: usize,
-    /// Who sent last what was missing, until it is asked again.
+    /// The peer that last supplied missing entries. It gets the next repair request.
     helper: Option<NodeId>,
-    /// Who said last that entries asked for are in its snapshot alone, and up to where.
+    /// The peer that last responded with `Covered`, and the op that it named.
     covered_by: Option<(NodeId, Op)>,
-    /// Who said last that it is in a later epoch.
+    /// A peer that is known to be in a later epoch.
     ahead: Option<Ahead>,
-    /// The last beats of those that are in a later epoch: what they have on their disks they will not say again.
+    /// The latest heartbeats from peers in a later epoch. Those peers will not repeat what they
+    /// reported about their disks.
     later_beats: BTreeMap<NodeId, Beat>,
-    /// It has become a voter, and does not take part yet.
+    /// True if this replica has become a voter but does not participate yet.
     waits_to_vote: bool,
-    /// The other one of two voters, which an operator says is lost.
+    /// The voter that an operator declared lost, during a forced reconfiguration.
     outlives: Option<NodeId>,
-    /// The commit that the last promise tells of.
+    /// The commit index in the last hard state written.
     promised_commit: Op,
-    /// The archive reaches so far, and wants what lies between that and the log.
+    /// The end of the archive, if the archive needs backfill from there up to the log.
     wants_below: Option<Op>,
-    /// What came of that, and does not join the log yet.
+    /// Backfilled entries that do not connect to the log's base yet.
     below: BTreeMap<Op, Entry>,
     asking: Asking,
 }
 
-/// What the replica is doing in its view.
+/// The replica's role in its view.
 #[derive(Clone, Debug)]
 enum Status {
     Primary(Primary),
-    /// It follows the view. Also what a learner is.
+    /// Follows the view's primary. Learners have this status too.
     Backup(Backup),
     ViewChange(ViewChange),
-    /// It is no member, as far as it knows, or a voter that waits: see [`VsrNode::waits_to_vote`].
+    /// Not a member as far as it knows, or a new voter that is waiting: see
+    /// [`VsrNode::waits_to_vote`].
     Outside,
 }
 
 #[derive(Clone, Debug)]
 struct Primary {
     tracker: QuorumTracker,
-    /// Up to where each member holds the log durably, as far as it said in this view.
+    /// For each member, the highest op that it acknowledged in this view.
     acknowledged: Vec<Op>,
-    /// When the oldest uncommitted entry began to wait.
+    /// Time at which the oldest uncommitted entry began to wait.
     waiting_since: Monotonic,
-    /// Since when it has not known the time.
+    /// Time since which the primary has had no clock quorum.
     timeless_since: Option<Monotonic>,
-    /// Since when it has waited for a state from its peers.
+    /// Time since which the primary has waited for a peer's snapshot.
     stateless_since: Option<Monotonic>,
     confirming: Confirming,
-    /// An operator wants another primary.
+    /// The running or last aborted leadership transfer.
     handing_over: Option<HandingOver>,
 }
 
 #[derive(Clone, Debug)]
 struct Backup {
-    /// Prepares that came before the one they follow.
+    /// Prepares that arrived before their predecessors.
     early: BTreeMap<Op, Entry>,
     /// The highest op acknowledged in this view.
     acknowledged: Op,
     /// The highest op that the primary is known to have prepared.
     prepared: Op,
-    /// The primary said that it leads, and has not taken it back.
+    /// True if the primary reported that it leads and has not withdrawn that.
     led: bool,
-    /// What the primary said is committed, in this view; it may lie above the head.
+    /// The highest commit index that the primary announced in this view. It may exceed the head.
     told: Op,
-    /// When the primary last spoke of this group itself.
+    /// Time of the primary's last message about this particular group.
     last_word: Monotonic,
 }
 
 #[derive(Clone, Debug)]
 struct ViewChange {
-    /// The message of this view, made when the view was entered: a repetition says the same.
+    /// The `DoViewChange` for this view. It is built on entering the view, so that every
+    /// retransmission carries the same headers.
     message: DoViewChange,
     phase: Phase,
 }
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// The view is not durable, or its log is not chosen yet. One slot a replica, filled on its primary alone.
+    /// The view is not durable yet, or its log is not chosen. Has one slot per voter, which only
+    /// the new primary fills.
     Collecting(Vec<Option<DoViewChange>>),
-    /// The log is known; committed entries below it are missing here.
+    /// The view's log is known, but committed entries before it are still missing here.
     CatchingUp(ChosenLog),
-    /// On the new primary: the log is adopted; payloads are missing, or the log view is not durable yet.
+    /// New primary only: the log is adopted, but payloads are missing or the log view is not
+    /// durable yet.
     Repairing,
-    /// It says nothing in this view any more, and wishes for the next: the former primary of this very view, after a
-    /// restart or after giving up; or a replica whose log is not the one it told of.
+    /// The replica no longer participates in this view and asks for the next. Either it was the
+    /// view's primary and restarted or stepped down, or its log no longer matches its
+    /// `DoViewChange`.
     Silent,
 }
 
-/// A wish for a view. It counts for as long as it is repeated.
+/// A `StartViewChange` that a replica sent. It expires unless it is repeated.
 #[derive(Clone, Copy, Debug, Default)]
 struct Wish {
     view: View,
@@ -196,17 +212,18 @@ enum Write {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Timers {
-    /// Backup: the primary has been silent. View change: it takes too long. Primary: an entry waits too long.
+    /// Progress deadline. It detects a silent primary on a backup, a stuck view change, or an entry
+    /// that stays uncommitted on a primary.
     patience: Option<Monotonic>,
-    /// Something was asked for and has not come.
+    /// Deadline for retransmitting unanswered requests.
     resend: Option<Monotonic>,
 }
 
 impl VsrNode {
-    /// Takes what `from` says.
+    /// Handles a message from `from`.
     ///
     /// # Errors
-    /// [`Discard`] when the message was dropped; it has changed nothing then.
+    /// [`Discard`] with the reason, if the message was dropped.
     pub fn on_message(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -231,7 +248,7 @@ impl VsrNode {
         let Some(from) = self.members.index(node) else {
             return self.take_from_stranger(turn, node, message);
         };
-        // Views are not for who is no member: it only hears what is committed.
+        // A non-member ignores messages that belong to a view. It only receives committed entries.
         if matches!(self.status, Status::Outside) && message.view().is_some() {
             return Err(Discard::OutOfPlace);
         }
@@ -261,7 +278,8 @@ impl VsrNode {
         }
     }
 
-    /// Somebody who is no member here may be one in a later epoch: what it says is committed is.
+    /// Handles a message from a non-member. The sender may be a member in a later epoch, so a
+    /// replica that is behind accepts committed entries from it.
     fn take_from_stranger(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -277,7 +295,7 @@ impl VsrNode {
         }
     }
 
-    /// Takes what the pair's heartbeat says of this group: whether `from` leads `view`, its commit and its head.
+    /// Handles this group's part of a heartbeat from `from`.
     pub fn on_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         if beat.view.epoch() > self.view.epoch() {
             self.later_beats.insert(from, beat);
@@ -308,20 +326,20 @@ impl VsrNode {
         }
     }
 
-    /// The node of replica `from` has restarted: it leads nothing of what it led.
+    /// Notes that the node `from` has restarted, and so no longer leads any view that it led.
     pub fn on_peer_restarted(&mut self, turn: &mut StepContext<'_>, from: NodeId) {
         if self.primary() == from {
             self.on_primary_lost(turn);
         }
     }
 
-    /// The journal's durable ordinal may have grown.
+    /// Handles journal records that have become durable.
     pub fn on_durable(&mut self, turn: &mut StepContext<'_>) {
         self.note_durable(turn);
         self.settle(turn);
     }
 
-    /// The last thing done with every input.
+    /// Advances pending epoch changes and leadership transfers. Runs at the end of every input.
     fn settle(&mut self, turn: &mut StepContext<'_>) {
         self.settle_epoch(turn);
         self.settle_outliving(turn);
@@ -352,7 +370,7 @@ impl VsrNode {
         }
     }
 
-    /// The deadline has passed.
+    /// Fires the timers that are due.
     pub fn on_timeout(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         if self.timers.patience.is_some_and(|at| at <= now) {
@@ -367,99 +385,101 @@ impl VsrNode {
         self.settle(turn);
     }
 
-    /// When [`VsrNode::on_timeout`] is due.
+    /// Returns the time at which [`VsrNode::on_timeout`] is due.
     pub fn deadline(&self) -> Option<Monotonic> {
         let timers = Monotonic::sooner(self.timers.patience, self.timers.resend);
         Monotonic::sooner(timers, Monotonic::sooner(self.read_deadline(), self.hand_over_deadline()))
     }
 
-    /// The next committed entry to be applied, when its payload is here.
+    /// Returns the next committed entry to apply, if its payload is available.
     pub fn next_to_apply(&self) -> Option<Entry> {
         let op = self.applied.next();
         if op <= self.commit { self.log.entry(op) } else { None }
     }
 
-    /// What the entry at `op` holds, once it is committed, unless it is no longer in memory.
+    /// Returns the kind of the entry at `op` if it is committed and still in memory.
     pub fn committed_kind(&self, op: Op) -> Option<EntryKind> {
         let header = self.log.header(op).filter(|_| op <= self.commit)?;
         Some(header.kind())
     }
 
-    /// Which entry lies at `op`, while the log goes so far down.
+    /// Returns the hash of the entry at `op` if the log contains that op.
     pub fn hash_at(&self, op: Op) -> Option<Hash> {
         self.log.header(op).map(EntryHeader::hash)
     }
 
-    /// The entry at `op`, once it is committed, when its payload is here: it need not be applied.
+    /// Returns the entry at `op` if it is committed and its payload is available. It need not be
+    /// applied yet.
     pub fn committed_entry(&self, op: Op) -> Option<Entry> {
         self.log.entry(op).filter(|_| op <= self.commit)
     }
 
-    /// The entry that [`VsrNode::next_to_apply`] gave was applied.
+    /// Marks the entry from [`VsrNode::next_to_apply`] as applied.
     pub fn mark_applied(&mut self) {
         self.applied = self.applied.next();
         assert!(self.applied <= self.commit, "nothing is applied before it is committed");
     }
 
-    /// The group.
+    /// Returns the group's id.
     pub fn group(&self) -> GroupId {
         self.init.group
     }
 
-    /// The group's founding facts.
+    /// Returns the group's bootstrap parameters.
     pub fn init(&self) -> &GroupInit {
         &self.init
     }
 
-    /// The view, and the view whose log the replica holds.
+    /// Returns the view and the log view, which is the view whose log the replica holds.
     pub fn views(&self) -> (View, View) {
         (self.view, self.log_view)
     }
 
-    /// Whether the replica leads its view, durably.
+    /// Returns true if the replica is the primary and its view is durable.
     pub fn leads(&self) -> bool {
         matches!(self.status, Status::Primary(_)) && self.durable == (self.view, self.log_view)
     }
 
-    /// Whether the replica follows a view that has started.
+    /// Returns true if the replica is a backup or learner in a view that has started.
     pub fn follows(&self) -> bool {
         matches!(self.status, Status::Backup(_))
     }
 
-    /// The primary of the present view.
+    /// Returns the primary of the current view.
     pub fn primary(&self) -> NodeId {
         self.members.membership().primary_of(self.view)
     }
 
-    /// What is known to be committed.
+    /// Returns the commit index.
     pub fn commit(&self) -> CommitIndex {
         CommitIndex::At(self.commit)
     }
 
-    /// The highest op of the log.
+    /// Returns the highest op in the log.
     pub fn head(&self) -> Op {
         self.log.head_op()
     }
 
-    /// The highest op applied.
+    /// Returns the highest applied op.
     pub fn applied(&self) -> Op {
         self.applied
     }
 
-    /// The lowest op that was not applied and whose payload is not here.
+    /// Returns the lowest unapplied op whose payload is missing.
     pub fn missing(&self) -> Option<Op> {
         self.log.first_missing_above(self.applied)
     }
 
-    /// The entry at `op`, when it was applied and its header is here; its payload may not be.
+    /// Returns the header of the applied entry at `op`, with its payload if that is available.
     pub fn committed(&self, op: Op) -> Option<(EntryHeader, Option<Bytes>)> {
         let is_slot = self.log.base_op() < op && op <= self.applied;
         let header = self.log.header(op).filter(|_| is_slot)?;
         Some((*header, self.log.entry(op).map(|entry| entry.payload().clone())))
     }
 
-    /// Looks in memory for an entry that was applied, and is none of those up to `archived`: it is gone when the log begins
-    /// behind it. What follows it and was applied comes along, as far as there is room.
+    /// Looks up an applied entry in memory. The caller has checked the archive, which ends at
+    /// `archived`. An entry below the log's base is `Gone`. The result includes the applied entries
+    /// that follow, up to `room` bytes.
     pub fn find(&self, LogLookup { at, room }: LogLookup, archived: Op) -> LookupResult {
         let base = self.log.base_op();
         let slots = base.next().get()..=self.applied.get();
@@ -491,7 +511,7 @@ impl VsrNode {
         LookupResult::Entries(entries)
     }
 
-    /// The entry below the log is no later than this, as far as that is known.
+    /// Returns an upper bound on the timestamp of the log's base, if one is known.
     fn base_time(&self) -> Option<Timestamp> {
         let base = self.log.base_op();
         let before = |time: Timestamp| Timestamp::from_nanos(time.as_nanos().saturating_sub(1));
@@ -499,14 +519,16 @@ impl VsrNode {
         self.log.header(base).map(EntryHeader::timestamp).or_else(above)
     }
 
-    /// The header of the last entry applied, once everything up to it is durable here.
+    /// Returns the header of the last applied entry, if the log is durable up to it.
     pub fn last_applied(&self) -> Option<EntryHeader> {
         let durable = self.applied <= self.log.durable_to();
         if durable { self.log.header(self.applied).copied() } else { None }
     }
 
-    /// Writes the promise again, so that the record of the present one need not be kept; not while one is on its way, nor
-    /// in a view change: the headers that were told there may not be those of the log any more, and stay as they are.
+    /// Rewrites the hard state so that the journal can free its old record.
+    ///
+    /// Does nothing while a hard state write is in flight, or during a view change. The headers
+    /// sent in a view change must stay the same, and the log may no longer match them.
     pub fn renew_promise(&mut self, turn: &mut StepContext<'_>) {
         if matches!(self.status, Status::ViewChange(_)) {
             return;
@@ -525,7 +547,7 @@ impl VsrNode {
         Phase::Collecting(vec![None; self.members.voters().len()])
     }
 
-    /// Records view, log view and header suffix; together with the cut that they follow from.
+    /// Stages the hard state, atomically with the truncation above `cut_above` if there is one.
     fn promise(&mut self, turn: &mut StepContext<'_>, cut_above: Option<Op>) {
         let suffix = self.suffix_headers();
         let membership = self.membership().clone();
@@ -540,7 +562,7 @@ impl VsrNode {
         self.promised_commit = self.commit;
     }
 
-    /// Records an entry; the ordinal of its record.
+    /// Stages an entry in the journal and returns its record's ordinal.
     fn record(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Ordinal {
         let op = entry.op();
         let ordinal = turn.journal.append(Record::Entry(entry));
@@ -548,15 +570,17 @@ impl VsrNode {
         ordinal
     }
 
-    /// The header at the commit, and all above it.
+    /// Returns the header at the commit and all later headers.
     fn suffix_headers(&self) -> Vec<EntryHeader> {
         let ops = self.commit.get()..=self.log.head_op().get();
         ops.filter_map(|op| self.log.header(Op::new(op)).copied()).collect()
     }
 
-    /// Raises the commit; no higher than the log goes without a missing payload. So the promise, whose headers begin at
-    /// the commit, names every header that no record names: a restart finds the whole log of its log view. Nor any farther than
-    /// its epoch goes: see [`VsrNode::settle_epoch`].
+    /// Raises the commit index toward `op`, stopping before the first missing payload.
+    ///
+    /// The hard state's headers start at the commit, so they include every header that has no
+    /// record. A restart therefore recovers the complete log of its log view. The commit also stops
+    /// at the end of the epoch: see [`VsrNode::settle_epoch`].
     fn commit_up_to(&mut self, turn: &mut StepContext<'_>, op: Op) {
         let op = self.end_of_epoch(self.log.held_to(self.commit, op));
         if op > self.commit {
@@ -590,7 +614,7 @@ impl Write {
 }
 
 impl Primary {
-    /// With this commit, and this head of the log that the view begins with, among so many members.
+    /// Creates the state for a view that starts with this commit, head and number of members.
     fn new(commit: Op, head: Op, members: usize, now: Monotonic) -> Self {
         let (tracker, confirming) = (QuorumTracker::new(commit, head), Confirming::new(head));
         let acknowledged = vec![Op::GENESIS; members];
@@ -606,20 +630,20 @@ impl Primary {
     }
 }
 
-/// What a heartbeat says of one group.
+/// One group's part of a heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub struct Beat {
     /// The sender's view.
     pub view: View,
-    /// Whether the sender leads it.
+    /// True if the sender is the view's primary.
     pub leads: bool,
-    /// What the sender knows to be committed.
+    /// The sender's commit index.
     pub commit: CommitIndex,
-    /// The highest op of the sender's log, if it leads; otherwise up to where that is durable.
+    /// The sender's highest op if it is the primary, otherwise its highest durable op.
     pub head: Op,
-    /// Snapshot and archive on the sender's disk cover it up to here.
+    /// The op up to which the sender's snapshot and archive cover the log.
     pub released: Op,
-    /// Up to here the sender has all that the group keeps.
+    /// The op up to which the sender holds the group's entire retained history.
     pub complete_to: Op,
 }
 

@@ -1,4 +1,5 @@
-//! Normal operation: the primary prepares, backups hold, a quorum of durable copies commits (VRR 4.1).
+//! Normal operation (VRR 4.1): the primary prepares entries, backups store and acknowledge them,
+//! and an entry commits once a quorum holds it durably.
 
 use bytes::Bytes;
 
@@ -8,8 +9,9 @@ use crate::consensus::{ClusterClock, Discard, Limits, StepContext, Timeouts, Vsr
 use crate::types::{CommitIndex, Entry, EntryKind, Hash, Mark, Membership, Now, Op, Timestamp, View};
 
 impl VsrNode {
-    /// Whether [`VsrNode::propose`] may be called: the replica leads, durably, the pipeline has room, the epoch goes on,
-    /// and the group is not being handed over.
+    /// Returns true if [`VsrNode::propose`] may be called. The replica must be the primary of a
+    /// durable view, with room in its pipeline and no membership change or leadership transfer in
+    /// progress.
     pub fn can_propose(&self, limits: &Limits) -> bool {
         self.leads()
             && self.waiting() < u64::from(limits.pipeline_entries_max)
@@ -17,7 +19,8 @@ impl VsrNode {
             && !self.hands_over()
     }
 
-    /// The cluster's time: that of this node's clock unless a majority of clocks outvotes it; none while no majority agrees.
+    /// Returns the cluster time: this node's wall time, unless a majority of clocks outvotes it.
+    /// Returns `None` while no majority agrees.
     pub fn time(&self, now: Now, clock: &ClusterClock, timeouts: &Timeouts) -> Option<Timestamp> {
         let voters = (self.members.node(self.members.me()), self.members.voters());
         let quorum = self.members.quorums().replication();
@@ -25,17 +28,18 @@ impl VsrNode {
         Some(agreed.time(now.wall))
     }
 
-    /// What the next entry would be stamped with: the cluster's time, or just above the log's where that is ahead.
+    /// Returns the timestamp for the next entry: the cluster time, or one nanosecond after the
+    /// head's timestamp if that is later.
     pub fn next_timestamp(&self, now: Now, clock: &ClusterClock, timeouts: &Timeouts) -> Option<Timestamp> {
         let time = self.time(now, clock, timeouts)?;
         Some(time.max(self.log.head_timestamp().next()))
     }
 
-    /// Makes `payload` the next entry, stamped with what [`VsrNode::next_timestamp`] gave, and sends it to the backups; its
-    /// op.
+    /// Appends `payload` as the next entry, sends it to the backups and returns its op. `timestamp`
+    /// must come from [`VsrNode::next_timestamp`].
     ///
     /// # Panics
-    /// When [`VsrNode::can_propose`] says no.
+    /// Panics if [`VsrNode::can_propose`] is false.
     pub fn propose(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -97,7 +101,8 @@ impl VsrNode {
         } else {
             self.take_prepared(turn, entry)?;
             if op <= acknowledged {
-                // Its primary asks for what it has not heard (VRR 4.1, step 4), or the network has repeated it.
+                // Either the primary missed the acknowledgement (VRR 4.1, step 4) or the network
+                // duplicated the prepare.
                 turn.marks.hit(Mark::PrepareAnsweredAgain);
                 self.send_prepare_ok(turn, op, acknowledged);
             }
@@ -106,8 +111,8 @@ impl VsrNode {
         Ok(())
     }
 
-    /// Commits what the primary of this view said is committed, as far as the log goes; what keeps it from going farther
-    /// is asked for.
+    /// Commits up to the primary's announced commit index, as far as the log allows, and schedules
+    /// a request for any missing entries.
     pub(super) fn commit_as_told(&mut self, turn: &mut StepContext<'_>) {
         let Status::Backup(backup) = &self.status else { return };
         let told = backup.told;
@@ -118,7 +123,7 @@ impl VsrNode {
         }
     }
 
-    /// Whether `from` may say this as the primary of a view that this replica has not left.
+    /// Checks that `from` is the primary of `view` and that this replica has not left that view.
     pub(super) fn check_from_primary(&self, from: usize, view: View) -> Result<(), Discard> {
         if view < self.view {
             Err(Discard::OldView)
@@ -129,7 +134,7 @@ impl VsrNode {
         }
     }
 
-    /// Whether an answer to the primary of `view` is one to this replica, now.
+    /// Checks that this replica currently leads `view`.
     pub(super) fn check_led_here(&self, view: View) -> Result<(), Discard> {
         if view < self.view {
             Err(Discard::OldView)
@@ -140,7 +145,7 @@ impl VsrNode {
         }
     }
 
-    /// Whether an entry can be one of this group's log at all.
+    /// Checks that `entry` is valid for this group's log.
     pub(super) fn check_entry(&self, entry: &Entry) -> Result<(), Discard> {
         let header = entry.header();
         let genesis = header.kind() == EntryKind::Genesis;
@@ -155,7 +160,8 @@ impl VsrNode {
         }
     }
 
-    /// Takes an entry of the view's log that lies in it or follows its head, and those that came early.
+    /// Stores a prepared entry at or directly after the head, then any buffered prepares that
+    /// follow it.
     fn take_prepared(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
         self.extend_or_fill(turn, entry)?;
         loop {
@@ -171,17 +177,18 @@ impl VsrNode {
         }
     }
 
-    /// Appends an entry that follows the head, or gives a slot its payload.
+    /// Appends an entry that follows the head, or fills in a missing payload.
     pub(super) fn extend_or_fill(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
         if entry.op() == self.log.head_op().next() {
             if !self.log.can_follow(entry.header()) {
                 return Err(Discard::Inconsistent);
             }
-            // No primary prepares anything behind the end of its epoch.
+            // No primary prepares an entry after the end of its epoch.
             if self.ends_epoch() {
                 return Err(Discard::OutOfPlace);
             }
-            // The promise must hold every header above the commit: a payload that stays away stops the log.
+            // The hard state must hold every header above the commit. A missing payload therefore
+            // stops the log from growing past this bound.
             if self.log.head_op().above(self.commit) >= 2 * u64::from(turn.limits.pipeline_entries_max) {
                 turn.marks.hit(Mark::LogStopped);
                 self.ask_later(turn);
@@ -210,7 +217,7 @@ impl VsrNode {
         if !self.members.takes_part(from) {
             return Err(Discard::Stranger);
         }
-        // Hashes chain: an equal hash at `to` names every op below it.
+        // Hashes are chained, so a match at `to` also verifies every earlier op.
         if first > to || !(self.log.contains(to, hash) || to < self.commit) {
             return Err(Discard::Inconsistent);
         }
@@ -222,7 +229,7 @@ impl VsrNode {
         Ok(())
     }
 
-    /// The primary counts itself once its own record is durable.
+    /// Counts the primary's own durable records as acknowledgements.
     pub(super) fn acknowledge_own(&mut self, turn: &mut StepContext<'_>) {
         let (me, first, to) = (self.members.me(), self.commit.next(), self.log.durable_to());
         if let Status::Primary(primary) = &mut self.status {
@@ -241,7 +248,7 @@ impl VsrNode {
         }
     }
 
-    /// A backup tells the primary what has become durable since the last time.
+    /// On a backup, acknowledges the ops that have become durable since the last acknowledgement.
     pub(super) fn acknowledge(&mut self, turn: &mut StepContext<'_>) {
         let to = self.log.durable_to();
         let Status::Backup(backup) = &mut self.status else { return };
@@ -258,7 +265,8 @@ impl VsrNode {
         self.send(turn, self.primary_of(self.view), message);
     }
 
-    /// The primary of this view says how far it is: repeats what it may not have heard, asks for what is missing.
+    /// Handles the primary's heartbeat: repeats acknowledgements that may have been lost, and
+    /// schedules a request for missing entries.
     pub(super) fn on_primary_beat(&mut self, turn: &mut StepContext<'_>, beat: Beat) {
         let Status::Backup(backup) = &mut self.status else { return };
         backup.hear(turn, beat.head, beat.commit);
@@ -276,7 +284,7 @@ impl VsrNode {
         }
     }
 
-    /// The primary of this view leads it no more.
+    /// Shortens the view change timeout after the primary reports that it no longer leads.
     pub(super) fn on_primary_lost(&mut self, turn: &mut StepContext<'_>) {
         let Status::Backup(backup) = &mut self.status else { return };
         if core::mem::take(&mut backup.led) {

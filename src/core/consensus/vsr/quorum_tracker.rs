@@ -1,10 +1,10 @@
-//! Who holds which of the primary's uncommitted entries.
+//! Counts acknowledgements of the primary's uncommitted entries and advances the commit index.
 
 use alloc::collections::VecDeque;
 
 use crate::types::{Majority, Op, ReplicaSet, usize_of};
 
-/// Acknowledgements of the ops above the commit, one set of replicas an op.
+/// For each op above the commit index, the set of replicas that acknowledged it.
 #[derive(Clone, Debug)]
 pub struct QuorumTracker {
     commit: Op,
@@ -12,23 +12,23 @@ pub struct QuorumTracker {
 }
 
 impl QuorumTracker {
-    /// Nothing above `commit` is acknowledged; ops up to `head` are waiting.
+    /// Creates a tracker in which the ops after `commit`, up to `head`, are unacknowledged.
     pub(super) fn new(commit: Op, head: Op) -> Self {
         let waiting = usize_of(head.above(commit));
         Self { commit, acks: core::iter::repeat_n(ReplicaSet::default(), waiting).collect() }
     }
 
-    /// One more op waits.
+    /// Starts tracking the next op.
     pub(super) fn push(&mut self) {
         self.acks.push_back(ReplicaSet::default());
     }
 
-    /// Ops that wait.
+    /// Returns the number of uncommitted ops.
     pub fn waiting(&self) -> usize {
         self.acks.len()
     }
 
-    /// `replica` holds the ops `from..=to` durably.
+    /// Records that `replica` holds the ops `from..=to` durably.
     pub(super) fn acknowledge(&mut self, replica: usize, from: Op, to: Op) {
         let first = usize_of(from.above(self.commit.next()));
         let count = usize_of(to.above(self.commit)).saturating_sub(first);
@@ -37,8 +37,9 @@ impl QuorumTracker {
         }
     }
 
-    /// Commits in order whatever a majority holds, the last one only where `next` holds it as well, which is the majority of
-    /// the membership that it makes; the new commit.
+    /// Commits, in order, the ops that a majority holds, and returns the new commit index. If the
+    /// last op changes the membership, `next` is the new voters' majority, which must hold that op
+    /// too.
     pub(super) fn advance(&mut self, majority: Majority, next: Option<Majority>) -> Op {
         while let Some(acks) = self.acks.front() {
             let is_last = self.acks.len() == 1;

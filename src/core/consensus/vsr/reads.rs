@@ -1,18 +1,21 @@
-//! Reads beside the log: the primary names an index, and a quorum of voters confirms that it still leads (the read index of
-//! the Raft thesis, 6.4, in VSR's words).
+//! Linearizable reads without a log entry, using a read index (Raft thesis, 6.4).
+//!
+//! The primary picks an op as the index, and a quorum of voters confirms that it is still the
+//! primary.
 //!
 //! ```text
-//! any replica                       primary                        voters
-//! RequestReadIndex(token) --------> | index := commit, or the head
-//!                                   | that its view began with
-//!                                   | ConfirmView(round) --------> | is this still my view?
-//!                                   | <------- ViewConfirmed(round)|
-//! applied >= index: <-- ReadIndex -- | at a quorum
+//! any replica                     primary                          voters
+//!    | RequestReadIndex(token) ---> | index := max(commit,           |
+//!    |                              |   head at start of view)       |
+//!    |                              | ConfirmView(round) ----------> |
+//!    |                              | <-------- ViewConfirmed(round) |
+//!    | <--------------- ReadIndex - | at a quorum                    |
+//!    | reads once applied >= index
 //! ```
 //!
-//! What was committed before somebody asked is covered by the index: a later view that had committed more would have a quorum
-//! of its own by then, and this one could not be confirmed. Neither side asks for each read: who comes while an answer is on
-//! its way shares the next one.
+//! The index covers everything committed before the request. A later view that had committed more
+//! would already have a quorum, so this view could not be confirmed. Both sides batch: reads that
+//! arrive while a request or round is in flight share the next one.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -21,40 +24,41 @@ use super::{Status, VsrNode};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, Op, View, u64_of};
 
-/// A place in the row of those who ask for a read index.
+/// Identifies the read index request that a read waits for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub struct ReadTicket(u64);
 
-/// What a replica asks for its own reads.
+/// The state of a replica's own read index requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Asking {
-    /// Asks so far.
+    /// Number of requests so far.
     asks: u64,
-    /// What tells the answer to the last of them from all others, also from those to an earlier start; `None` once it came.
+    /// Random token of the request in flight, which also distinguishes it from those of earlier
+    /// boots. `None` once it is answered.
     token: Option<u64>,
-    /// Somebody came after it was sent.
+    /// True if a read arrived after the request in flight was sent.
     is_wanted_again: bool,
     resend: Option<Monotonic>,
-    /// The last ask that was answered, and the index.
+    /// The number of the last answered request, and its index.
     answered: (u64, Op),
 }
 
-/// What a primary confirms for those that asked.
+/// The state of a primary's view confirmation rounds.
 #[derive(Clone, Debug)]
 pub(super) struct Confirming {
-    /// The head of the log that the view began with: what earlier views committed is no higher.
+    /// The head of the log when the view started. Earlier views committed nothing above it.
     began_with: Op,
-    /// Counts rounds.
+    /// Number of the latest round.
     round: u64,
-    /// Of the round that is on its way, if anybody waits for it.
+    /// The read index of the round in flight.
     index: Op,
     waiting: Vec<Asked>,
     confirmed: BTreeSet<usize>,
-    /// They came after it had begun: the next one is theirs.
+    /// Requests that arrived after the round started and must wait for the next one.
     late: Vec<Asked>,
 }
 
-/// A replica that asked.
+/// A read index request that the primary received.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Asked {
     from: usize,
@@ -62,13 +66,14 @@ struct Asked {
 }
 
 impl VsrNode {
-    /// Whether the replica leads, durably, and has applied all of the log that its view began with.
+    /// Returns true if the replica leads a durable view and has applied the entire log with which
+    /// that view started.
     pub fn has_applied_the_views_log(&self) -> bool {
         let Status::Primary(primary) = &self.status else { return false };
         self.leads() && self.applied >= primary.confirming.began_with
     }
 
-    /// Asks for a read index that covers everything committed before now.
+    /// Requests a read index that covers everything committed so far.
     pub fn ask_read_index(&mut self, turn: &mut StepContext<'_>) -> ReadTicket {
         if self.asking.token.is_some() {
             turn.marks.hit(Mark::ReadsShareAnAsk);
@@ -79,7 +84,8 @@ impl VsrNode {
         ReadTicket(self.asking.asks)
     }
 
-    /// The index for the holder of this ticket, once a quorum has confirmed it: a state that has applied so much may be read.
+    /// Returns the read index for `ticket` once a quorum has confirmed it. The read may run when
+    /// the state has applied that op.
     pub fn read_index(&self, ticket: ReadTicket) -> Option<Op> {
         let (ask, index) = self.asking.answered;
         (ticket.0 <= ask).then_some(index)
@@ -98,19 +104,20 @@ impl VsrNode {
         self.asking.resend = Some(turn.jittered(span));
         let primary = self.primary_of(self.view);
         if primary == self.members.me() {
-            // It may not lead yet: then it asks itself again.
+            // This replica may not lead yet. The resend timer then retries.
             let _ = self.on_request_read_index(turn, primary, token);
         } else {
             self.send(turn, primary, VsrMessage::RequestReadIndex { token });
         }
     }
 
-    /// When an ask is to be repeated.
+    /// Returns the time at which the read index request is resent.
     pub(super) fn read_deadline(&self) -> Option<Monotonic> {
         self.asking.resend
     }
 
-    /// The last ask was not answered in time: it, the primary or the view may be lost.
+    /// Resends an overdue read index request. The message may be lost, or the primary may have
+    /// changed.
     pub(super) fn repeat_ask(&mut self, turn: &mut StepContext<'_>) {
         if self.asking.resend.is_some_and(|at| at <= turn.now.monotonic) {
             turn.marks.hit(Mark::ReadAskedAgain);
@@ -130,11 +137,12 @@ impl VsrNode {
         let Status::Primary(primary) = &mut self.status else { return Err(Discard::OutOfPlace) };
         let (confirming, asked) = (&mut primary.confirming, Asked { from, token });
         if confirming.waiting.contains(&asked) || confirming.late.contains(&asked) {
-            // The round may be lost, and who began it may not ask for it any more.
+            // The round's messages may be lost, and the replica that triggered it may have stopped
+            // retrying.
             self.ask_voters(turn);
             return Ok(());
         }
-        // Who asks anew waits for nothing else any more.
+        // A new request supersedes the same replica's earlier one.
         confirming.late.retain(|late| late.from != from);
         confirming.late.push(asked);
         if confirming.waiting.is_empty() {
@@ -176,7 +184,8 @@ impl VsrNode {
     ) -> Result<(), Discard> {
         self.check_from_primary(from, view)?;
         if view > self.view || self.durable.0 < view {
-            // Its heartbeat will tell, and it asks again.
+            // The primary's heartbeat will bring this replica into the view, and the round is
+            // retried.
             return Err(Discard::OutOfPlace);
         }
         self.send(turn, from, VsrMessage::ViewConfirmed { view, round });
@@ -199,7 +208,7 @@ impl VsrNode {
         Ok(())
     }
 
-    /// Answers those that wait for the round once a quorum has confirmed it, and begins the next.
+    /// Answers the round's requests once a quorum has confirmed it, then starts the next round.
     fn end_round(&mut self, turn: &mut StepContext<'_>) {
         let quorum = u64::from(self.members.quorums().replication());
         let Status::Primary(primary) = &mut self.status else { return };
@@ -213,7 +222,7 @@ impl VsrNode {
         }
         for Asked { from, token } in waiting {
             if from == self.members.me() {
-                // What came too late is nobody's any more.
+                // No read waits for a response with an outdated token.
                 let _ = self.on_read_index(turn, token, index);
             } else {
                 self.send(turn, from, VsrMessage::ReadIndex { token, index });
@@ -246,7 +255,7 @@ impl VsrNode {
 }
 
 impl Confirming {
-    /// The head of the log that the view began with.
+    /// Returns the head of the log when the view started.
     pub(super) fn began_with(&self) -> Op {
         self.began_with
     }

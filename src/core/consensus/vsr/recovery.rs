@@ -1,11 +1,13 @@
-//! After a start: what the replica is, as its disk tells it, and its first words.
+//! Crash recovery: derives a replica's state from its disk after a restart.
 //!
-//! | the disk says | the replica |
+//! A silent replica does not participate in its view and asks for the next one.
+//!
+//! | State on disk | Action |
 //! |---|---|
-//! | nothing was ever promised | begins in the first view, as its primary or a backup |
-//! | view = log view | a backup goes on; a primary is silent in its view from now on (rule 10) |
-//! | log view < view | tells its log again, or is silent if that is not the one it told of |
-//! | an epoch is over, and nothing was promised in the next | is in the first view of that, silent if it would lead it |
+//! | no hard state | starts in the first view, as its primary or a backup |
+//! | log view = view | a backup resumes; a primary is silent (`docs/internals/consensus.md`, rule 10) |
+//! | log view < view | resends its `DoViewChange`, or is silent if its log no longer matches that message |
+//! | an epoch has ended, and the next has no hard state | enters the next epoch's first view, and is silent if it would be the primary |
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec;
@@ -21,11 +23,11 @@ use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{EntryHeader, EntryKind, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op};
 
 impl VsrNode {
-    /// The replica of node `me` with what its journal held, the last entry that its snapshot covers, or the genesis, and who
-    /// the members were there.
+    /// Recovers the replica of node `me` from its journal records. `snapshot` is the header of the
+    /// snapshot's last entry, or the genesis, and `membership` is the membership at that op.
     ///
     /// # Errors
-    /// When the journal's promise is not readable.
+    /// Fails if the hard state in the journal cannot be decoded.
     pub fn recover(
         init: GroupInit,
         me: NodeId,
@@ -40,7 +42,8 @@ impl VsrNode {
         let (membership, commit) = Self::recovered_membership(&recovered.log, recovered.commit, newest);
         let durable =
             promise.as_ref().map_or_else(Default::default, |promise| (promise.view, promise.log_view));
-        // The last start ended between the end of an epoch and the first promise of the next.
+        // The node may have stopped after an epoch ended but before the next epoch's first hard
+        // state was durable.
         let first = membership.first_view;
         let is_behind = durable.0.epoch() < membership.epoch;
         let (view, log_view) = if promise.is_none() || is_behind { (first, first) } else { durable };
@@ -48,7 +51,7 @@ impl VsrNode {
         let is_fresh = promise.is_none() && !is_behind;
         let members = Members::new(membership, me);
         let mut released = vec![Op::GENESIS; members.len()];
-        // How far an archive reaches is not known here.
+        // The extent of the archive is not known here.
         released[members.me()] = if init.archive.is_none() { snapshot.op() } else { Op::GENESIS };
         let complete = vec![Op::GENESIS; members.len()];
         let mut replica = Self {
@@ -85,8 +88,8 @@ impl VsrNode {
         Ok(replica)
     }
 
-    /// Who the members are, as far as the journal tells: all that a node knows of them that has lost its snapshot. Whoever joined
-    /// with its last entries is one of them, committed or not.
+    /// Returns the latest membership in the journal, committed or not. A node that has lost its
+    /// snapshot has no other record of the members.
     pub fn last_membership(init: &GroupInit, recovered: &RecoveredLog) -> Membership {
         let state =
             recovered.hard_state.as_ref().and_then(|(_, state)| codec::decode::<HardState>(state).ok());
@@ -101,14 +104,14 @@ impl VsrNode {
         behind.last().unwrap_or(promised)
     }
 
-    /// The membership in force at the commit of a log that was just read; and that commit, no higher than is known of who is
-    /// a member there.
+    /// Returns the membership at `commit` of a recovered log, and the commit index. The commit is
+    /// lowered to just before the first corrupt membership entry.
     fn recovered_membership(log: &Log, commit: Op, mut membership: Membership) -> (Membership, Op) {
         let from = membership.at.max(log.base_op()).next();
         let makes_one =
             |op: &Op| log.header(*op).is_some_and(|header| header.kind() == EntryKind::Membership);
         for op in (from.get()..=commit.get()).map(Op::new).filter(makes_one) {
-            // A payload that rotted comes from a peer.
+            // A peer must repair the corrupt payload first.
             let Some(entry) = log.entry(op) else { return (membership, op.previous().unwrap_or_default()) };
             if let Ok(next) = codec::decode::<Membership>(entry.payload()) {
                 membership = next;
@@ -117,16 +120,18 @@ impl VsrNode {
         (membership, commit)
     }
 
-    /// A backup goes on in its view. A primary never does (rule 10), unless it never promised anything at all: then it
-    /// has never said a word either.
+    /// Chooses the status after a restart. A backup resumes its view. A primary never does
+    /// (`docs/internals/consensus.md`, rule 10), unless it has no hard state and so never sent a
+    /// message.
     fn status_after_start(&self, promise: Option<HardState>, is_fresh: bool) -> Status {
         let leads = self.primary_of(self.view) == self.members.me();
         if !self.members.takes_part(self.members.me()) {
             Status::Outside
         } else if let Some(promise) = promise.filter(|promise| promise.log_view < promise.view) {
-            // The log may have gone on since, by entries that the started view had committed. The message of a view
-            // says the same before and after a restart; where the log lost what it told of, it is not said again, nor where
-            // it begins behind all of that: a snapshot of a peer may have taken the place of another log.
+            // The log may have grown since, by entries that the new view committed. A view's
+            // DoViewChange must be the same before and after a restart, so it is not resent if the
+            // log has lost those headers. Nor is it resent if the log starts above all of them: a
+            // peer's snapshot may have replaced a different log.
             let message = self.view_change_message(promise.commit, &promise.suffix);
             let base = self.log.base_op();
             let mut told = promise.suffix.iter().filter(|header| header.op() >= base).peekable();
@@ -145,7 +150,7 @@ impl VsrNode {
         }
     }
 
-    /// The first input: the disk was read, the node takes part.
+    /// Starts the recovered replica. This must be its first input.
     pub fn begin(&mut self, turn: &mut StepContext<'_>) {
         if self.durable != (self.view, self.log_view) {
             self.promise(turn, None);

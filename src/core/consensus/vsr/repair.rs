@@ -1,7 +1,8 @@
-//! Repair: asking peers for entries, and taking what they send.
+//! Log repair: requests missing or corrupt entries from peers, and serves their requests.
 //!
-//! Two kinds of entries are safe to take: those of the log that the replica has adopted (their hash is known, or the
-//! sender is in the same log view), and those that the sender knows to be committed.
+//! Two kinds of entries are safe to accept. The first belong to the log that the replica has
+//! adopted: their hash is known, or the sender has the same log view. The second are those that the
+//! sender knows to be committed.
 
 use alloc::vec::Vec;
 
@@ -11,7 +12,8 @@ use crate::engine::Record;
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op, Ordinal, View, u64_of, usize_of};
 
 impl VsrNode {
-    /// Arms the timer of repetitions, if it is not armed: what is missing may still be on its way.
+    /// Arms the resend timer unless it is armed. The request is delayed because the missing entries
+    /// may still be in flight.
     pub(super) fn ask_later(&mut self, turn: &mut StepContext<'_>) {
         if self.timers.resend.is_none() {
             let span = turn.timeouts.resend;
@@ -19,8 +21,8 @@ impl VsrNode {
         }
     }
 
-    /// The record of the entry at `op` rotted on the disk: what memory holds of it is written once more. What is on its way
-    /// to the disk anyway, or not here, is not.
+    /// Rewrites the entry at `op` from memory after its record was found corrupt. Does nothing if
+    /// the payload is missing or a write is already in flight.
     pub fn write_again(&mut self, turn: &mut StepContext<'_>, op: Op) {
         if let Some(entry) = self.log.entry(op).filter(|_| self.log.is_durable(op)) {
             turn.marks.hit(Mark::RottenWrittenAgain);
@@ -29,8 +31,8 @@ impl VsrNode {
         }
     }
 
-    /// Writes once more all whose newest record has an ordinal above the first of these, up to the second, and the promise, which
-    /// may be one of them.
+    /// Rewrites every entry whose newest record has an ordinal above `above` and at most `to`. Also
+    /// rewrites the hard state, which may lie in that range.
     pub fn write_again_all(&mut self, turn: &mut StepContext<'_>, (above, to): (Ordinal, Ordinal)) {
         let ops = (self.log.base_op().next().get()..=self.log.head_op().get()).map(Op::new);
         let is_one = |op: &Op| self.log.recorded(*op).is_some_and(|ordinal| above < ordinal && ordinal <= to);
@@ -40,7 +42,7 @@ impl VsrNode {
         self.renew_promise(turn);
     }
 
-    /// Asks for what is missing, now, and again later.
+    /// Requests the missing entries and arms the resend timer.
     pub(super) fn ask(&mut self, turn: &mut StepContext<'_>) {
         let Some((from, to)) = self.wanted(turn) else { return };
         turn.marks.hit(Mark::EntriesAskedFor);
@@ -50,7 +52,7 @@ impl VsrNode {
         self.timers.resend = Some(turn.jittered(span));
     }
 
-    /// The ops to ask for: payloads of the log first, then what lies above it.
+    /// Returns the range of ops to request: missing payloads first, then entries beyond the head.
     fn wanted(&self, turn: &StepContext<'_>) -> Option<(Op, Op)> {
         let most = u64::from(turn.limits.repair_entries_max).max(1) - 1;
         if self.is_behind() {
@@ -79,9 +81,12 @@ impl VsrNode {
         Some((missing, self.log.head_op().min(missing.plus(most))))
     }
 
-    /// Who sent last what was missing is asked again: others may be mute, and each of them costs a span of waiting. Else a backup
-    /// asks its primary, and every other time another member, who may be a learner: what a sole voter lacks nobody else has. A
-    /// replica in a view change goes round; who is behind in epochs asks who told it.
+    /// Picks the peer for the next repair request.
+    ///
+    /// The peer that last helped comes first, since each unresponsive peer costs a timeout.
+    /// Otherwise requests alternate between the primary and a rotation through the other members. A
+    /// replica in an old epoch asks the peer that is ahead instead of the primary. The rotation
+    /// includes learners, because only they can help a sole voter.
     pub(super) fn next_peer(&mut self) -> NodeId {
         if let Some(helper) = self.helper.take() {
             return helper;
@@ -127,7 +132,8 @@ impl VsrNode {
             turn.marks.hit(Mark::NothingToAnswer);
             return;
         }
-        // A log that was adopted but is not durable yet speaks for no view: only what is committed counts then.
+        // An adopted log does not represent its view until the log view is durable. Until then the
+        // receiver may accept only committed entries.
         let (_, durable_log_view) = self.durable;
         if durable_log_view != self.log_view {
             turn.marks.hit(Mark::AnswerForNoView);
@@ -136,8 +142,10 @@ impl VsrNode {
         self.send(turn, from, VsrMessage::Entries { log_view, commit: self.commit(), entries });
     }
 
-    /// An entry may have rotted wherever it was, and what came of it be here all the same. An archive wants the entries themselves, of
-    /// which who takes a snapshot over forgets its own: while there are other voters, they are to be asked.
+    /// Returns true if a request for the corrupt, applied entry at `op` should get a snapshot
+    /// offer. The entry may be corrupt on every replica while the resulting state survives here. A
+    /// group with an archive and other voters gets no offer: the archive needs the entries
+    /// themselves, and installing a snapshot would drop the requester's own.
     fn offers_snapshot_for(&self, op: Op) -> bool {
         let others_count = self.init.archive.is_some() && self.members.voters().len() > 1;
         op <= self.applied && self.log.is_missing(op) && !others_count
@@ -171,7 +179,7 @@ impl VsrNode {
             return self.take_faulty(turn, entries).inspect(|()| self.helper = Some(from));
         }
         if tells_its_log || matches!(self.status, Status::Primary(_)) {
-            // The group has gone on without this view: what this replica says of its log in it holds no more.
+            // The group has moved past this view, so this replica's DoViewChange no longer holds.
             turn.marks.hit(Mark::SilentToCatchUp);
             self.fall_silent();
         }
@@ -181,7 +189,7 @@ impl VsrNode {
             let op = entry.op();
             self.check_entry(&entry)?;
             if op > self.log.head_op() && self.ends_epoch() {
-                // The rest is asked for once this replica is in its epoch.
+                // The remaining entries are requested once this replica has entered their epoch.
                 turn.marks.hit(Mark::EntryOfTheNextEpoch);
                 break;
             }
@@ -203,8 +211,8 @@ impl VsrNode {
         Ok(())
     }
 
-    /// While messages of a view change are being collected, the log stays as this replica's own message tells it; what
-    /// rotted of it is taken, and counts as present once it is durable again.
+    /// Repairs corrupt payloads during a view change. The log's headers stay as the `DoViewChange`
+    /// describes them. A repaired entry counts as present once it is durable again.
     fn take_faulty(&mut self, turn: &mut StepContext<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
         let mut useful = false;
         for entry in entries {
@@ -218,8 +226,8 @@ impl VsrNode {
         if useful { Ok(()) } else { Err(Discard::OutOfPlace) }
     }
 
-    /// Takes an entry that is known to be committed; whether it was news. It replaces whatever contradicts it: what
-    /// lies there was never committed, and never will be.
+    /// Stores an entry that is known to be committed, and returns true if it was new. It replaces
+    /// any conflicting entries, which were never committed and never will be.
     fn take_committed(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<bool, Discard> {
         let op = entry.op();
         if op <= self.log.base_op() {
@@ -234,7 +242,7 @@ impl VsrNode {
         if contradicts {
             assert!(op > self.commit, "two entries are committed at op {op}");
             if self.log_view == self.view && !self.is_behind() {
-                // A later view committed it: this replica has yet to hear of that view.
+                // A later view, which this replica does not know of yet, committed the entry.
                 turn.marks.hit(Mark::ContradictionOfLaterView);
                 return Ok(false);
             }
@@ -255,7 +263,7 @@ impl VsrNode {
         Ok(news)
     }
 
-    /// Something that was missing is here.
+    /// Continues the view change or the repair after missing entries have arrived.
     fn go_on_after_repair(&mut self, turn: &mut StepContext<'_>) {
         self.timers.resend = None;
         if self.is_behind() {

@@ -1,4 +1,4 @@
-//! View changes (VRR 4.2): wishing for a view, entering it, choosing its log, starting it.
+//! View changes (VRR 4.2): requesting a view, entering it, choosing its log and starting it.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,8 @@ use crate::consensus::{Discard, DoViewChange, StepContext, SuffixEntry, VsrMessa
 use crate::types::{EntryHeader, Mark, Monotonic, Op, View};
 
 impl VsrNode {
-    /// The patience timer has fired.
+    /// Handles the progress timer: a stalled primary steps down, and other replicas ask for a view
+    /// change.
     pub(super) fn lose_patience(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         match &self.status {
@@ -29,7 +30,7 @@ impl VsrNode {
         self.arm_patience(turn);
     }
 
-    /// Arms the patience timer for what the replica is doing.
+    /// Arms the progress timer for the replica's current status.
     pub(super) fn arm_patience(&mut self, turn: &mut StepContext<'_>) {
         let now = turn.now.monotonic;
         if !self.votes() {
@@ -53,7 +54,8 @@ impl VsrNode {
         };
     }
 
-    /// Wishes for the next view, and says so until it comes or the primary speaks.
+    /// Asks for the next view. The request is repeated until that view comes or the primary is
+    /// heard again.
     pub(super) fn wish(&mut self, turn: &mut StepContext<'_>) {
         if !self.votes() {
             return self.ask_later(turn);
@@ -61,12 +63,13 @@ impl VsrNode {
         let me = self.members.me();
         self.wishes[me] = Wish { view: self.view.next(), at: turn.now.monotonic };
         self.ask_later(turn);
-        // Also when it is the one that was missing: those that wished before do not know that they are enough.
+        // Send it even if it completes the quorum here: the earlier senders do not know that yet.
         self.say_wish(turn);
         self.count_wishes(turn);
     }
 
-    /// A wish for view v + 1 says that view v exists: it waits until v is durable here.
+    /// Broadcasts this replica's `StartViewChange`. A request for view v + 1 implies that view v
+    /// exists, so it waits until v is durable here.
     fn say_wish(&self, turn: &mut StepContext<'_>) {
         let (durable_view, _) = self.durable;
         let view = self.wishes[self.members.me()].view;
@@ -75,7 +78,7 @@ impl VsrNode {
         }
     }
 
-    /// Repeats the own wish; takes it back when the primary has spoken since.
+    /// Repeats this replica's `StartViewChange`, or withdraws it if the primary was heard since.
     fn repeat_wish(&mut self, turn: &mut StepContext<'_>) {
         let me = self.members.me();
         if self.wishes[me].view <= self.view {
@@ -92,7 +95,8 @@ impl VsrNode {
         }
     }
 
-    /// When the primary was last heard of: what it said of this group, or a heartbeat while it is known to lead.
+    /// Returns the time at which the primary was last heard. Any heartbeat from its node counts
+    /// while it is known to lead.
     fn last_heard(&self, backup: &Backup, turn: &StepContext<'_>) -> Monotonic {
         let pair = turn.heard.get(&self.primary()).copied().filter(|_| backup.led).unwrap_or_default();
         pair.max(backup.last_word)
@@ -110,13 +114,13 @@ impl VsrNode {
                 turn.marks.hit(Mark::LateWishAnswered);
                 self.send_start_view(turn, from);
             } else if view == self.view && self.lacks_the_log_of(from) {
-                // What would have told it that the others wish so as well was lost.
+                // The messages that would have given the sender a quorum were lost.
                 turn.marks.hit(Mark::WishAnsweredByTheNext);
                 self.send(turn, from, VsrMessage::StartViewChange { view });
             }
             return Err(Discard::OldView);
         }
-        // Learners have no wishes.
+        // Learners do not vote on view changes.
         if !self.members.is_voter(from) || !self.votes() {
             return Err(Discard::OutOfPlace);
         }
@@ -126,7 +130,8 @@ impl VsrNode {
         }
         self.wishes[from] = Wish { view, at: turn.now.monotonic };
         if self.leads() && view == self.view.next() {
-            // It may be a replica that cannot tell its log in this view, and waits for the log of the view.
+            // The sender may be unable to send a DoViewChange in this view, and be waiting for the
+            // view's log.
             turn.marks.hit(Mark::NextWishAnswered);
             self.send_start_view(turn, from);
         }
@@ -140,7 +145,8 @@ impl VsrNode {
         Ok(())
     }
 
-    /// Whether this replica is to start its view, durably, and has not heard what log `from` has.
+    /// Returns true if this replica is the new primary of a durable view and has no `DoViewChange`
+    /// from `from` yet.
     fn lacks_the_log_of(&self, from: usize) -> bool {
         let (durable_view, _) = self.durable;
         let Status::ViewChange(ViewChange { phase: Phase::Collecting(messages), .. }) = &self.status else {
@@ -151,7 +157,7 @@ impl VsrNode {
             && messages.get(from).is_some_and(Option::is_none)
     }
 
-    /// Enters the highest view that a quorum wishes for. A wish that was not repeated for a while does not count.
+    /// Enters the highest view that a quorum has asked for. Expired requests do not count.
     fn count_wishes(&mut self, turn: &mut StepContext<'_>) {
         let (now, lasts) = (turn.now.monotonic, turn.timeouts.resend.times(WISH_LASTS_RESENDS));
         let expired = |wish: &Wish| wish.view > self.view && now.since(wish.at) > lasts;
@@ -169,7 +175,8 @@ impl VsrNode {
         }
     }
 
-    /// Leaves all views below `view`. Its log goes out once that is durable.
+    /// Enters `view` and leaves all earlier views. The `DoViewChange` is sent once the view is
+    /// durable.
     pub(super) fn enter(&mut self, turn: &mut StepContext<'_>, view: View) {
         assert!(view > self.view, "views only grow");
         assert!(view.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
@@ -181,11 +188,12 @@ impl VsrNode {
         self.arm_patience(turn);
     }
 
-    /// The view-change message of this view, about the log that consists of `headers` from `commit` on.
+    /// Builds this view's `DoViewChange` for a log with these `headers`, which start at `commit`.
     pub(super) fn view_change_message(&self, commit: Op, headers: &[EntryHeader]) -> DoViewChange {
         let suffix = headers.iter().map(|header| {
             let present = self.holds_durably(header);
-            // What was never durable was never acknowledged, and will not be in an earlier view.
+            // An entry that was never durable was never acknowledged, and will not be in an earlier
+            // view.
             let nack = !present && !self.log.was_durable(header.op(), header.hash());
             SuffixEntry { header: *header, present, nack }
         });
@@ -197,12 +205,12 @@ impl VsrNode {
             || (self.log.contains(header.op(), header.hash()) && self.log.is_durable(header.op()))
     }
 
-    /// Does what the phase of the view change allows, once view and log view are durable or something was repaired.
+    /// Advances the view change after the hard state has become durable or entries were repaired.
     pub(super) fn go_on_with_view_change(&mut self, turn: &mut StepContext<'_>) {
         let durable = self.durable == (self.view, self.log_view);
         let Status::ViewChange(change) = &self.status else { return };
         match &change.phase {
-            // Nobody needs to know a learner's log: it waits for that of the view.
+            // A learner sends no DoViewChange. It prompts the primary for the view's log instead.
             Phase::Collecting(_) | Phase::Silent if durable && !self.votes() => {
                 let (view, primary) = (self.view, self.primary_of(self.view));
                 self.send(turn, primary, VsrMessage::StartViewChange { view });
@@ -215,8 +223,8 @@ impl VsrNode {
         }
     }
 
-    /// Tells the primary of this view, which may be this replica, what its log is. Writes that have become durable
-    /// since the last time are told as present.
+    /// Sends the `DoViewChange` to the view's primary, which may be this replica. Entries that have
+    /// become durable since the last send are marked present.
     fn tell_log(&mut self, turn: &mut StepContext<'_>) {
         let Status::ViewChange(change) = &self.status else { return };
         let mut message = change.message.clone();
@@ -270,8 +278,8 @@ impl VsrNode {
         Ok(())
     }
 
-    /// On the primary of the view: takes the log as soon as the messages tell which. Its own message counts once it
-    /// is durable.
+    /// On the new primary, chooses the log as soon as the messages allow. This requires its own
+    /// message, which counts only once the view is durable.
     fn choose_log(&mut self, turn: &mut StepContext<'_>) {
         let Status::ViewChange(ViewChange { phase: Phase::Collecting(messages), .. }) = &self.status else {
             return;
@@ -319,8 +327,8 @@ impl VsrNode {
         }
     }
 
-    /// Adopts the known log of the view once it joins onto what is committed here; until then asks for the entries
-    /// between. Nothing of the old log is cut before the new one is there to replace it.
+    /// Adopts the view's log if it connects to the local log, and otherwise requests the entries in
+    /// between. The old log is not truncated until its replacement is available.
     fn try_adopt(&mut self, turn: &mut StepContext<'_>) {
         let Status::ViewChange(ViewChange { phase: Phase::CatchingUp(chosen), .. }) = &self.status else {
             return;
@@ -342,7 +350,7 @@ impl VsrNode {
         } else {
             let mut backup = Backup::new(turn.now.monotonic);
             backup.led = true;
-            // Payloads may be missing below it: it is committed once they are here.
+            // Payloads up to the commit may be missing. They are committed once they arrive.
             backup.told = commit;
             self.status = Status::Backup(backup);
             self.wishes.fill(Wish::default());
@@ -355,8 +363,9 @@ impl VsrNode {
         self.arm_patience(turn);
     }
 
-    /// The highest op at which this replica's log and the chosen one are known to be the same: the chosen head, where a
-    /// snapshot of more took the place of the log. The primary of the view cannot have got such a one in this view.
+    /// Returns the highest op at which the local log and the chosen log are known to agree. On a
+    /// backup whose snapshot extends beyond the chosen log, that is the chosen head. The view's
+    /// primary cannot have received such a snapshot in this view.
     fn joint(&self, chosen: &ChosenLog) -> Option<Op> {
         let head = chosen.headers.last()?.op();
         if head < self.log.base_op() {
@@ -366,9 +375,9 @@ impl VsrNode {
         chosen.headers.iter().rev().find(same).map(|header| header.op())
     }
 
-    /// Replaces everything above `joint` by the headers above it; the op above which something was cut. Catching up may
-    /// have brought entries that were committed after the view had started with these headers: they follow the last of
-    /// them, and stay.
+    /// Replaces the log above `joint` with `headers`. Returns the op above which the log was
+    /// truncated, if it was. Catch-up may have fetched entries that were committed after the view
+    /// started. Those follow the last header and are kept.
     fn adopt(&mut self, turn: &mut StepContext<'_>, headers: &[EntryHeader], joint: Op) -> Option<Op> {
         let whole = headers.last().is_some_and(|head| head.op() == joint);
         let keep = if whole { joint.max(self.commit) } else { joint };
@@ -390,7 +399,7 @@ impl VsrNode {
         cut
     }
 
-    /// The new primary starts its view once its log is whole and its log view durable.
+    /// Starts the view on the new primary once no payload is missing and the log view is durable.
     fn try_start(&mut self, turn: &mut StepContext<'_>, durable: bool) {
         if self.log.first_missing_above(self.applied).is_some() {
             turn.marks.hit(Mark::StartWaitsForPayloads);
@@ -416,7 +425,7 @@ impl VsrNode {
         self.send(turn, to, VsrMessage::StartView { view, commit, headers });
     }
 
-    /// What was asked for has not come: asks again.
+    /// Retransmits the requests that are still unanswered.
     pub(super) fn resend(&mut self, turn: &mut StepContext<'_>) {
         self.repeat_wish(turn);
         match &self.status {
@@ -443,12 +452,12 @@ impl VsrNode {
 }
 
 impl ChosenLog {
-    /// The lowest op described: it is committed.
+    /// Returns the lowest op in `headers`, which is committed.
     pub(super) fn anchor(&self) -> Option<Op> {
         self.headers.first().map(|header| header.op())
     }
 
-    /// Whether the headers begin at or below the commit and are a chain.
+    /// Returns true if the headers form a hash chain that includes the commit.
     fn is_consistent(&self) -> bool {
         let links = self.headers.windows(2).all(|pair| match pair {
             [below, above] => chains(below, above),
@@ -459,5 +468,5 @@ impl ChosenLog {
     }
 }
 
-/// A wish counts for this many spans of repetition, so that a lost repetition or two do not end it.
+/// Lifetime of a `StartViewChange` in resend intervals. It tolerates a lost retransmission or two.
 const WISH_LASTS_RESENDS: u64 = 5;

@@ -1,4 +1,7 @@
-//! What operators want of a group: nearly all of it is put into its log.
+//! Validates and executes admin requests on one group. Most become log entries.
+//!
+//! The simulator hashes the texts of the replies into its traces, so changing one changes trace
+//! hashes.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -15,8 +18,8 @@ use crate::types::{
 };
 
 impl<A: ChrApplication> Group<A> {
-    /// An operator wants something; the answer, unless an entry was prepared that does it. `least` is the member that knows the
-    /// earliest schema.
+    /// Handles an admin request. Returns the answer, or `None` if an entry was prepared and the
+    /// answer follows when it is applied. `least` is the member with the oldest schema.
     pub(in crate::node) fn order(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -64,7 +67,7 @@ impl<A: ChrApplication> Group<A> {
         None
     }
 
-    /// What an entry that an operator wants is stamped with, unless none can be prepared now.
+    /// Returns the timestamp for an admin entry, or `Busy` if no entry can be prepared now.
     fn may_prepare(&self, turn: &mut StepContext<'_>) -> Result<Timestamp, Answer> {
         if !self.replica.can_propose(turn.limits) {
             return Err(Answer::Busy);
@@ -95,8 +98,9 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// Goes on without the only other voter, whoever leads and whether or not anybody knows this start of the node: nobody is
-    /// left who could.
+    /// Starts a forced reconfiguration without the only other voter. This replica need not be the
+    /// primary or have completed the boot handshake, since no other voter is left to record its
+    /// boot.
     fn outlive(&mut self, turn: &mut StepContext<'_>, lost: NodeId) -> Answer {
         if let Err(why) = self.replica.check_outliving(lost, turn.marks) {
             return Answer::Declined { why: why.to_string() };
@@ -160,21 +164,21 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// An operator that asks again, for it heard no answer, may find that the side effect was redriven meanwhile, and is told that
-    /// it is.
+    /// Checks that a side effect may be redriven. One that is already redriven passes, so that an
+    /// operator who retries after a lost reply gets a success.
     fn may_redrive(&self, id: SideEffectId, limits: &Limits) -> Result<(), Answer> {
         let outbox = self.executor.outbox();
         if !outbox.is_redriven(id) {
             self.check_dead(id)?;
         }
-        // What is redriven has its place among what has not ended, and must not take more than there are.
+        // A redriven side effect returns to the outbox, and must respect the outbox limits.
         if outbox.is_full(limits.outbox_max, limits.outbox_bytes_max) {
             return Err(Answer::Busy);
         }
         Ok(())
     }
 
-    /// Whether there is such a dead side effect.
+    /// Checks that `id` is a dead-lettered side effect.
     fn check_dead(&self, id: SideEffectId) -> Result<(), Answer> {
         if self.executor.outbox().dead().get(id).is_some() {
             return Ok(());
@@ -186,7 +190,7 @@ impl<A: ChrApplication> Group<A> {
         Err(Answer::Declined { why })
     }
 
-    /// The answer to an operator.
+    /// Builds the reply to an admin request.
     pub(in crate::node) fn reply_to_operator(&self, answer: Answer) -> Reply {
         self.reply(ClientId::new(0), RequestNumber::new(0), answer)
     }
@@ -195,7 +199,7 @@ impl<A: ChrApplication> Group<A> {
         let applied = self.replica.applied();
         let is_over = |(op, ..): &mut (Op, Hash, Route)| *op <= applied;
         let over: Vec<_> = self.ordered.extract_if(.., is_over).collect();
-        // Another entry may have taken its place, in a view that this node has not led.
+        // Another entry may have replaced it, in a view that this node did not lead.
         for (op, _, route) in
             over.into_iter().filter(|(op, hash, _)| self.replica.hash_at(*op) == Some(*hash))
         {
@@ -206,7 +210,7 @@ impl<A: ChrApplication> Group<A> {
     }
 }
 
-/// Nodes in a row.
+/// Formats node ids as a comma-separated list.
 fn named(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     names.join(", ")

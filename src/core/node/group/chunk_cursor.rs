@@ -1,15 +1,15 @@
-//! How much of a group's log the next chunk of its archive will hold.
+//! Finds the op at which the next chunk of a group's archive ends.
 
 use crate::consensus::vsr::VsrNode;
 use crate::engine::archived_bytes;
 use crate::types::Op;
 
-/// How much of the log the next chunk of a group will hold.
+/// A cursor that adds up applied entries until they fill an archive chunk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::node) struct ChunkCursor {
-    /// The archive reached so far.
+    /// The end of the archive when the cursor was last reset.
     archived: Op,
-    /// The chunk goes so far by now.
+    /// The last op counted so far.
     to: Op,
     bytes: u64,
     state: ChunkState,
@@ -17,36 +17,37 @@ pub(in crate::node) struct ChunkCursor {
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 enum ChunkState {
-    /// It is not long enough yet.
+    /// The chunk is not full yet.
     #[default]
     Growing,
-    /// It ends here.
+    /// The chunk is full and can be sealed.
     Due,
-    /// What it begins with is not in the log any more.
+    /// The log no longer has the entries with which the chunk starts.
     Lacking,
 }
 
 impl ChunkCursor {
-    /// The ops of the next chunk of the archive, which reaches `archived`, once it is long enough.
+    /// Returns the op range of the next chunk once it is full. The archive ends at `archived`.
     pub(in crate::node) fn due(&mut self, replica: &VsrNode, archived: Op) -> Option<(Op, Op)> {
         let chunk_bytes = replica.init().archive?.chunk_bytes;
         self.advance(replica, archived, chunk_bytes);
         (self.state == ChunkState::Due).then_some((archived.next(), self.to))
     }
 
-    /// Whether anything may have changed since that was asked. An archive also falls back, behind a chunk that found no space.
+    /// Returns true if the result of `due` may have changed. The archive's end can also move
+    /// backward, when a chunk write finds no space.
     pub(in crate::node) fn is_stale(&self, applied: Op, archived: Op) -> bool {
         self.state != ChunkState::Growing || applied > self.to || archived < self.archived
     }
 
-    /// Whether what the next chunk begins with is not in the log any more.
+    /// Returns true if the log no longer has the entries with which the next chunk starts.
     pub(in crate::node) fn is_lacking(&self) -> bool {
         self.state == ChunkState::Lacking
     }
 
     fn advance(&mut self, replica: &VsrNode, archived: Op, chunk_bytes: u32) {
         let header = |op| replica.committed(op).map(|(header, _)| header);
-        // A snapshot of a peer may have taken the place of what was to be sealed.
+        // A peer's snapshot may have replaced the entries that were to be sealed.
         let is_gone = self.state == ChunkState::Due && header(archived.next()).is_none();
         if self.archived != archived || self.state == ChunkState::Lacking || is_gone {
             *self = Self { archived, to: archived, ..Self::default() };

@@ -1,4 +1,5 @@
-//! A group that stands still over an event which its application cannot execute: how it gets there, and back.
+//! Halts a group when its application cannot execute an event, and rebuilds its state once the log
+//! skips that event.
 
 use alloc::vec::Vec;
 
@@ -11,7 +12,8 @@ use crate::node::io::{Answer, Effect, Effects};
 use crate::types::{EntryHeader, EntryKind, Mark, Marks};
 
 impl<A: ChrApplication> Group<A> {
-    /// Notes what the log skips above what was applied, as far as it is committed: whoever executes such an event would panic.
+    /// Registers the committed skip entries above the applied op. The executor must know of a skip
+    /// before it reaches the event, or it would panic again.
     pub(super) fn look_ahead(&mut self) {
         self.looked_to = self.looked_to.max(self.replica.applied());
         let commit = self.replica.commit().op_or_genesis();
@@ -19,7 +21,7 @@ impl<A: ChrApplication> Group<A> {
             let op = self.looked_to.next();
             if self.replica.committed_kind(op) == Some(EntryKind::Skip) {
                 let Some(entry) = self.replica.committed_entry(op) else { return };
-                // One that is none is found when its turn comes.
+                // A malformed skip entry is detected when it is applied.
                 let place = codec::decode::<EventPlace>(entry.payload());
                 place.into_iter().for_each(|place| self.executor.expect_skip(place));
             }
@@ -27,7 +29,8 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// The application cannot go on: its state is no state any more, and everybody who waits for it is told.
+    /// Halts the group: discards the application's state, which is now unreliable, and notifies all
+    /// waiting clients and queries.
     pub(in crate::node) fn stand_still(&mut self, halt: Halt, effects: &mut Effects, marks: &mut dyn Marks) {
         marks.hit(Mark::GroupHalted);
         self.executor.lose_state();
@@ -42,23 +45,25 @@ impl<A: ChrApplication> Group<A> {
         self.halted = Some(halt);
     }
 
-    /// Whether the log skips the event at which the replica stands: it can go on, once it has its state again.
+    /// Returns true if the log skips the event that halted this replica. It can then resume once
+    /// its state is rebuilt.
     pub(in crate::node) fn may_go_on(&self) -> bool {
         let halt = self.halted.as_ref().filter(|halt| halt.skippable);
         halt.is_some_and(|halt| self.executor.skips().contains(&halt.place))
     }
 
-    /// Executes what follows a snapshot that ends with the entry of `last`, up to where the replica stands, once more.
+    /// Rebuilds the state by replaying the log on `executor`, a restored snapshot that ends with
+    /// `last`, up to the applied op.
     ///
     /// # Errors
-    /// Why it stands still for good: the log gives something else this time.
+    /// A halt that cannot be skipped, if the replay panics or gives different outcomes.
     pub(in crate::node) fn come_back(
         &mut self,
         turn: &mut StepContext<'_>,
         mut executor: Executor<A>,
         last: EntryHeader,
     ) -> Result<(), Halt> {
-        // It is a peer's, and came while this replica led.
+        // This snapshot came from a peer while this replica was the primary.
         if last.op() > self.replica.applied() {
             if self.replica.install(turn, last, executor.membership()) || self.replica.pass_to(last.op()) {
                 turn.marks.hit(Mark::StateFromAhead);
@@ -68,9 +73,11 @@ impl<A: ChrApplication> Group<A> {
         }
         self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
         while executor.applied() < self.replica.applied() {
-            // What rotted on the disk is in memory still, or comes from a peer.
+            // An entry that is corrupt on disk is either still in memory or will be repaired by a
+            // peer.
             let Some(entry) = self.replica.committed_entry(executor.applied().next()) else { return Ok(()) };
-            // It was executed here before: where it panics now, it is not a function of the log.
+            // This entry was executed here before. A panic now means that the application is not
+            // deterministic.
             let again = executor.apply(&entry, &mut Vec::new(), turn.marks);
             again.map_err(|halt| Halt { skippable: false, ..halt })?;
         }

@@ -1,4 +1,5 @@
-//! One group on a node: its replica, its application, and the clients that wait for it.
+//! One consensus group on a node: its replica, its application state, and the client requests that
+//! wait for it.
 
 mod admin;
 pub(super) mod chunk_cursor;
@@ -30,59 +31,63 @@ use crate::types::{
     NodeId, Op, Quorums, RequestNumber, Timestamp, u64_of, usize_of,
 };
 
-/// So long a replica may keep the floor down before it takes a snapshot that its own journal does not ask for.
+/// Time for which a replica may hold the floor back before it takes a snapshot that its own journal
+/// does not need.
 const SNAPSHOT_FOLLOWS_AFTER: Nanos = Nanos::from_secs(10);
 
-/// A group's replica with everything that belongs to it alone.
+/// A replica together with the node's other per-group state.
 #[derive(Clone)]
 pub(in crate::node) struct Group<A: ChrApplication> {
     pub replica: VsrNode,
-    /// What peers said of the group while this node waits to be known to a quorum of them: they will not say it again.
+    /// `Some` until a quorum has recorded this node's boot. It buffers the peers' heartbeats for
+    /// this group, because they are not repeated.
     arriving: Option<BTreeMap<NodeId, Beat>>,
     executor: Executor<A>,
-    /// Requests that no entry holds yet.
+    /// Requests that are not in an entry yet.
     queue: Queue,
-    /// Where the reply to each client's present request goes; queued or prepared.
+    /// The number and reply route of each client's queued or prepared request.
     waiting: BTreeMap<ClientId, (RequestNumber, Route)>,
-    /// The wake-up that is prepared and not applied yet.
+    /// The op of the wake-up entry that is prepared but not yet applied.
     waking: Option<Op>,
     led: bool,
-    /// Since when this replica has kept segments of the others from being freed.
+    /// Time since which this replica has kept other members from freeing journal segments.
     holds_floor_since: Option<Monotonic>,
-    /// The journal is too long, and this group's part of it cannot be written again elsewhere.
+    /// True if the journal is too long and this group's share is too large to copy forward.
     pub keeps_too_much: bool,
-    /// Heartbeats in a row at which no majority of clocks agreed.
+    /// Number of consecutive heartbeats without a clock quorum.
     beats_without_clock: u32,
-    /// A majority of them did, and not with this node's.
+    /// True if a majority of clocks agrees on a time that excludes this node's clock.
     is_outvoted: bool,
-    /// So far the log's time was ahead of theirs.
+    /// Lead of the log's time over the cluster clock, as last measured.
     ahead: Nanos,
     pub chunk: ChunkCursor,
     pub comparison: Comparison,
-    /// As of the last heartbeat.
+    /// The first corrupt part of the archive, as of the last heartbeat.
     pub archive_rot: Option<ArchiveRot>,
     pub queries: Queries<A>,
     pub side_effects: SideEffectManager,
-    /// A buffer of attempts that begin.
+    /// Reusable buffer for the side effect attempts to start.
     attempts: Vec<Attempt>,
     discards: BTreeMap<Discard, u64>,
     executed: Vec<Executed>,
-    /// Why nothing is executed any more.
+    /// The reason the group is halted, if it is.
     halted: Option<Halt>,
-    /// Reads the state again that a panic spoilt.
+    /// Progress of reading the snapshot again, to rebuild the state after a panic.
     pub state_reads: Option<StateReads>,
-    /// It stands still, and its snapshot up to this op has rotted: only a peer has a state for it.
+    /// The op of the local snapshot, if the group is halted and that snapshot is corrupt. Only a
+    /// peer can then supply the state.
     pub lost_snapshot: Option<Op>,
-    /// What the log skips is known up to here.
+    /// The op up to which the log was scanned for skip entries.
     looked_to: Op,
-    /// Operators that wait for what they ordered, by its entry.
+    /// Admin requests that wait for their entry to be applied: its op, its hash and the reply
+    /// route.
     ordered: Vec<(Op, Hash, Route)>,
-    /// The epoch whose members this node has met.
+    /// The latest epoch whose members were added as peers.
     pub met: Epoch,
 }
 
 impl<A: ChrApplication> Group<A> {
-    /// A group that takes no part yet; these beats of its peers were heard before.
+    /// Creates a group that does not participate yet, with the peers' heartbeats received so far.
     pub(in crate::node) fn new(
         replica: VsrNode,
         executor: Executor<A>,
@@ -118,7 +123,7 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// Why nothing is executed any more, if so it is.
+    /// Returns the reason the group is halted, if it is.
     pub(in crate::node) fn halted(&self) -> Option<&Halt> {
         self.halted.as_ref()
     }
@@ -127,24 +132,25 @@ impl<A: ChrApplication> Group<A> {
         self.replica.group()
     }
 
-    /// Whether the group takes no part yet.
+    /// Returns true while the group waits for the boot handshake and does not participate.
     pub(in crate::node) fn is_arriving(&self) -> bool {
         self.arriving.is_some()
     }
 
-    /// Whether it holds its outcomes against those of the voters. One that stands still says what is wrong with it already.
+    /// Returns true if this replica compares digests with the voters. A halted replica does not,
+    /// since it already reports a fault.
     pub(in crate::node) fn compares_digests(&self) -> bool {
         self.halted.is_none() && !self.is_arriving() && !self.replica.is_outside()
     }
 
-    /// The group takes part from here on.
+    /// Starts the replica and passes it the buffered heartbeats.
     pub(in crate::node) fn arrive(&mut self, turn: &mut StepContext<'_>) {
         let Some(beats) = self.arriving.take() else { return };
         self.replica.begin(turn);
         beats.into_iter().for_each(|(from, beat)| self.replica.on_beat(turn, from, beat));
     }
 
-    /// Takes what `from` says of the group.
+    /// Handles this group's part of a heartbeat from `from`.
     pub(in crate::node) fn on_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         match &mut self.arriving {
             Some(beats) => {
@@ -154,7 +160,8 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// Looks whether this replica could be of use, and gives its view up when it has not been for long.
+    /// Updates the clock status and runs gray-failure detection, which may make a primary step
+    /// down.
     pub(in crate::node) fn judge_own_use(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -169,21 +176,21 @@ impl<A: ChrApplication> Group<A> {
         }
         let next = self.replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
         self.ahead = time.zip(next).map_or(self.ahead, |(time, next)| next.since(time));
-        // Until a quorum knows this start it has heard too few clocks.
+        // Before the boot handshake completes, the node has too few clock samples.
         if !self.is_arriving() {
             self.replica.judge_own_use(turn, !lacks_clock, disk_owes_since);
             self.replica.judge_own_state(turn, self.lost_snapshot.is_some() && self.may_go_on());
         }
     }
 
-    /// More of what was staged is durable.
+    /// Tells the replica that more journal records are durable.
     pub(in crate::node) fn on_durable(&mut self, turn: &mut StepContext<'_>) {
         if !self.is_arriving() {
             self.replica.on_durable(turn);
         }
     }
 
-    /// `peer` has started again: what it said before holds no more.
+    /// Discards what `peer` reported before its restart.
     pub(in crate::node) fn on_peer_restarted(&mut self, turn: &mut StepContext<'_>, peer: NodeId) {
         match &mut self.arriving {
             Some(beats) => {
@@ -193,15 +200,15 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// Whether these voters are a quorum.
+    /// Returns true if the voters that satisfy `among` form a quorum.
     pub(in crate::node) fn is_quorum(&self, among: impl Fn(NodeId) -> bool) -> bool {
         let voters = &self.replica.membership().voters;
         let count = voters.iter().filter(|voter| among(**voter)).count();
         count >= usize_of(u64::from(Quorums::of(voters.len()).replication()))
     }
 
-    /// Whether this replica has kept the floor down for long: its own journal may be short enough, and another voter's
-    /// be full of what a snapshot here would let it free.
+    /// Returns true if this replica has held the floor back for too long. Its own journal may be
+    /// short, but a snapshot here would let other members free theirs.
     pub(in crate::node) fn must_follow_with_a_snapshot(&mut self, now: Monotonic) -> bool {
         if !self.replica.holds_floor_down() {
             self.holds_floor_since = None;
@@ -210,7 +217,8 @@ impl<A: ChrApplication> Group<A> {
         now.since(*self.holds_floor_since.get_or_insert(now)) >= SNAPSHOT_FOLLOWS_AFTER
     }
 
-    /// Tells the archive which part of the log the application refers to. A state that a panic spoilt says nothing.
+    /// Tells the archive which part of the log the application references. A halted group has no
+    /// valid state and reports nothing.
     pub(in crate::node) fn tell_references(&self, engine: &mut Engine) {
         if self.halted.is_none() {
             engine
@@ -230,7 +238,7 @@ impl<A: ChrApplication> Group<A> {
 
     pub(in crate::node) fn discard(&mut self, discard: Discard, marks: &mut dyn Marks) {
         match discard {
-            // No node of this build says such a thing.
+            // A correct peer does not normally send these, so they have no coverage mark.
             Discard::Stranger | Discard::NotFromPrimary => {}
             Discard::OldView => marks.hit(Mark::OldViewDropped),
             Discard::OutOfPlace => marks.hit(Mark::OutOfPlaceDropped),
@@ -239,7 +247,7 @@ impl<A: ChrApplication> Group<A> {
         *self.discards.entry(discard).or_default() += 1;
     }
 
-    /// Takes a client's request, or answers it at once.
+    /// Queues a client's request, or returns an immediate reply.
     pub(in crate::node) fn request(
         &mut self,
         route: Route,
@@ -262,7 +270,8 @@ impl<A: ChrApplication> Group<A> {
         None
     }
 
-    /// The answer that can be given now; `None` when the command is to be queued.
+    /// Returns the answer that can be given without an entry, or `None` if the command must be
+    /// queued.
     fn answer_at_once(
         &self,
         command: &Command,
@@ -295,7 +304,8 @@ impl<A: ChrApplication> Group<A> {
             marks.hit(Mark::RefusedFull);
             return Some(Answer::Full);
         }
-        // At the first heartbeat of a node the clocks of the others are still on their way: requests wait for them.
+        // At a node's first heartbeat the peers' clock samples have not arrived yet. Requests wait
+        // for them.
         if self.beats_without_clock > 1 && !is_waited_for() {
             marks.hit(Mark::RefusedWithoutClock);
             return Some(Answer::NoTime);
@@ -317,7 +327,7 @@ impl<A: ChrApplication> Group<A> {
         None
     }
 
-    /// Whether, of the voters that are not full, no quorum would be left.
+    /// Returns true if the voters that still have disk space do not form a quorum.
     pub(in crate::node) fn lacks_space(&self, is_full: impl Fn(NodeId) -> bool) -> bool {
         !self.is_quorum(|voter| !is_full(voter))
     }
@@ -331,7 +341,7 @@ impl<A: ChrApplication> Group<A> {
         Reply { group: self.id(), client, number, answer }
     }
 
-    /// Whether [`Group::propose`] would do anything.
+    /// Returns true if [`Group::propose`] would prepare an entry.
     pub(in crate::node) fn wants_to_propose(
         &self,
         limits: &Limits,
@@ -348,14 +358,15 @@ impl<A: ChrApplication> Group<A> {
         time(self).is_some_and(|time| has_work || wakeup.is_some_and(|at| at <= time))
     }
 
-    /// When this primary is to prepare a wake-up.
+    /// Returns the consensus time at which this primary must prepare a wake-up entry.
     pub(in crate::node) fn wakeup(&self) -> Option<Timestamp> {
         let is_idle = self.waking.is_none() && self.halted.is_none();
         let may_wake = is_idle && self.replica.leads() && !self.is_arriving();
         if may_wake { self.executor.next_wakeup() } else { None }
     }
 
-    /// Prepares a due wake-up, or an entry of outcomes, or one entry of what is queued.
+    /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, or a
+    /// batch of queued commands.
     pub(in crate::node) fn propose(&mut self, turn: &mut StepContext<'_>, pace: Pace) {
         if self.halted.is_some() {
             return;
@@ -389,13 +400,13 @@ impl<A: ChrApplication> Group<A> {
         self.replica.propose(turn, time, EntryKind::Commands, batch);
     }
 
-    /// Bytes of the commands that wait for an entry.
+    /// Returns the size of the queued commands in bytes.
     pub(in crate::node) fn queued_bytes(&self) -> usize {
         self.queue.bytes()
     }
 
-    /// Applies what is committed and answers the clients that wait for it; turns them away when the group is led
-    /// elsewhere by now.
+    /// Applies committed entries and answers the clients that wait for them. Redirects waiting
+    /// clients if this replica is no longer the primary.
     pub(in crate::node) fn settle(&mut self, effects: &mut Effects, marks: &mut dyn Marks) {
         self.look_ahead();
         while self.halted.is_none()
@@ -427,7 +438,7 @@ impl<A: ChrApplication> Group<A> {
         self.led = leads;
     }
 
-    /// Begins the side effects that are due, if this replica may act in the outside world.
+    /// Starts the side effects that are due, if this replica has the authority to run them.
     pub(in crate::node) fn see_to_side_effects(
         &mut self,
         when: (Monotonic, Pace),
@@ -438,7 +449,8 @@ impl<A: ChrApplication> Group<A> {
         let may_act = !is_mute && !self.is_arriving();
         let mut token = VsrAuthority::token(&self.replica).filter(|_| may_act);
         if self.halted.is_some() {
-            // It will go on under the same token: a lease that it forgot now would be granted a second time.
+            // The group will resume under the same token. A lease forgotten now would be granted a
+            // second time.
             if token == self.side_effects.token() {
                 return;
             }
@@ -451,7 +463,8 @@ impl<A: ChrApplication> Group<A> {
         self.answer_workers(effects);
     }
 
-    /// Takes over a snapshot of a peer, which is in force on this disk and ends with the entry of `last`.
+    /// Installs a peer's snapshot, which is already current on this disk and ends with the entry
+    /// `last`.
     pub(in crate::node) fn install(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -463,7 +476,7 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// Takes a state that goes on where the replica is.
+    /// Replaces the executor with one that is at the replica's applied op, and clears any halt.
     pub(in crate::node) fn take_executor(&mut self, mut executor: Executor<A>) {
         self.executor.skips().iter().for_each(|place| executor.expect_skip(*place));
         self.comparison = Comparison::new(checkpoint(&executor));
@@ -481,8 +494,9 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// What is queued was never prepared: its clients may go elsewhere at once. The fate of what was prepared is
-    /// open: its clients hear nothing and ask again.
+    /// Releases the clients after this replica has stopped leading. Queued commands were never
+    /// prepared, so their clients are redirected at once. Prepared commands may still commit, so
+    /// their clients get no reply and must retry.
     fn turn_clients_away(&mut self, effects: &mut Effects, marks: &mut dyn Marks) {
         let answer = self.not_primary();
         if !self.queue.is_empty() {
@@ -514,7 +528,7 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// The group, of which `engine` has so much on the disk.
+    /// Returns the group's status, including its storage figures from `engine`.
     pub(in crate::node) fn status(&self, engine: &Engine) -> GroupStatus {
         let (view, log_view) = self.replica.views();
         let role = if self.is_arriving() {
@@ -556,7 +570,7 @@ impl<A: ChrApplication> Group<A> {
         }
     }
 
-    /// Messages dropped, by reason.
+    /// Returns the number of dropped messages by reason.
     pub(in crate::node) fn discards(&self) -> &BTreeMap<Discard, u64> {
         &self.discards
     }

@@ -1,4 +1,4 @@
-//! Commands that wait at a primary for an entry.
+//! The queue of client commands that wait on the primary to be batched into a log entry.
 
 use alloc::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use crate::consensus::Limits;
 use crate::kernel::{Batch, COMMAND_OVERHEAD_BYTES, Command};
 use crate::types::{u64_of, usize_of};
 
-/// Oldest first.
+/// A FIFO queue of commands that tracks their encoded size.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
     commands: VecDeque<Command>,
@@ -29,14 +29,15 @@ impl Queue {
         self.commands.is_empty()
     }
 
-    /// What all of them take in batches.
+    /// Returns the encoded size of all queued commands.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The oldest commands as the payload of an entry: as many as a batch takes, and one at least if there is any.
+    /// Removes the oldest commands and encodes them as an entry's payload. Takes as many as the
+    /// batch limits allow, but at least one. Returns `None` if the queue is empty.
     pub(super) fn take_batch(&mut self, limits: &Limits) -> Option<Bytes> {
-        // They are measured first: the log keeps whatever room a batch was made with.
+        // Measure first: the log would retain any spare capacity of the buffer.
         let (mut commands, mut bytes) = (0, 0);
         for command in self.commands.iter().take(usize_of(u64::from(limits.batch_commands_max))) {
             let with_it = bytes + batched_bytes(command);

@@ -1,4 +1,4 @@
-//! A replica's own snapshot, as far as it was read again.
+//! Tracks the chunks read so far while a halted group reloads its own snapshot.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::engine::SnapshotName;
 
-/// The snapshot in force, and its chunks that are here.
+/// The current snapshot's name and the chunks read so far.
 #[derive(Clone, Debug)]
 pub(in crate::node) struct StateReads {
     pub name: SnapshotName,
@@ -14,12 +14,12 @@ pub(in crate::node) struct StateReads {
 }
 
 impl StateReads {
-    /// Nothing was read yet.
+    /// Starts reading the snapshot `name`.
     pub(in crate::node) fn of(name: SnapshotName) -> Self {
         Self { name, payloads: Vec::new() }
     }
 
-    /// The index of the next chunk.
+    /// Returns the index of the next chunk to read.
     pub(in crate::node) fn next(&self) -> u32 {
         u32::try_from(self.payloads.len()).unwrap_or(u32::MAX)
     }

@@ -1,4 +1,5 @@
-//! Workers that pull the group's side effects: only a primary that may act grants them, and hears of their ends.
+//! Serves workers that pull a group's side effects. Only a primary with a fencing token grants
+//! leases and accepts results.
 
 use super::Group;
 use crate::kernel::{Caller, ChrApplication, Pace, Recorded};
@@ -6,7 +7,8 @@ use crate::node::io::{Effect, Effects, Route, WorkAnswer, WorkerRequest};
 use crate::types::{Mark, Marks, Monotonic};
 
 impl<A: ChrApplication> Group<A> {
-    /// The answer to a worker; `None` when it comes once how an attempt ended is recorded.
+    /// Handles a worker's request. Returns `None` if the answer must wait until the attempt's
+    /// result is recorded in the log.
     pub(in crate::node) fn work(
         &mut self,
         (now, pace): (Monotonic, Pace),
@@ -14,7 +16,7 @@ impl<A: ChrApplication> Group<A> {
         wish: WorkerRequest,
         marks: &mut dyn Marks,
     ) -> Option<WorkAnswer> {
-        // Leases need no state, and run out while the group stands still.
+        // Leases need no application state, and they keep expiring while the group is halted.
         let is_of_a_lease =
             !matches!(wish, WorkerRequest::Claim { .. }) && self.side_effects.token().is_some();
         if let Some(halt) = self.halted.as_ref().filter(|_| !is_of_a_lease) {
@@ -46,7 +48,7 @@ impl<A: ChrApplication> Group<A> {
         })
     }
 
-    /// Answers the workers whose ends are recorded, or may never be.
+    /// Answers the workers whose results are recorded, or may never be.
     pub(super) fn answer_workers(&mut self, effects: &mut Effects) {
         let group = self.id();
         let answers = self.side_effects.take_told().map(|(Caller { route, number }, recorded)| {

@@ -1,7 +1,9 @@
-//! Archives of groups: sealing chunks of what was applied, fetching from peers what is not here, looking entries up.
+//! Maintains each group's archive of committed entries: seals chunks, fetches missing chunks from
+//! peers, and serves lookups.
 //!
-//! A chunk is fetched when the log begins behind what the archive reaches, for a snapshot took the place of the rest; and when
-//! one rotted. One at a time a node, piece by piece; peers are asked in turn, and what comes is verified as a whole.
+//! A chunk is fetched if it is corrupt, or if a snapshot has left a gap between the archive's end
+//! and the log's start. A node fetches one chunk at a time, in pieces, and asks its peers in turn.
+//! It verifies the chunk once it is complete.
 
 use alloc::vec::Vec;
 use core::iter::successors;
@@ -18,11 +20,12 @@ use crate::node::{Effects, Group, Life, Message, Node};
 use crate::types::{GroupId, Mark, Marks, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Seals the next chunk of a group of which enough was applied.
+    /// Seals the next chunk of each group that has applied enough entries.
     pub(in crate::node) fn archive(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
-        // Fetching goes on only once no chunk is on its way.
+        // A fetched chunk can be stored only while no other chunk write is in flight, so sealing
+        // yields to it.
         let fetches = running.keeps_fetched || running.fetch.as_ref().is_some_and(ChunkFetch::is_whole);
         let yields = fetches && !self.engine.can_write_chunk();
         for group in &mut running.groups {
@@ -45,7 +48,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// Begins to fetch a chunk when one is lacking, asks again, and gives up for now.
+    /// Drives the chunk fetch: starts one if a chunk is needed, retries overdue requests, and backs
+    /// off if no peer can help.
     pub(in crate::node) fn see_to_chunks(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         if let Some(fetch) = &mut running.fetch {
@@ -77,7 +81,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.begin_fetch(effects);
     }
 
-    /// What no peer may have sealed yet is asked for entry by entry; what has rotted is noted for operators.
+    /// Requests, as log entries, the history that no peer may have sealed yet. Also notes archive
+    /// corruption for the status.
     pub(in crate::node) fn fill_gaps(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &self.life else { return };
         let archiving = running.groups.iter().filter(|group| group.replica.init().archive.is_some());
@@ -94,7 +99,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn begin_fetch(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
-        // Until the last one is on the disk, it would be the one that is lacking.
+        // Until the last fetched chunk is written, it would still count as missing.
         if running.keeps_fetched {
             return;
         }
@@ -107,7 +112,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let lacking = running.groups.iter().filter(|group| group.chunk.is_lacking()).map(Group::id);
         let lacking: Vec<_> =
             lacking.map(|group| (group, self.engine.next_chunk(group))).filter(is_due).collect();
-        // They take turns, all of them: of some there may be nobody who has them.
+        // Rotate through all missing and corrupt chunks, since some may be unavailable on every
+        // peer.
         running.fetches = running.fetches.wrapping_add(1);
         let next = lacking.get(running.fetches / 2 % lacking.len().max(1)).copied();
         let wanted = if running.fetches.is_multiple_of(2) { next.or(rotten) } else { rotten.or(next) };
@@ -119,7 +125,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return;
         }
         self.marks.hit(Mark::ChunkFetchBegun);
-        // Behind the newest one nothing can be sealed before it is whole again, or a later one takes its place.
+        // No chunk can be sealed after a corrupt newest chunk, until that is repaired or a later
+        // chunk replaces it.
         let repairs = rotten == Some((group, number)) && number + 1 < self.engine.next_chunk(group);
         let peers = PeersInTurn::new(peers, running.chunk_senders.get(&group).copied());
         running.fetch = Some(ChunkFetch::new((group, number), repairs, peers));
@@ -128,7 +135,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn ask_for_piece(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
-        // Were peers asked again right after they have all said no, they would hear of nothing else: the next timeout sees to it.
+        // Asking again right after all peers have refused would flood them. The next timeout
+        // retries.
         let Some(fetch) = running.fetch.as_mut().filter(|fetch| !fetch.is_in_vain()) else { return };
         let asked = fetch.ask(self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
         if let Some((to, ask)) = asked {
@@ -136,7 +144,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// A peer wants a piece of a chunk.
+    /// Handles a peer's request for a piece of a chunk.
     pub(in crate::node) fn on_request_chunk(
         &mut self,
         from: NodeId,
@@ -160,7 +168,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// A peer keeps a chunk no more.
+    /// Handles a peer's notice that it has dropped the requested chunk.
     pub(in crate::node) fn on_chunk_gone(&mut self, from: NodeId, gone: ChunkGone, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let Some(fetch) = &mut running.fetch else { return };
@@ -172,7 +180,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_for_piece(effects);
     }
 
-    /// A peer sends a piece of a chunk.
+    /// Handles a piece of a chunk from a peer.
     pub(in crate::node) fn on_piece(&mut self, from: NodeId, piece: &ChunkPiece, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let Some(fetch) = &mut running.fetch else { return };
@@ -197,7 +205,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// All of a chunk is here: the engine verifies and keeps it. While it writes another one, this one waits.
+    /// Passes a complete chunk to the engine, which verifies and stores it. The chunk waits if
+    /// another is being written.
     fn take_whole_chunk(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let Some(mut fetch) = running.fetch.take() else { return };
@@ -220,8 +229,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// Keeps a chunk that was fetched and had to wait, and goes on with the next one once it is on the disk: a node that joins has
-    /// many to fetch. This comes before the sealing of new chunks, which would never leave it a turn.
+    /// Stores a fetched chunk that had to wait, and starts the next fetch as soon as it is on disk,
+    /// since a joining node needs many. This runs before new chunks are sealed, which could
+    /// otherwise starve it.
     pub(in crate::node) fn fetch_next(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let waits = running.fetch.as_ref().is_some_and(ChunkFetch::is_whole);
@@ -231,7 +241,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Looks up entries of the log that were committed and applied, in memory or in the archive. A node that has halted says nothing.
+    /// Looks up applied entries in memory or in the archive. A halted node does not answer.
     pub(in crate::node) fn look_up(
         &mut self,
         route: Route,
@@ -260,9 +270,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Some(group) => {
                 let archives = group.replica.init().archive.is_some();
                 match group.replica.find(sought, self.engine.sealed(id)) {
-                    // What is between archive and log comes from peers.
+                    // Peers will supply the entries between the archive and the log.
                     LookupResult::Gone if archives && at != At::Op(Op::GENESIS) => LookupResult::Unreadable,
-                    // It rotted, and nobody needs it but who asks.
+                    // The entry is corrupt, and without an archive nothing will repair it.
                     LookupResult::Unreadable if !archives => LookupResult::Gone,
                     found => found,
                 }
@@ -272,7 +282,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 }
 
-/// So long a chunk rests that nobody could give: several times what it took to find that out.
+/// Backoff for a chunk that no peer could supply, in resend intervals. It is several times the
+/// length of the failed fetch.
 const REST_IN_RESENDS: u64 = 16;
-/// Nobody gets more bytes along with the entry that is sought.
+/// Maximum bytes of further entries that a lookup returns with the requested one.
 const LOOK_UP_ROOM_MAX: u32 = 1 << 20;

@@ -1,5 +1,7 @@
-//! Keeping the journal short: what is needed no more goes, what little keeps the oldest segment is written again at the end, and a
-//! group that keeps too much of it takes no new commands.
+//! Bounds the journal's length.
+//!
+//! The node frees segments that are no longer needed, and copies the few live records of the oldest
+//! segment to the journal's end. A group that retains too much of the journal rejects new commands.
 
 use alloc::vec::Vec;
 
@@ -9,15 +11,15 @@ use crate::node::{Effects, Life, Node};
 use crate::types::{GroupId, Mark, Marks};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Lets go of journal segments that are not needed; does what it takes to need the oldest no more: one snapshot at
-    /// a time, and promises written again.
+    /// Frees the journal segments that are no longer needed. To unpin the oldest segment, it
+    /// rewrites hard states and takes one snapshot at a time.
     pub(in crate::node) fn shorten_journal(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let is_too_long = self.engine.is_too_long();
         let mut floors = Vec::with_capacity(running.groups.len());
         for group in &mut running.groups {
             let replica = &mut group.replica;
-            // A primary applies what it got as a snapshot entry by entry.
+            // A primary that received a snapshot still applies those entries one by one.
             let released = self.engine.released(replica.group()).min(replica.applied());
             replica.set_released(released, &mut self.marks);
             let floor = if is_too_long { replica.released() } else { replica.floor() };
@@ -36,7 +38,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             .groups
             .iter_mut()
             .filter_map(|group| {
-                // Where the archive is what lags, a snapshot would change nothing.
+                // If the archive is what lags, a snapshot would not help.
                 let lags = self.engine.saved(group.id()) <= group.replica.released();
                 let follows = group.must_follow_with_a_snapshot(now) || group.keeps_too_much;
                 (follows && lags).then(|| group.id())
@@ -58,7 +60,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// Lets the engine see to its space, and scrub.
+    /// Runs the engine's disk space management and scrubbing.
     pub(in crate::node) fn keep_disk(&mut self, effects: &mut Effects) {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         if let Err(error) = self.engine.keep_space(self.now.monotonic, out) {
@@ -68,16 +70,19 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// The journal is too long although snapshots were taken: what its oldest segment holds and is needed, of groups that commit
-    /// nothing or whose archive is not as far, is written again at its end, so that the segment can go. Of a group that
-    /// keeps too much for that no new commands are taken.
+    /// Copies the oldest segment's live entries to the journal's end, so that the segment can be
+    /// freed.
+    ///
+    /// This is needed when snapshots do not shorten the journal, because a group commits nothing or
+    /// its archive lags. A group with too many live bytes to copy is marked, and rejects new
+    /// commands.
     pub(in crate::node) fn copy_forward(&mut self, effects: &mut Effects) {
         let oldest = self.engine.oldest_entries();
         let is_too_long = oldest.is_some() && self.engine.is_too_long();
         let journal_bytes = self.engine.journal_bytes_max();
         let Life::Running(running) = &mut self.life else { return };
         for group in &mut running.groups {
-            // Chunks of its archive must be able to end.
+            // The quota must leave room to fill the archive's chunks.
             let chunk_bytes = group.replica.init().archive.map_or(0, |archive| archive.chunk_bytes);
             let quota = (journal_bytes / 2).max(4 * u64::from(chunk_bytes));
             group.keeps_too_much = is_too_long && group.replica.live_bytes() > quota;
@@ -85,14 +90,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Some((oldest, through)) = oldest.filter(|_| self.engine.may_copy_forward()) else { return };
         for (id, to) in &oldest {
             let group = running.groups.iter().find(|group| group.id() == *id);
-            // What rotted keeps its place as long as there is room: what is left of it may be all that is left anywhere. Then its
-            // header goes on alone, for one group that waits for its peers must not keep the journal of all.
+            // A corrupt entry stays in place while there is room, because its remains may be the
+            // only copy. After that only its header is copied: one group that waits for its peers
+            // must not pin the shared journal.
             if group.is_none_or(|group| !is_too_long && !group.replica.is_whole(*to, through)) {
                 return;
             }
         }
-        // What is written again and again must be the lesser part, or nothing would ever be gained: groups that together keep
-        // more, though none too much, have a journal of twice that length.
+        // Live entries must be at most half of the journal, or copying would gain nothing. If the
+        // groups together retain more, each within its quota, the journal grows to twice their
+        // size.
         let live: u64 = running.groups.iter().map(|group| group.replica.live_bytes()).sum();
         if live > journal_bytes.max(self.engine.sealed_bytes()) / 2 {
             return;

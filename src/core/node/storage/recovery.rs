@@ -1,4 +1,4 @@
-//! From what a disk holds to groups that take part.
+//! Node recovery: rebuilds each group from the snapshots and journal records found on disk.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,8 @@ use crate::node::{Effects, Group, HaltReason, Heartbeats, Life, Node, Running, W
 use crate::types::{GroupInit, Mark, Marks, NodeId};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// The disk was read: the node takes part from here on.
+    /// Recovers all groups after the engine has read the disk, and moves the node to the running
+    /// state.
     pub(in crate::node) fn run(&mut self, mut opened: Opened, effects: &mut Effects) {
         let me = self.config.node;
         let mut groups = Vec::new();
@@ -72,7 +73,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.let_groups_arrive(effects);
     }
 
-    /// A group as its snapshot and its journal tell it.
+    /// Rebuilds one group from its snapshot and its journal records.
     pub(in crate::node) fn recover_group(
         &mut self,
         init: GroupInit,
@@ -96,7 +97,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         Ok(Group::new(replica, executor, beats))
     }
 
-    /// A group has its snapshot again.
+    /// Adds a group whose lost snapshot was replaced by a peer's.
     pub(in crate::node) fn add_group(&mut self, group: Group<A>, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let id = group.id();

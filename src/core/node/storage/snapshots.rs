@@ -1,4 +1,4 @@
-//! Snapshots of groups: taking them, giving them to peers, fetching them from peers.
+//! Takes snapshots of groups, serves them to peers, and fetches them from peers.
 
 use alloc::format;
 use alloc::vec::Vec;
@@ -13,13 +13,13 @@ use crate::node::{Effects, HaltReason, Life, Message, Node, Running};
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
-    /// Whether what a group holds here concerns `node`.
+    /// Returns true if `node` is a current or recently removed member of the group.
     pub(in crate::node) fn concerns(&self, id: GroupId, node: NodeId) -> bool {
         self.group(id).is_some_and(|group| group.replica.membership().concerns(node))
     }
 
     pub(in crate::node) fn save_snapshot(&mut self, id: GroupId) {
-        // Who stands still has no state: what its snapshot in force holds is what it has.
+        // A halted group has no state to save, only its current snapshot.
         let Some(group) = self.group(id).filter(|group| group.halted().is_none()) else { return };
         let is_wanted =
             |last: &EntryHeader| last.op() > self.engine.saved(id) || self.engine.is_snapshot_rotten(id);
@@ -37,7 +37,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Writes a piece of the snapshot that is being written, if one is due; the last one lets it go to the disk.
+    /// Serializes the next piece of the snapshot in progress, if one is due. After the last piece
+    /// it passes the snapshot to the engine.
     pub(in crate::node) fn write_snapshot_on(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
@@ -46,14 +47,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.marks.hit(Mark::SnapshotPiece);
             return;
         }
-        // There was space when it began.
+        // The disk had space when the snapshot was started, but may not now.
         if !self.engine.can_save_snapshot() {
             writing.wait(now, self.config.timeouts.heartbeat);
             self.marks.hit(Mark::SnapshotWaits);
             return;
         }
         let Some(WritingSnapshot { group, writer, body, .. }) = running.writing.take() else { return };
-        // One of a peer may have come meanwhile that goes farther.
+        // A newer snapshot may have arrived from a peer meanwhile.
         let (op, saved) = (writer.op(), self.engine.saved(group));
         if op > saved || op == saved && self.engine.is_snapshot_rotten(group) {
             self.marks.hit(Mark::SnapshotTaken);
@@ -63,7 +64,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// A peer wants a snapshot. Where there is none that goes far enough, one is taken: the peer will ask again.
+    /// Serves a peer's snapshot request. If no snapshot is recent enough, it starts one, and the
+    /// peer asks again.
     pub(in crate::node) fn on_request_snapshot(
         &mut self,
         from: NodeId,
@@ -93,7 +95,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.emit_disk_ops(effects);
     }
 
-    /// A peer sends a chunk of a snapshot.
+    /// Handles a snapshot chunk from a peer.
     pub(in crate::node) fn on_chunk(&mut self, from: NodeId, chunk: SnapshotChunk, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let Some(transfer) = &mut running.transfer else { return };
@@ -122,7 +124,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// A snapshot that came from a peer is in force.
+    /// Installs a peer's snapshot after the engine has made it current.
     pub(in crate::node) fn on_received(&mut self, id: GroupId, body: Bytes, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         running.transfer.take_if(|transfer| transfer.group == id);
@@ -148,7 +150,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Begins to fetch a snapshot when one is lacking, asks again, and ends it when it is not needed any more.
+    /// Drives the snapshot transfer: starts one if a group needs it, retries overdue requests, and
+    /// ends one that is no longer needed.
     pub(in crate::node) fn see_to_transfer(&mut self, effects: &mut Effects) {
         let Life::Running(running) = &self.life else { return };
         let Some(transfer) = &running.transfer else { return self.begin_transfer(None, effects) };
@@ -159,7 +162,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if !transfer.peers.is_overdue(self.now.monotonic, self.config.timeouts.resend) {
             return;
         }
-        // Groups take turns by their numbers.
+        // Groups take turns in order of their ids.
         let others = running.wanted().filter(|(group, ..)| *group != transfer.group);
         let next = others.min_by_key(|(group, ..)| (*group < transfer.group, *group));
         if next.is_some() && self.is_hopeless(running, transfer) {
@@ -170,8 +173,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_somebody_else(effects);
     }
 
-    /// Whether nobody gives the snapshot. What has come of one is not given up lightly: while any of its peers is heard, only when
-    /// the rest is overdue by more than a slow disk explains. The peer may have lost it.
+    /// Returns true if no peer is supplying the snapshot. While any of its peers is alive, a
+    /// partial transfer is abandoned only after a delay longer than a slow disk explains. The peer
+    /// may have lost the snapshot.
     fn is_hopeless(&self, running: &Running<A>, transfer: &Transfer) -> bool {
         let (now, timeouts) = (self.now.monotonic, &self.config.timeouts);
         let is_lately = |at: &Monotonic| now.since(*at) < timeouts.abdicate;
@@ -194,20 +198,22 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
     }
 
-    /// Unless it is the turn of `next`, fetches first what was being fetched before a start.
+    /// Starts a snapshot transfer, for `next` if it is given. Otherwise it continues the current
+    /// round of turns, or prefers a transfer that a restart interrupted.
     fn begin_transfer(&mut self, next: Option<Wanted>, effects: &mut Effects) {
         let Life::Running(running) = &mut self.life else { return };
         let me = self.config.node;
         let coming = self.engine.incoming(0).map(|(group, name, _)| (group, name.op, None));
         let coming = coming.filter(|(group, op, _)| running.lacks(*group, *op));
-        // A round of turns goes on to its end: to begin anew would make each group wait for all that gave way once more.
+        // Finish the round: restarting it would make each group wait again for all groups that have
+        // yielded.
         let last = running.last_in_round.take();
         let later = running.wanted().filter(|(group, ..)| last.is_some_and(|last| *group > last));
         let next = next.or_else(|| later.min_by_key(|(group, ..)| *group));
         let Some((id, at_least, first)) = next.or(coming).or_else(|| running.wanted().next()) else { return };
         running.last_in_round = next.map(|(group, ..)| group);
         let mut peers = running.peers(id, me);
-        // Who joins may hear of it from a member that it does not know as one yet.
+        // A joining node may learn of the snapshot from a member that it does not know yet.
         peers.extend(first.filter(|first| !peers.contains(first)));
         running.transfer = Some(Transfer::new(self.now.monotonic, id, at_least, peers, first));
         self.marks.hit(Mark::TransferBegun);
@@ -228,7 +234,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let coming = self.engine.incoming(CHUNKS_AT_ONCE);
         let coming = coming.filter(|(group, ..)| *group == transfer.group);
         let chunks = coming.map(|(_, name, chunks)| (name, chunks));
-        // All of it is here, and on its way to be in force.
+        // All chunks have arrived, and the engine is making the snapshot current.
         if chunks.as_ref().is_some_and(|(_, chunks)| chunks.is_empty()) {
             return;
         }
@@ -238,11 +244,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 }
 
-/// A group, the op that its snapshot is to cover at least, and who is known to have one.
+/// A needed snapshot: the group, the op that it must cover, and a peer known to have one.
 type Wanted = (GroupId, Op, Option<NodeId>);
 
 impl<A: ChrApplication> Running<A> {
-    /// First the snapshots that groups cannot run without, then those in the place of what peers have let go of.
+    /// Returns the needed snapshots. Those without which a group cannot run come first, then those
+    /// that replace entries which peers have dropped.
     fn wanted(&self) -> impl Iterator<Item = Wanted> {
         let waiting = self.waiting.iter().map(|(id, waiting)| (*id, waiting.at_least, None));
         let halted = self.groups.iter().filter_map(|group| Some((group.id(), group.lost_snapshot?, None)));
@@ -252,7 +259,7 @@ impl<A: ChrApplication> Running<A> {
         }))
     }
 
-    /// Whether a group has no state here, or one of less than `op`.
+    /// Returns true if the group has no usable state here, or has not applied `op`.
     fn lacks(&self, group: GroupId, op: Op) -> bool {
         let known = self.groups.binary_search_by_key(&group, crate::node::Group::id);
         let lacks =
@@ -260,7 +267,7 @@ impl<A: ChrApplication> Running<A> {
         known.map_or(self.waiting.contains_key(&group), |index| lacks(&self.groups[index]))
     }
 
-    /// The members of a group, but for `me`.
+    /// Returns the group's members other than `me`.
     pub(in crate::node) fn peers(&self, group: GroupId, me: NodeId) -> Vec<NodeId> {
         let members: Vec<NodeId> = match self.groups.binary_search_by_key(&group, crate::node::Group::id) {
             Ok(index) => self.groups[index].replica.membership().members().collect(),

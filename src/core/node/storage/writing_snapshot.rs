@@ -1,16 +1,17 @@
-//! A snapshot of this node's own that is being written, a piece a step, before it goes to the disk.
+//! Serializes a snapshot incrementally, one piece per step, so that a large state does not block
+//! the node.
 
 use crate::codec::ByteWriter;
 use crate::engine::SnapshotBody;
 use crate::kernel::{ChrApplication, SnapshotWriter};
 use crate::types::{GroupId, Monotonic, Nanos, usize_of};
 
-/// So much of a snapshot is written in one step, unless a slice of the application is longer.
+/// Snapshot bytes serialized in one step, unless a single slice from the application is larger.
 pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 64 << 10;
-/// Pieces are so far apart: the node has most of its time for what it is asked, and a quarter of a gigabyte a second goes by.
+/// Pause between pieces. It leaves most of the node's time for requests, and allows about 250 MB/s.
 const BETWEEN_PIECES: Nanos = Nanos::from_nanos(250_000);
 
-/// A snapshot that grows, or is whole and waits for space on the disk.
+/// A snapshot that is being serialized, or is complete and waits for disk space.
 #[derive(Clone)]
 pub(in crate::node) struct WritingSnapshot<A: ChrApplication> {
     pub group: GroupId,
@@ -21,7 +22,7 @@ pub(in crate::node) struct WritingSnapshot<A: ChrApplication> {
 }
 
 impl<A: ChrApplication> WritingSnapshot<A> {
-    /// One of `group`, in chunks of so many bytes; its first piece is due at once.
+    /// Starts a snapshot of `group` in chunks of `chunk_bytes`. The first piece is due immediately.
     pub(in crate::node) fn new(
         now: Monotonic,
         group: GroupId,
@@ -31,16 +32,16 @@ impl<A: ChrApplication> WritingSnapshot<A> {
         Self { group, writer, body: SnapshotBody::new(chunk_bytes), is_whole: false, due: now }
     }
 
-    /// When it goes on.
+    /// Returns the time at which the next piece is due.
     pub(in crate::node) fn due(&self) -> Monotonic {
         self.due
     }
 
-    /// Writes a piece more, no longer than a chunk; whether that was the last one, or nothing was left to be written.
+    /// Serializes one more piece, no larger than a chunk. Returns true if the snapshot is complete.
     pub(in crate::node) fn go_on(&mut self, now: Monotonic, chunk_bytes: u32) -> bool {
         if !self.is_whole {
             let most = usize_of(u64::from(chunk_bytes)).min(SNAPSHOT_PIECE_BYTES_MAX);
-            // A slice ends with the row that makes it long enough.
+            // Leave spare capacity: a slice ends only after the row that reaches the limit.
             let mut piece = ByteWriter::with_capacity(most + most / 8);
             self.is_whole = !self.writer.go_on(most, &mut piece);
             self.body.put(piece.as_slice());
@@ -49,7 +50,7 @@ impl<A: ChrApplication> WritingSnapshot<A> {
         self.is_whole
     }
 
-    /// There is no space for it yet: it is looked at again after `span`.
+    /// Delays the next attempt by `span`, because the snapshot cannot be saved yet.
     pub(in crate::node) fn wait(&mut self, now: Monotonic, span: Nanos) {
         self.due = now.after(span);
     }

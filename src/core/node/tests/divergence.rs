@@ -1,4 +1,4 @@
-//! Replicas whose states are not what the log made them.
+//! Tests of divergence detection, with replicas whose state does not match their log.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,8 @@ use super::{Cluster, GROUP, command, read, write};
 use crate::node::{HaltReason, Node};
 use crate::types::{Op, SessionId};
 
-/// Three voters that hold "a", of which these hold something else by now.
+/// Returns three voters that committed the value "a". The listed nodes then have it silently
+/// replaced.
 fn spoilt(nodes: &[(usize, &str)]) -> (Cluster, SessionId) {
     let holding = |value| {
         let mut cluster = Cluster::of("register", 3);
@@ -19,7 +20,8 @@ fn spoilt(nodes: &[(usize, &str)]) -> (Cluster, SessionId) {
     let (mut cluster, session) = holding("a");
     cluster.halts = Some(Vec::new());
     for (index, value) in nodes {
-        // The answer to a write is the same whatever is written, so this has the same digest and another state.
+        // A write's answer does not depend on the value, so this executor has the same digest but a
+        // different state.
         let other = holding(value).0.nodes[*index].take().expect("it runs");
         let executor = other.group(GROUP).expect("the group").executor().clone();
         let node = cluster.nodes[*index].as_mut().expect("it runs");
@@ -40,7 +42,7 @@ fn differing(cluster: &Cluster) -> Vec<Option<Op>> {
 
 #[test]
 fn a_node_that_the_majority_contradicts_stops_and_is_right_again_after_a_start() {
-    // One of them is the primary.
+    // One of the three is the primary.
     for index in 0..3 {
         let (mut cluster, session) = spoilt(&[(index, "b")]);
         cluster.ask(command(7, session, 2, &read()));

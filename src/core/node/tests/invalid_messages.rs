@@ -1,4 +1,4 @@
-//! Peer nonsense is discarded: whatever well-formed messages a peer sends, and in whatever order, a node goes on.
+//! Property test: no well-formed message from a peer halts a node, however nonsensical it is.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -23,13 +23,13 @@ use crate::types::{
 const CLUSTER: ClusterId = ClusterId::new(7);
 const GROUP: GroupId = GroupId::new(0);
 
-/// One of three voters, alone with a perfect disk.
+/// One of three voters, running alone on a fault-free disk.
 struct Alone {
     node: Node<Builtin>,
     ms: u64,
     disk: PerfectDisk,
     done: VecDeque<DiskDone>,
-    /// As its last beat says.
+    /// The boot id in the node's last heartbeat.
     boot: BootId,
 }
 
@@ -77,7 +77,7 @@ impl Alone {
         alone
     }
 
-    /// A peer takes note of the node.
+    /// Completes the boot handshake on behalf of `peer`.
     fn introduce(&mut self, peer: NodeId) {
         let boot = |nonce| BootId { incarnation: Incarnation::new(1), nonce };
         let mut beat = Heartbeat {
@@ -123,7 +123,7 @@ impl Alone {
         }
     }
 
-    /// Lets the disk finish what it has.
+    /// Delivers all pending disk completions.
     fn settle(&mut self) {
         while let Some(done) = self.done.pop_front() {
             self.step(Input::Disk(done));
@@ -135,8 +135,8 @@ impl Alone {
     }
 }
 
-/// The message, if it is of a group, of the one that the node has; with one entry at most, since two at one op would
-/// contradict each other.
+/// Readdresses a message to the node's group. Keeps at most one entry, since two entries at one op
+/// would contradict each other.
 fn addressed(message: Message) -> Message {
     match message {
         Message::Group { mut body, .. } => {
@@ -161,7 +161,8 @@ fn addressed(message: Message) -> Message {
 }
 
 proptest! {
-    /// One message alone: two may contradict each other about what is committed, and that halts a node.
+    /// Sends only one message: two could contradict each other about a committed entry, which halts
+    /// a node.
     #[test]
     fn a_node_goes_on_whatever_a_peer_says(me in 1..4_u64, from in 0..5_u64, message in messages()) {
         let mut alone = Alone::new(me);

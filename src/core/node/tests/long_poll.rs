@@ -1,4 +1,5 @@
-//! Questions that wait for news, asked of one node alone: a partition of events, and a member that asks for its deliveries.
+//! Tests of long polls on a single node, with an events partition and a consumer that polls for
+//! deliveries.
 
 use alloc::string::ToString;
 use alloc::vec;
@@ -15,7 +16,7 @@ use crate::kernel::{Command, EventPlace, Halt};
 use crate::node::{About, Answer, Freshness, Input, Life, Limits, Query, QueryAnswer, Route, Timeouts};
 use crate::types::{Blob, ClientId, Nanos, NoMarks, Op, RequestNumber, SessionId, usize_of};
 
-/// A node, and the session of a client whose requests are counted.
+/// A single node, with a client session and its request counter.
 struct Asked {
     cluster: Cluster,
     session: SessionId,
@@ -23,7 +24,7 @@ struct Asked {
 }
 
 impl Asked {
-    /// There is a topic, and a member of a consumer group that waits for its events.
+    /// Creates a topic and attaches one member of a consumer group.
     fn new() -> Self {
         let mut cluster = Cluster::of("events", 1);
         cluster.run(100);
@@ -59,7 +60,7 @@ impl Asked {
         assert!(matches!(answer, Answer::Committed { .. }), "{answer}");
     }
 
-    /// An event that is due in so many milliseconds.
+    /// Publishes an event that is due in `in_ms` milliseconds.
     fn publishes(&mut self, id: &str, in_ms: u64) {
         let name = EventName { partition_key: "p".to_string(), message_id: id.to_string() };
         let event = NewEvent {
@@ -74,7 +75,7 @@ impl Asked {
         self.does(&EventsCommand::Publish { topic: "t".to_string(), events: vec![event] });
     }
 
-    /// The member asks for what it was granted later than `after`.
+    /// Starts a long poll for the member's deliveries granted after `after`.
     fn awaits(&mut self, number: u64, after: GrantId, patience: Nanos) {
         let (topic, group) = ("t".to_string(), "g".to_string());
         let question = EventsQuery::Deliveries { topic, group, member: MemberId(1), after };
@@ -84,7 +85,7 @@ impl Asked {
         self.cluster.step(0, Input::Query { route: Route(9), query });
     }
 
-    /// The numbers of the questions that were answered since, and of each how many deliveries it was told of.
+    /// Takes the answers received since the last call, with their query numbers.
     fn told(&mut self) -> Vec<(u64, Result<Deliveries, QueryAnswer>)> {
         let answers = core::mem::take(&mut self.cluster.answers).into_iter();
         answers.map(|(number, answer)| (number, deliveries(answer))).collect()
@@ -114,7 +115,7 @@ fn deliveries(answer: QueryAnswer) -> Result<Deliveries, QueryAnswer> {
     }
 }
 
-/// How many deliveries each answered question was told of.
+/// Returns the number of deliveries in each answer.
 fn counts(told: &[(u64, Result<Deliveries, QueryAnswer>)]) -> Vec<(u64, usize)> {
     let count = |(number, answer): &(u64, Result<Deliveries, QueryAnswer>)| {
         let told = answer.as_ref().expect("deliveries");

@@ -1,4 +1,4 @@
-//! Members that come and go, on perfect disks and links.
+//! Tests of membership changes on fault-free disks and links.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use crate::node::{AdminOp, AdminRequest, Answer, Input, Role, Route};
 use crate::types::{Blob, ClientId, Epoch, MembershipChange, NodeId, RequestNumber, SessionId};
 
 impl Cluster {
-    /// Orders it of the primary, and gives the answer.
+    /// Sends a membership change to the primary and returns the answer.
     fn order(&mut self, change: MembershipChange) -> Answer {
         let primary = self.primary().expect("there is a primary");
         self.order_of(primary, change)
@@ -45,7 +45,7 @@ impl Cluster {
         self.nodes[index].as_ref()?.group_status(GROUP).map(|status| status.role)
     }
 
-    /// Voters and learners as a node knows them, and the epoch.
+    /// Returns the epoch, the voters and the learners as one node knows them.
     fn members(&self, index: usize) -> (Epoch, Vec<u64>, Vec<u64>) {
         let node = self.nodes[index].as_ref().expect("it runs");
         let membership = node.membership(GROUP).expect("it has the group");
@@ -125,7 +125,7 @@ fn a_node_learns_votes_and_takes_the_place_of_those_that_leave() {
     cluster.put(session, 23);
     assert_eq!(cluster.members(2), (Epoch::new(5), [3].into(), [].into()));
 
-    // All of it is on the disk.
+    // Everything survives a restart.
     cluster.stop(2);
     cluster.start(2);
     cluster.run(3_000);
@@ -194,7 +194,7 @@ fn the_survivor_of_two_voters_goes_on_alone_and_the_other_one_is_no_member_when_
     let session = cluster.register(9);
     (1..=5).for_each(|number| cluster.put(session, number));
     cluster.stop(0);
-    // It starts when nobody is there to know it.
+    // The survivor restarts with no peer to record its boot.
     cluster.stop(1);
     cluster.start(1);
     cluster.run(3_000);
@@ -226,7 +226,8 @@ fn of_three_voters_none_goes_on_alone() {
     assert!(cluster.primary().is_some());
 }
 
-/// A group that one node founded, which has a snapshot there; the session of a client.
+/// Returns a group that was bootstrapped on one node and has a snapshot there, and a client
+/// session.
 fn founded_alone() -> (Cluster, SessionId) {
     let mut cluster = Cluster::with_joining("register", 1, 1);
     cluster.run(1_000);

@@ -1,5 +1,5 @@
-//! Whole nodes, a few of them, on perfect disks and links: what holds when nothing goes wrong, and after plain restarts. Everything
-//! that goes wrong is the simulator's.
+//! Tests of small clusters of complete nodes on fault-free disks and links, including clean
+//! restarts. The simulator tests faults.
 
 mod divergence;
 mod invalid_messages;
@@ -51,7 +51,7 @@ pub(super) fn config(node: u64) -> NodeConfig {
     }
 }
 
-/// Of the voters, and of nodes that are to join.
+/// Formats a disk for each voter and each joining node.
 fn formatted_disks(voters: &[NodeId], kind: &str, joining: &[NodeId]) -> Vec<PerfectDisk> {
     let init = GroupInit {
         cluster: CLUSTER,
@@ -82,7 +82,7 @@ pub(super) struct Cluster {
     pub(super) answers: Vec<(u64, QueryAnswer)>,
     pub(super) attempts: Vec<(usize, Attempt)>,
     pub(super) worked: Vec<(u64, WorkAnswer)>,
-    /// Nodes that stopped; none may while there is no list.
+    /// The nodes that halted. While this is `None`, a halt fails the test.
     pub(super) halts: Option<Vec<(usize, HaltReason)>>,
     starts: u8,
 }
@@ -92,12 +92,12 @@ impl Cluster {
         Self::of("register", count)
     }
 
-    /// A cluster whose one group is of this kind.
+    /// Creates a cluster with one group of this kind.
     pub(super) fn of(kind: &str, count: u64) -> Self {
         Self::with_joining(kind, count, 0)
     }
 
-    /// The same, and so many nodes that are to join.
+    /// Like `of`, with `joining` more nodes that are not members yet.
     pub(super) fn with_joining(kind: &str, count: u64, joining: u64) -> Self {
         let nodes = |from: u64, to: u64| (from..=to).map(NodeId::new).collect::<Vec<_>>();
         let (voters, joining) = (nodes(1, count), nodes(count + 1, count + joining));
@@ -185,10 +185,10 @@ impl Cluster {
         }
     }
 
-    /// A byte of the snapshot of a node that is down is another one.
+    /// Flips a bit in the snapshot of a stopped node.
     pub(super) fn rot_snapshot(&mut self, index: usize) {
         let files = self.disks[index].0.iter_mut();
-        // What was let go of is an empty file.
+        // A freed snapshot is an empty file.
         let is_one = |(file, bytes): &(&FileId, &mut Vec<u8>)| {
             matches!(file, FileId::Snapshot(_)) && !bytes.is_empty()
         };
@@ -202,7 +202,7 @@ impl Cluster {
         })
     }
 
-    /// Asks the primary, and gives the answer.
+    /// Sends a command to the primary and returns the answer.
     pub(super) fn ask(&mut self, command: Command) -> Answer {
         let primary = self.primary().expect("there is a primary");
         let request = Request { group: GROUP, command };
@@ -307,7 +307,7 @@ fn the_session_used_least_recently_makes_room() {
     let answer = cluster.ask(command(2, second, 1, &read()));
     assert!(matches!(answer, Answer::Committed { outcome: Outcome::Evicted, .. }), "{answer}");
     assert_eq!(done(&cluster.ask(command(1, first, 2, &read()))), RegisterAnswer::Value(None));
-    // Who was evicted registers again, and what it sent in its old session stays refused.
+    // The evicted client registers again. Commands from its old session are still rejected.
     let again = cluster.register(2);
     let late = cluster.ask(command(2, second, 1, &write("late")));
     assert!(matches!(late, Answer::Committed { outcome: Outcome::Evicted, .. }), "{late}");
@@ -435,7 +435,7 @@ fn a_backup_sends_clients_to_the_primary() {
     assert!(matches!(answer, Answer::NotPrimary { primary, .. } if *primary == expected), "{answer}");
 }
 
-/// Wants to be woken every 100 ms of consensus time, and counts.
+/// An application that requests a wake-up every 100 ms of consensus time and records each one.
 #[derive(Clone)]
 struct Alarm;
 
@@ -537,7 +537,8 @@ fn the_floor_of_an_idle_group_rises_as_all_follow_with_snapshots_and_after_a_res
     cluster.nodes[0].as_mut().expect("it runs").save_snapshot(GROUP);
     cluster.run(5_000);
     assert!(floors(&cluster).iter().all(|(floor, _)| *floor == 0), "the others have no snapshot yet");
-    // Their own journals are short: they follow because the first one's waits for them.
+    // The others' journals are short. They take snapshots only because they hold back the first
+    // node's floor.
     cluster.run(10_000);
     assert!(floors(&cluster).iter().all(|(floor, applied)| floor == applied), "{:?}", floors(&cluster));
     for place in 0..3 {
@@ -547,7 +548,7 @@ fn the_floor_of_an_idle_group_rises_as_all_follow_with_snapshots_and_after_a_res
         cluster.start(place);
     }
     cluster.run(20_000);
-    // A view may have begun with an entry or two of its own since.
+    // The new view may have added an entry or two.
     assert!(
         floors(&cluster).iter().all(|(floor, _)| *floor >= 6),
         "an idle group pins its segments for ever: {:?}",
@@ -564,7 +565,7 @@ fn a_due_wakeup_behind_a_flush_does_not_spin() {
     for ms in 0..1_000_u64 {
         let ns = ms * 1_000_000;
         let now = Now { monotonic: Monotonic::from_nanos(ns), wall: Wall::from_nanos(1_000_000_000 + ns) };
-        // The disk stands still from 0.65 s on; a second alarm falls due meanwhile at 0.6 + 0.1 s.
+        // The disk stalls at 520 ms, and a second alarm becomes due during the stall.
         let stalled = ms >= 520;
         let mut rounds = 0;
         while rounds < 100
@@ -596,7 +597,7 @@ fn a_due_wakeup_behind_a_flush_does_not_spin() {
 
 #[test]
 fn sessions_longer_than_a_body_are_restored() {
-    // 300 sessions whose last answers are 60 KiB each: register's values may be that long.
+    // 300 sessions whose last answers are 60 KiB each, a size that register values can reach.
     let init = GroupInit {
         cluster: CLUSTER,
         group: GROUP,

@@ -1,4 +1,5 @@
-//! What crosses the door survives the wire and the notation; what does not is told.
+//! Property tests: inputs, effects and messages round-trip through the wire format and the text
+//! notation, and damage is detected.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -35,7 +36,7 @@ fn numbers<T: Debug>(of: impl Fn(u64) -> T) -> impl Strategy<Value = T> {
     prop_oneof![0..6_u64, 0..NUMBER_MAX, Just(NUMBER_MAX)].prop_map(of)
 }
 
-/// Of any epoch, as far as it has views.
+/// Generates valid views of any epoch.
 fn views() -> impl Strategy<Value = View> {
     let last = 1 << 39;
     let number = prop_oneof![0..6_u64, 0..last, Just(last)];
@@ -68,7 +69,8 @@ fn commits() -> impl Strategy<Value = CommitIndex> {
     prop_oneof![Just(CommitIndex::None), numbers(Op::new).prop_map(CommitIndex::At)]
 }
 
-/// Entries that follow the genesis of some group, or of the one that nodes in tests have.
+/// Generates entries that follow the genesis of a random group, or of the group that the test nodes
+/// host.
 fn entries() -> impl Strategy<Value = Entry> {
     let kinds = prop_oneof![Just(EntryKind::Commands), Just(EntryKind::Wakeup)];
     let groups = prop_oneof![Just(GroupId::new(0)), groups()];
@@ -88,7 +90,7 @@ fn entries() -> impl Strategy<Value = Entry> {
     )
 }
 
-/// Headers of any op, above any parent: their hash is right, and nothing else needs to be.
+/// Generates headers with any op and parent. Only their own hash is valid.
 fn headers() -> impl Strategy<Value = EntryHeader> {
     let fields = (0..2_u32, numbers(|view| view), numbers(|op| op), numbers(|time| time), hashes(), hashes());
     let any = fields.prop_map(|(group, view, op, timestamp, payload_hash, parent)| {
@@ -471,7 +473,7 @@ fn effects() -> impl Strategy<Value = Effect> {
     ]
 }
 
-/// A value is read back from its bytes; with a byte less or more it is not.
+/// Asserts that a value decodes from its bytes, but not with one byte removed or added.
 fn survives_the_wire<T: wire::Encode + wire::Decode<()> + PartialEq + Debug>(value: &T) {
     let bytes = encode(value);
     assert_eq!(decode::<T>(&bytes).as_ref(), Ok(value));
@@ -481,7 +483,7 @@ fn survives_the_wire<T: wire::Encode + wire::Decode<()> + PartialEq + Debug>(val
     assert_eq!(decode::<T>(&long), Err(CodecError::LeftOver { left: 1 }));
 }
 
-/// A value is read back from its text; with a character less it is not.
+/// Asserts that a value parses from its text, but not with the last character removed.
 fn survives_the_notation<T: Display + FromStr<Err: Debug + PartialEq> + PartialEq + Debug>(value: &T) {
     let text = value.to_string();
     assert_eq!(text.parse::<T>().as_ref(), Ok(value), "{text}");
@@ -500,7 +502,7 @@ proptest! {
 
     #[test]
     fn everything_at_the_door_survives_the_notation(
-        // Each on the heap: together they are more than the stack of a test has room for.
+        // Boxed, because together these strategies overflow the test thread's stack.
         input in inputs().boxed(),
         effect in effects().boxed(),
         message in messages().boxed(),
@@ -578,5 +580,5 @@ fn a_notation_error_names_the_column_and_what_is_allowed() {
     assert_eq!(lists, [2, 3, 4, 4]);
 }
 
-/// No running system counts farther.
+/// The largest counter value that decoding accepts.
 const NUMBER_MAX: u64 = 1 << 62;

@@ -1,4 +1,4 @@
-//! Questions, linearizable and stale.
+//! Tests of linearizable and stale queries.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ use crate::demos::register::RegisterCommand;
 use crate::node::{About, Freshness, Input, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId};
 
-/// Asks a node for the value of a register.
+/// Builds a query for the value of a register.
 fn query(number: u64, key: &[u8], freshness: Freshness) -> Input {
     let body = Blob::from(codec::encode(&BuiltinQuery::Value { key: Blob::from(key.to_vec()) }));
     Input::Query {
@@ -19,7 +19,7 @@ fn query(number: u64, key: &[u8], freshness: Freshness) -> Input {
     }
 }
 
-/// The value that an answer shows, and the op that it reflects.
+/// Returns the op that an answer reflects and the value that it contains.
 fn shown(answer: &QueryAnswer) -> Option<(u64, Option<Blob>)> {
     let QueryAnswer::State { op, body } = answer else { return None };
     let BuiltinView::Value(value) = codec::decode(body.as_slice()).ok()? else { return None };

@@ -1,4 +1,4 @@
-//! Side effects of whole nodes on perfect disks and links.
+//! Tests of side effects and workers on complete nodes, with fault-free disks and links.
 
 use alloc::string::ToString;
 use alloc::vec;
@@ -18,7 +18,7 @@ use crate::node::{
 };
 use crate::types::{Blob, BootId, ClientId, Incarnation, Nanos, NodeId, RequestNumber};
 
-/// Three nodes that have accepted a letter, and the attempt that its primary has begun.
+/// Returns three nodes that have accepted a letter, the primary, and the primary's first attempt.
 fn posted() -> (Cluster, usize, Attempt) {
     let (mut cluster, primary, letter) = accepted("there");
     let (by, attempt) = cluster.attempts.pop().expect("it is tried at once");
@@ -27,7 +27,7 @@ fn posted() -> (Cluster, usize, Attempt) {
     (cluster, primary, attempt)
 }
 
-/// Three nodes that have accepted a letter to this target; the primary, and the letter's id.
+/// Returns three nodes that have accepted a letter to `target`, the primary, and the letter's id.
 fn accepted(target: &str) -> (Cluster, usize, SideEffectId) {
     let mut cluster = Cluster::of("post", 3);
     cluster.run(1000);
@@ -60,7 +60,7 @@ fn refuse(cluster: &mut Cluster, index: usize, attempt: &Attempt) {
     cluster.run(500);
 }
 
-/// The letter, as each node that runs has it.
+/// Returns the letter's state on each running node.
 fn letters(cluster: &Cluster, attempt: &Attempt) -> Vec<Letter> {
     let states = cluster.nodes.iter().flatten().filter_map(|node| node.state(GROUP));
     let letter = |state: &BuiltinState| match state {
@@ -85,7 +85,7 @@ fn a_letter_is_tried_by_the_primary_and_all_nodes_hear_of_its_end() {
     assert_eq!(cluster.attempts, [], "it is not tried again");
 }
 
-/// What the primary says to an order, if it is asked `times` times at once.
+/// Sends an admin request to the primary `times` times at once, and returns the answers.
 fn order(cluster: &mut Cluster, deed: AdminOp, times: usize) -> Vec<Answer> {
     let primary = cluster.primary().expect("there is a primary");
     cluster.replies.clear();
@@ -97,7 +97,7 @@ fn order(cluster: &mut Cluster, deed: AdminOp, times: usize) -> Vec<Answer> {
     cluster.replies.drain(..).map(|reply| reply.answer).collect()
 }
 
-/// The dead side effects that each node shows.
+/// Returns the dead-lettered side effects that each node lists.
 fn dead(cluster: &mut Cluster) -> Vec<Vec<SideEffectId>> {
     cluster.answers.clear();
     for (number, index) in (0..).zip(0..cluster.nodes.len()) {
@@ -187,13 +187,13 @@ fn a_primary_whose_disk_is_disowned_lets_go_of_its_side_effects_and_comes_to_res
     let from = if primary == 0 { NodeId::new(2) } else { NodeId::new(1) };
     cluster.step(primary, Input::Message { from, message: Message::Heartbeat(beat) });
     assert!(cluster.nodes[primary].as_ref().is_some_and(|node| node.amnesia().is_some()));
-    // An attempt that nobody ends would be due after half a minute.
+    // An attempt without a result would time out after 30 seconds.
     cluster.run(40_000);
     assert!(cluster.attempts.iter().all(|(index, _)| *index != primary), "it says nothing any more");
     assert!(!cluster.attempts.is_empty(), "and another one does");
 }
 
-/// What a node answers a worker.
+/// Sends a worker's request to a node and returns the answer.
 fn work(cluster: &mut Cluster, index: usize, wish: WorkerRequest) -> Option<WorkAnswer> {
     cluster.worked.clear();
     let work = Work { number: 5, group: GROUP, wish };

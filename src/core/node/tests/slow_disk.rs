@@ -1,4 +1,5 @@
-//! A lone node of two groups whose disk takes its time: what goes on meanwhile, and what is taken up again afterwards.
+//! Tests of one node with two groups and a slow disk: batching during a stall, and retries after
+//! it.
 
 use alloc::collections::VecDeque;
 use alloc::string::ToString;
@@ -15,13 +16,13 @@ use crate::types::{Archiving, ClientId, GroupId, GroupInit, Monotonic, Now, Op, 
 
 const BUSY: GroupId = GroupId::new(1);
 const QUIET: GroupId = GroupId::new(2);
-/// So many registrations make a long flush, and a chunk.
+/// Number of registrations that fill a long flush, and also a chunk.
 const MANY: usize = 40;
 
 struct Lone {
     node: Node<Builtin>,
     disk: PerfectDisk,
-    /// What the disk has not done yet.
+    /// The pending disk operations.
     held: VecDeque<DiskOp>,
     ms: u64,
     clients: u128,
@@ -69,7 +70,7 @@ impl Lone {
         }
     }
 
-    /// Time goes by, in which the disk does what it may.
+    /// Advances time by `ms`. The disk completes only the operations that `may` accepts.
     fn run(&mut self, ms: u64, may: impl Fn(&DiskOp) -> bool) {
         for _ in 0..ms {
             self.ms += 1;

@@ -1,8 +1,7 @@
-//! A chunk of an archive on its way from a peer.
+//! Messages and state for fetching an archive chunk from peers.
 //!
-//! ```text
-//! RequestChunk  ->  a piece of the chunk's file; ChunkGone when the peer keeps it no more
-//! ```
+//! A peer answers [`RequestChunk`] with a piece of the chunk's file, or with [`ChunkGone`] if it
+//! has dropped the chunk.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,25 +15,25 @@ use crate::types::{GroupId, Monotonic, NodeId, u64_of};
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct RequestChunk {
-    /// Whose archive.
+    /// The group that owns the archive.
     pub group: GroupId,
-    /// Which chunk of it.
+    /// The chunk's number.
     pub number: u64,
-    /// From where in the file; a multiple of the block.
+    /// Offset in the file, a multiple of the block size.
     pub offset: u64,
-    /// How many bytes; a multiple of the block.
+    /// Number of bytes, a multiple of the block size.
     pub bytes: u32,
 }
 
 notation_struct!("chunk-wanted" => RequestChunk { group, number, offset, bytes });
 
-/// A peer keeps a chunk no more.
+/// A notice that the sender has dropped the requested chunk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct ChunkGone {
-    /// Whose archive.
+    /// The group that owns the archive.
     pub group: GroupId,
-    /// The oldest chunk that it keeps.
+    /// The oldest chunk that the sender still has.
     pub first: u64,
 }
 
@@ -45,28 +44,30 @@ notation_struct!("chunk-gone" => ChunkGone { group, first });
 pub(in crate::node) struct ChunkFetch {
     pub group: GroupId,
     pub number: u64,
-    /// The one that was wanted, before any were skipped.
+    /// The chunk originally requested, before any were skipped.
     pub begun_with: u64,
-    /// It rotted here, and there are later ones: no other one takes its place.
+    /// True if the fetch repairs a corrupt chunk that has successors. No later chunk can replace
+    /// it.
     pub repairs: bool,
-    /// Peers have no earlier one any more.
+    /// True if earlier chunks were skipped because the peers have dropped them.
     pub skips: bool,
-    /// The other voters of the group.
+    /// The group's other members.
     pub peers: PeersInTurn,
-    /// Peers that keep no more what they were asked for, and the oldest chunk that each does.
+    /// Peers that have dropped the requested chunk, each with its oldest remaining chunk.
     pub gone: BTreeMap<NodeId, u64>,
-    /// Length of the file, once its head is here.
+    /// Length of the file, known once its header has arrived.
     pub length: Option<u64>,
     pub file: Vec<u8>,
-    /// Times that what came was not the chunk. Peers hand out what lies on their disks, unverified.
+    /// Number of times the received data was invalid. Peers serve their files without verifying
+    /// them.
     refusals: usize,
 }
 
-/// After so many rounds of the peers a chunk is given up: for a later one, or for now.
+/// Number of rounds through the peers before the fetch skips to a later chunk or backs off.
 const ROUNDS_MAX: usize = 2;
 
 impl ChunkFetch {
-    /// A chunk that is to come from one of `peers`.
+    /// Starts fetching a chunk from one of `peers`.
     pub(in crate::node) fn new((group, number): (GroupId, u64), repairs: bool, peers: PeersInTurn) -> Self {
         Self {
             group,
@@ -86,7 +87,7 @@ impl ChunkFetch {
         self.length == Some(u64_of(self.file.len()))
     }
 
-    /// The next piece, and whom to ask for it.
+    /// Returns the peer to ask and the request for the next piece.
     pub(in crate::node) fn ask(
         &mut self,
         now: Monotonic,
@@ -104,29 +105,30 @@ impl ChunkFetch {
         self.file.clear();
     }
 
-    /// Takes the next bytes of the file.
+    /// Appends the next bytes of the file.
     pub(in crate::node) fn took(&mut self, bytes: &[u8]) {
         self.peers.came();
         self.file.extend_from_slice(bytes);
     }
 
-    /// What has come is not the chunk.
+    /// Discards the received data as invalid, and moves to the next peer.
     pub(in crate::node) fn refuse(&mut self) {
         self.refusals += 1;
         self.begin_anew();
         self.give_up_on_peer();
     }
 
-    /// The oldest chunk that `peer` keeps is `first`, a later one.
+    /// Notes that `peer` has dropped the chunk, and that its oldest is now `first`.
     pub(in crate::node) fn gone_at(&mut self, peer: NodeId, first: u64) {
         self.gone.insert(peer, first);
-        // Who skips already does not wait for the silent once more: meanwhile the next one might go as well.
+        // After one skip, do not wait for unresponsive peers again: the next chunk might be dropped
+        // meanwhile.
         if !(self.skips && self.skip()) {
             self.give_up_on_peer();
         }
     }
 
-    /// Nothing came, or nothing of use.
+    /// Moves to the next peer after a missing or useless response.
     pub(in crate::node) fn give_up_on_peer(&mut self) {
         self.peers.give_up();
         if !self.repairs && self.is_in_vain() {
@@ -134,7 +136,8 @@ impl ChunkFetch {
         }
     }
 
-    /// Goes on with the oldest chunk that any peer is known to keep, if that is a later one; whether it is.
+    /// Switches to the oldest chunk that any peer reported having, if that is a later one. Returns
+    /// true if it switched.
     fn skip(&mut self) -> bool {
         let oldest = self.gone.iter().map(|(peer, first)| (*first, *peer)).min();
         let Some((first, peer)) = oldest.filter(|(first, _)| *first > self.number) else { return false };
@@ -145,7 +148,7 @@ impl ChunkFetch {
         true
     }
 
-    /// Whether all peers were asked, and nothing came that is of use.
+    /// Returns true if every peer was asked repeatedly without a useful response.
     pub(in crate::node) fn is_in_vain(&self) -> bool {
         self.peers.were_asked_in_vain(ROUNDS_MAX) || self.refusals >= ROUNDS_MAX * self.peers.all().len()
     }

@@ -1,11 +1,13 @@
-//! Snapshots between nodes: a replica that lacks what its peers have let go of fetches one, chunk by chunk.
+//! Messages and state for snapshot transfer. A replica fetches a snapshot, chunk by chunk, when its
+//! peers have dropped the entries that it lacks.
 //!
-//! ```text
-//! RequestSnapshot without a name  ->  the first chunk of the snapshot in force, which names it
-//! RequestSnapshot with a name     ->  the chunks asked for; when that snapshot is gone, the first one of that in force
-//! ```
+//! | [`RequestSnapshot`] | Response |
+//! |---|---|
+//! | without a name | the first chunk of the current snapshot, which carries its name |
+//! | with a name | the requested chunks, or the first chunk of the current snapshot if the named one is gone |
 //!
-//! One at a time a node. Peers are asked in turn; one snapshot is given up for another only when no peer has it any more.
+//! A node runs one transfer at a time and asks its peers in turn. It abandons one snapshot for
+//! another only when no peer has the first any more.
 
 use alloc::vec::Vec;
 
@@ -18,21 +20,21 @@ use crate::types::{GroupId, Monotonic, NodeId, Op};
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct RequestSnapshot {
-    /// Whose state.
+    /// The group whose snapshot is requested.
     pub group: GroupId,
-    /// One that covers less is of no use.
+    /// The op that the snapshot must cover.
     pub at_least: Op,
-    /// The snapshot of which chunks are here; none when there is none yet.
+    /// The snapshot of which the requester already has chunks, if any.
     pub name: Option<SnapshotName>,
-    /// Indexes of the chunks wanted.
+    /// Indexes of the requested chunks.
     pub chunks: Vec<u32>,
 }
 
 notation_struct!("snapshot-wanted" => RequestSnapshot { group, at_least, name, chunks });
 
-/// Chunks asked for at once.
+/// Maximum number of chunks in one request.
 pub(in crate::node) const CHUNKS_AT_ONCE: usize = 4;
-/// After so many rounds of the peers other groups may have their turn.
+/// Number of failed rounds through the peers after which another group may take its turn.
 const ROUNDS_MAX: usize = 4;
 
 /// A snapshot that is being fetched.
@@ -40,16 +42,16 @@ const ROUNDS_MAX: usize = 4;
 pub(in crate::node) struct Transfer {
     pub group: GroupId,
     pub at_least: Op,
-    /// The other voters of the group.
+    /// The group's other members.
     pub peers: PeersInTurn,
-    /// Chunks that were asked for last and have not come.
+    /// Number of chunks from the last request that have not arrived.
     awaited: usize,
-    /// When a chunk came last, or the transfer began.
+    /// Arrival time of the last chunk, or the start time of the transfer.
     pub came_at: Monotonic,
 }
 
 impl Transfer {
-    /// A transfer from one of `peers`, `first` first, if it is one.
+    /// Starts a transfer from one of `peers`, beginning with `first` if that is among them.
     pub(in crate::node) fn new(
         now: Monotonic,
         group: GroupId,
@@ -60,7 +62,8 @@ impl Transfer {
         Self { group, at_least, peers: PeersInTurn::new(peers, first), awaited: 0, came_at: now }
     }
 
-    /// The next request, and to whom, when of the snapshot that is coming these chunks are wanted.
+    /// Returns the peer to ask and the next request. `coming` names the partly received snapshot
+    /// and its missing chunks.
     pub(in crate::node) fn ask(
         &mut self,
         now: Monotonic,
@@ -72,17 +75,18 @@ impl Transfer {
         Some((to, RequestSnapshot { group: self.group, at_least: self.at_least, name, chunks }))
     }
 
-    /// Whether nobody is left who has the snapshot that is coming.
+    /// Returns true if no peer has supplied the partly received snapshot for a full round, so that
+    /// another may replace it.
     pub(in crate::node) fn takes_another(&self) -> bool {
         self.peers.were_asked_in_vain(1)
     }
 
-    /// Whether all peers were asked several times, and nothing came.
+    /// Returns true if every peer was asked repeatedly without a useful response.
     pub(in crate::node) fn is_in_vain(&self) -> bool {
         self.peers.were_asked_in_vain(ROUNDS_MAX)
     }
 
-    /// A chunk came; whether it is the last of those asked for.
+    /// Records the arrival of a chunk. Returns true if it completes the last request.
     pub(in crate::node) fn took(&mut self, now: Monotonic) -> bool {
         self.came_at = now;
         self.peers.came();

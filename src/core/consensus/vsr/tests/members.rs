@@ -1,4 +1,4 @@
-//! One replica, one input: a group that is handed over, and learners beside the voters.
+//! Single-replica tests of leadership transfer, learners and membership changes.
 
 use alloc::string::String;
 use alloc::vec;
@@ -16,7 +16,8 @@ use crate::types::{
     View, usize_of,
 };
 
-/// A primary of three that has prepared an entry and hears of both others; what acknowledges the entry.
+/// Returns the primary of three voters, with one prepared entry and recent heartbeats from both
+/// backups, and a `PrepareOk` for that entry.
 fn primary() -> (Stage, VsrMessage) {
     let mut primary = Stage::begun(1);
     let (op, messages) = primary.propose("x");
@@ -128,7 +129,7 @@ fn a_learner() -> Membership {
     founding.changed(&change, Op::new(1), NodeId::new(1)).expect("there is room")
 }
 
-/// Of three voters and a learner, node 4, by the entry at op 1.
+/// Returns a replica of a group of three voters that added learner 4 at op 1.
 fn with_a_learner(node: u64) -> Stage {
     let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
     let mut stage = Stage::restored(node, (*entry.header(), a_learner()), &log, Ordinal::new(0));
@@ -139,7 +140,8 @@ fn with_a_learner(node: u64) -> Stage {
 
 #[test]
 fn what_a_learner_says_in_a_view_change_counts_for_nothing_and_harms_nobody() {
-    // Node 2 is to start the second view of the epoch: it has room for what three voters say, and the learner is the fourth member.
+    // Node 2 is the primary of the epoch's second view. It has DoViewChange slots for three voters,
+    // and the learner's index is beyond them.
     let mut primary = with_a_learner(2);
     let first = primary.replica.views().0;
     primary.hear(3, VsrMessage::HandOver { view: first.next() }).0.expect("it goes there");
@@ -223,7 +225,7 @@ fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
     let staged = usize_of(voter.journal.last().get());
     let log = log_of(voter.journal.take(staged).collect());
     assert_eq!(last(&log), a_learner());
-    // One that the journal's last entry makes, which may not be committed yet.
+    // The journal's last entry counts too, although it may be uncommitted.
     let mut primary = Stage::begun(1);
     let payload = Bytes::from(codec::encode(&a_learner()));
     let (genesis, view) = (init(3).genesis(), primary.replica.views().0);
@@ -233,7 +235,7 @@ fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
     assert_eq!(last(&log_of(primary.journal.take(staged).collect())), a_learner());
 }
 
-/// The entry that makes the learner one is known to be committed.
+/// Delivers the committed entry that adds the learner.
 fn enter_epoch_of_a_learner(backup: &mut Stage) {
     let genesis = init(3).genesis();
     let (kind, time) = (EntryKind::Membership, genesis.timestamp().next());
@@ -274,7 +276,8 @@ fn what_a_primary_said_of_a_later_epoch_outlives_a_wish_to_leave_its_view() {
     assert!(messages.iter().any(asks), "{messages:?}");
 }
 
-/// Node 2 of two voters, after an entry at op 2 that nobody knows to be committed: whole, or rotten.
+/// Returns node 2 of two voters, with an intact or corrupt entry at op 2 that is not known to be
+/// committed.
 fn one_of_two(is_rotten: bool) -> Stage {
     let change = MembershipChange::Remove { node: NodeId::new(3) };
     let two = Membership::founding(&init(3)).changed(&change, Op::new(1), NodeId::new(1)).expect("three");
@@ -318,7 +321,7 @@ fn the_survivor_of_two_stays_when_what_rotted_may_be_committed() {
     assert_eq!(survivor.replica.check_outliving(lost, &mut NoMarks), Err(why));
 }
 
-/// The primary of three voters that has taken up a learner, node 4.
+/// Returns the primary of three voters after it has added learner 4.
 fn leader_of_a_learner() -> Stage {
     let mut primary = Stage::begun(1);
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
@@ -367,7 +370,8 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
         primary.turn(|replica, turn| replica.on_beat(turn, learner, beat));
         primary.changes(&MembershipChange::Promote { node: learner }).0
     };
-    // A snapshot took the place of the last entry there, and that may be on its way to its archive from a voter that leaves.
+    // On the learner a snapshot replaced the last entry. Its archive may still need that entry from
+    // a departing voter.
     assert_eq!(asks_when_complete_to(Op::new(1)), Err(NotNow::Lacks { node: learner }));
     assert_eq!(asks_when_complete_to(op), Ok(op.next()));
 }

@@ -1,4 +1,5 @@
-//! One replica, one input, what follows. Whole clusters are the simulator's.
+//! Tests that feed inputs to a single replica and check its outputs. The simulator tests complete
+//! clusters.
 
 mod members;
 mod reads;
@@ -33,7 +34,7 @@ pub(super) fn init(voters: u64) -> GroupInit {
     }
 }
 
-/// A replica with the things that a node would lend it.
+/// A replica with the resources that a node would lend it.
 pub(super) struct Stage {
     pub(super) replica: VsrNode,
     pub(super) journal: LogWriter,
@@ -48,19 +49,19 @@ pub(super) fn founding() -> Membership {
 }
 
 impl Stage {
-    /// A replica of three that has never said a word; node 1 leads the first view.
+    /// Creates one of three replicas with an empty journal. Node 1 leads the first view.
     pub(super) fn fresh(node: u64) -> Self {
         Self::recovered(node, &RecoveredLog::default(), Ordinal::new(0))
     }
 
-    /// A replica of three that finds this in its journal, which ends with this ordinal.
+    /// Recovers one of three replicas from `log`, in a journal whose last ordinal is `last`.
     pub(super) fn recovered(node: u64, log: &RecoveredLog, last: Ordinal) -> Self {
         let init = init(3);
         let genesis = (init.genesis(), Membership::founding(&init));
         Self::restored(node, genesis, log, last)
     }
 
-    /// The same, with a snapshot that ends with this entry and holds these members.
+    /// Like `recovered`, on top of a snapshot with this last entry and membership.
     pub(super) fn restored(
         node: u64,
         snapshot: (EntryHeader, Membership),
@@ -74,7 +75,7 @@ impl Stage {
         Self { replica, journal, prng, heard: BTreeMap::new(), clock: ClusterClock::default(), now: 1_000 }
     }
 
-    /// A replica that has begun, its first promise durable.
+    /// Creates and starts a replica, and makes its first hard state durable.
     pub(super) fn begun(node: u64) -> Self {
         let mut stage = Self::fresh(node);
         stage.turn(|replica, turn| replica.begin(turn));
@@ -104,7 +105,7 @@ impl Stage {
         (result, out.into_iter().map(|(to, message)| (to.get(), message)).collect())
     }
 
-    /// Everything staged becomes durable.
+    /// Makes all staged records durable.
     pub(super) fn sync(&mut self) -> Vec<(u64, VsrMessage)> {
         let last = self.journal.last();
         self.journal.mark_durable(last);
@@ -119,7 +120,7 @@ impl Stage {
         self.turn(|replica, turn| replica.on_message(turn, NodeId::new(from), message))
     }
 
-    /// Makes an entry, whose time the clocks of all voters bear out.
+    /// Proposes an entry, with all voters' clocks in agreement.
     pub(super) fn propose(&mut self, payload: &'static str) -> (Op, Vec<(u64, VsrMessage)>) {
         self.agree();
         self.turn(|replica, turn| {
@@ -129,7 +130,7 @@ impl Stage {
         })
     }
 
-    /// The clocks of the others show the same as the own one.
+    /// Sets the peers' clock samples to this replica's time.
     pub(super) fn agree(&mut self) {
         let (taken, wall) = (Monotonic::from_nanos(self.now), Wall::from_nanos(self.now));
         for peer in 1..=3 {
@@ -138,7 +139,7 @@ impl Stage {
         }
     }
 
-    /// Lets the deadline pass.
+    /// Advances time past the replica's deadline and fires its timers.
     pub(super) fn wait(&mut self) -> Vec<(u64, VsrMessage)> {
         let deadline = self.replica.deadline().expect("something is waited for");
         self.now = deadline.as_nanos() + 1;
@@ -379,7 +380,8 @@ fn a_primary_whose_disk_completes_nothing_waits_for_it_and_then_gives_up() {
     assert_eq!(messages, [(2, wish.clone()), (3, wish)], "what is durable lets it say so");
 }
 
-/// A view-change message about `headers`, whose first is committed; bit i of `present` tells whether the i-th is held.
+/// Builds a `DoViewChange` for `headers`, the first of which is committed. Bit i of `present` is
+/// set if the sender holds the i-th entry.
 fn vote(view: u64, log_view: u64, headers: &[EntryHeader], present: u32) -> DoViewChange {
     let suffix = (0_u32..).zip(headers).map(|(index, header)| {
         let present = index == 0 || present & (1 << index) != 0;
@@ -460,18 +462,18 @@ fn patience_has_jitter_within_its_bounds() {
     }
 }
 
-/// The first entries of a log, in view 1.
+/// Returns the first `count` entries of a log in view 1.
 pub(super) fn first_entries(count: usize) -> Vec<Entry> {
     let first = follow(&init(3).genesis(), 1);
     core::iter::successors(Some(first), |last| Some(follow(last.header(), 1))).take(count).collect()
 }
 
-/// What a start finds of the group after these records.
+/// Returns the log that recovery builds from these records.
 pub(super) fn log_of(records: Vec<(Ordinal, Record)>) -> RecoveredLog {
     crate::engine::recovery::recovered_log::recovered(records).remove(&GroupId::new(0)).unwrap_or_default()
 }
 
-/// Everything ever staged, so that a crash can be played.
+/// Recovers a replica as if it had crashed with only the records up to `through` durable.
 fn after_crash(records: &[(Ordinal, Record)], through: Ordinal, node: u64) -> VsrNode {
     let kept: Vec<_> = records.iter().filter(|(o, _)| *o <= through).cloned().collect();
     let log = log_of(kept);
@@ -487,12 +489,14 @@ fn a_new_primary_catches_up_to_the_commit_before_it_adopts_the_log() {
     primary.hear(1, prepare(1, &entries[0])).0.expect("it is taken");
     primary.hear(1, prepare(1, &entries[1])).0.expect("it is taken");
     primary.sync();
-    // It lags at op 2. Both others hold op 5; node 1 knows that op 4 is committed. Its own disk is slow.
+    // The new primary lags at op 2 and has a slow disk. Both peers hold op 5, and node 1 knows that
+    // op 4 is committed.
     primary.wait();
     primary.hear(3, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
     primary.hear(1, VsrMessage::DoViewChange(vote(2, 1, &headers[3..], 0b11))).0.expect("it counts");
     primary.hear(3, VsrMessage::DoViewChange(vote(2, 1, &headers, 0b11111))).0.expect("it counts");
-    // Were the log view promised now, a restart would find a log of view 2 that ends at op 2: ops 3 and 4 are lost.
+    // If the log view were written now, a restart would find a log of view 2 that ends at op 2. Ops
+    // 3 and 4 would be lost.
     assert_eq!(kinds(&primary.sync()), [(1, "request-entries")]);
     assert_eq!((primary.replica.views().1, primary.replica.head()), (View::new(1), Op::new(2)));
     let committed = VsrMessage::Entries {
@@ -515,7 +519,7 @@ fn a_write_that_was_overtaken_does_not_make_its_successor_durable() {
         commit: Op::new(0),
         headers,
     };
-    r.hear(2, start(2, vec![genesis])).0.unwrap(); // 3 enter, 4 cut + 5 promise
+    r.hear(2, start(2, vec![genesis])).0.unwrap(); // 3 enter, 4 truncation + 5 hard state
     r.hear(1, start(4, vec![genesis, *x.header()])).0.unwrap(); // 6, 7
     r.hear(
         1,
@@ -561,11 +565,11 @@ fn a_wish_is_taken_back_when_the_primary_speaks_again() {
         complete_to: Op::GENESIS,
     };
     r.turn(|x, t| x.on_beat(t, NodeId::new(1), beat));
-    // Silence for a while.
+    // The primary is silent for a while.
     while r.replica.wishes[1].view == View::default() {
         r.wait();
     }
-    // Then the pair's beats come again; the group has no news.
+    // Heartbeats resume, with no update for this group.
     let (mut said, from) = (0, r.now);
     while r.now < from + 60_000_000_000 {
         r.now = r.replica.deadline().unwrap().as_nanos() + 1;
@@ -580,7 +584,7 @@ fn a_stale_wish_and_a_deaf_replica_do_not_depose_a_healthy_primary() {
     let mut p = Stage::begun(1);
     let wish = VsrMessage::StartViewChange { view: View::new(2) };
     p.hear(2, wish.clone()).0.unwrap();
-    p.now += 3_600_000_000_000; // node 2 has been content for an hour
+    p.now += 3_600_000_000_000; // node 2 has not repeated its request for an hour
     p.hear(3, wish).0.unwrap();
     assert_eq!(p.replica.views().0, View::new(1));
 }

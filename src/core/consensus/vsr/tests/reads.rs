@@ -1,4 +1,4 @@
-//! One replica, one input: rounds that confirm a read index.
+//! Single-replica tests of the rounds that confirm a read index.
 
 use super::{Stage, kinds};
 use crate::consensus::VsrMessage;

@@ -1,4 +1,4 @@
-//! One replica, one input: what is missing or rotted comes from peers.
+//! Single-replica tests of repairing missing and corrupt entries from peers.
 
 use alloc::string::String;
 use alloc::vec;
@@ -13,13 +13,13 @@ use crate::consensus::vsr::{Beat, VsrNode};
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{CommitIndex, Entry, EntryKind, MembershipChange, NoMarks, NodeId, Op, View, usize_of};
 
-/// The payload of an entry rots.
+/// Marks the payload of an entry as corrupt.
 fn lose(log: &mut RecoveredLog, op: u64) {
     let (_, entry) = log.entries.get_mut(&Op::new(op)).expect("it was staged");
     *entry = RecoveredEntry::Faulty(*entry.header());
 }
 
-/// A backup of view 1 that starts with these entries, of which op 2 is faulty.
+/// Returns a backup in view 1 that restarts with these entries, of which op 2 is corrupt.
 fn with_faulty_second(entries: &[Entry]) -> Stage {
     let mut first = Stage::fresh(3);
     first.turn(|replica, turn| replica.begin(turn));
@@ -66,7 +66,7 @@ fn who_sent_what_was_missing_is_asked_for_the_rest() {
         Beat { view: View::new(1), leads: true, commit, head, released: Op::new(0), complete_to: head };
     backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(1), beat));
     assert_eq!(kinds(&backup.wait()), [(1, "request-entries")]);
-    // Node 1 is mute.
+    // Node 1 does not respond.
     assert_eq!(kinds(&backup.wait()), [(2, "request-entries")]);
     for entry in &entries[..4] {
         let answer = VsrMessage::Entries { log_view: View::new(1), commit, entries: vec![entry.clone()] };
@@ -82,7 +82,7 @@ fn a_faulty_entry_is_not_nacked_after_its_segment_is_gone() {
     let written = backup.journal.last();
     backup.turn(|replica, turn| replica.copy_forward(turn, Op::new(3), written));
     let last = backup.journal.last();
-    // The records of its first life, a promise and the entries, are in the segment that went.
+    // The freed segment held the records from before the restart: a hard state and the entries.
     let first_life = 1 + entries.len();
     let left = log_of(backup.journal.take(usize_of(last.get()) - first_life).collect());
     assert_eq!(left.entries[&Op::new(2)].1, RecoveredEntry::Faulty(*entries[1].header()));
@@ -129,7 +129,7 @@ fn what_a_snapshot_covers_is_held_whatever_of_it_rotted() {
     let message = replica.view_change_message(Op::new(2), &replica.suffix_headers());
     assert!(message.suffix.iter().all(|slot| slot.present), "{message:?}");
 
-    // A later snapshot, and the log forgets what it covers.
+    // After a later snapshot, the log drops the entries that it covers.
     let mut replica = VsrNode::recover(init(3), NodeId::new(3), (genesis, founding()), &whole, &mut NoMarks)
         .expect("readable");
     replica.log.forget_to(Op::new(2));
