@@ -81,7 +81,8 @@ pub enum BuiltinView {
     Topics(Vec<(String, Topic)>),
     /// The answer from a partition of the event database.
     Events(EventsView),
-    /// The register's value, if it is set. A group of kind `events` answers with an encoded [`FateView`].
+    /// The register's value, if it is set. A group of kind `events` answers with an encoded
+    /// [`FateView`].
     Value(Option<Blob>),
     /// The letter, if it is still retained.
     Letter(Option<Letter>),

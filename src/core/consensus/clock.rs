@@ -57,13 +57,13 @@ impl ClusterClock {
     /// Records a sample of `peer`'s clock, unless the stored sample is unexpired and still more
     /// precise after allowing for drift.
     pub fn hear(&mut self, peer: NodeId, sample: ClockSample, trust: Trust) {
-        let says_more = |known: &ClockSample| {
+        let is_more_precise = |known: &ClockSample| {
             let age = sample.taken.since(known.taken);
             let drifted = Nanos::from_nanos(2 * (age.as_nanos() / DRIFT_ONE_IN));
             age <= trust.lasts
                 && known.round_trip.as_nanos() + drifted.as_nanos() < sample.round_trip.as_nanos()
         };
-        if !self.samples.get(&peer).is_some_and(says_more) {
+        if !self.samples.get(&peer).is_some_and(is_more_precise) {
             self.samples.insert(peer, sample);
         }
     }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_alone_is_its_own_majority() {
+    fn a_single_clock_is_its_own_majority() {
         assert_eq!(interval(&[], 1), ms(-10, 10));
     }
 
@@ -196,14 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_nobody_knows_the_time() {
+    fn the_time_is_unknown_without_a_majority() {
         assert_eq!(interval(&[60, -60], 2), None);
         assert_eq!(interval(&[60], 2), None);
         assert_eq!(interval(&[0, 60, 61, 120], 3), None, "two and two agree");
     }
 
     #[test]
-    fn what_was_heard_long_ago_says_nothing_and_what_was_heard_a_while_ago_says_less() {
+    fn samples_widen_with_age_and_then_expire() {
         let (clock, now, voters) = clock(&[0, 0]);
         let later = |ms| {
             let at = Now {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_that_was_long_on_its_way_displaces_none_that_says_more() {
+    fn a_slow_sample_does_not_replace_a_more_precise_one() {
         let (mut clock, now, voters) = clock(&[0]);
         let after = |ms| now.monotonic.after(Nanos::from_millis(ms));
         let hear = |clock: &mut ClusterClock, ms: u64, round_trip| {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_at_the_ends_of_time_are_clocks() {
+    fn extreme_clock_values_do_not_overflow() {
         let mut clock = ClusterClock::default();
         let far = ClockSample {
             wall: Wall::from_nanos(u64::MAX),

@@ -81,7 +81,7 @@ pub struct StepContext<'a> {
 
 impl StepContext<'_> {
     /// Returns true if `peer`'s last heartbeat is recent enough for it to count as alive.
-    pub(crate) fn hears(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_alive(&self, peer: NodeId) -> bool {
         self.heard.get(&peer).is_some_and(|at| self.now.monotonic.since(*at) < self.timeouts.primary_silence)
     }
 

@@ -13,12 +13,12 @@ use crate::types::{Nanos, Now, Wall};
 pub struct SteadyClock {
     /// The last accepted reading.
     followed: Option<Now>,
-    leap: Option<Leap>,
+    jump: Option<Jump>,
 }
 
 /// A jump that has not been accepted yet: its first and its latest reading.
 #[derive(Clone, Copy, Debug)]
-struct Leap {
+struct Jump {
     since: Now,
     last: Now,
 }
@@ -35,33 +35,34 @@ pub struct Patience {
 impl SteadyClock {
     /// Returns the filtered time for the raw clock readings `now`.
     pub fn read(&mut self, now: Now, patience: Patience) -> Now {
-        let Some(followed) = self.followed.filter(|last| !goes_on(*last, now, patience.tolerance)) else {
+        let Some(followed) = self.followed.filter(|last| !is_continuous(*last, now, patience.tolerance))
+        else {
             return self.follow(now);
         };
-        let leap = match self.leap {
-            Some(leap) if goes_on(leap.last, now, patience.tolerance) => Leap { last: now, ..leap },
-            Some(_) | None => Leap { since: now, last: now },
+        let jump = match self.jump {
+            Some(jump) if is_continuous(jump.last, now, patience.tolerance) => Jump { last: now, ..jump },
+            Some(_) | None => Jump { since: now, last: now },
         };
-        if now.monotonic.since(leap.since.monotonic) >= patience.lasts {
+        if now.monotonic.since(jump.since.monotonic) >= patience.lasts {
             return self.follow(now);
         }
-        self.leap = Some(leap);
+        self.jump = Some(jump);
         Now { wall: expected(followed, now), ..now }
     }
 
     /// Returns true while a wall clock jump is being ignored.
     pub fn leaps(&self) -> bool {
-        self.leap.is_some()
+        self.jump.is_some()
     }
 
     fn follow(&mut self, now: Now) -> Now {
-        (self.followed, self.leap) = (Some(now), None);
+        (self.followed, self.jump) = (Some(now), None);
         now
     }
 }
 
 /// Returns true if both clocks advanced equally from `last` to `now`, within `tolerance`.
-fn goes_on(last: Now, now: Now, tolerance: Nanos) -> bool {
+fn is_continuous(last: Now, now: Now, tolerance: Nanos) -> bool {
     expected(last, now).as_nanos().abs_diff(now.wall.as_nanos()) <= tolerance.as_nanos()
 }
 
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_that_does_not_last_was_none() {
+    fn a_short_lived_jump_is_ignored() {
         let mut clock = SteadyClock::default();
         assert_eq!(read(&mut clock, 0, 0), 0, "the first word is believed");
         for at in (1000..10_000).step_by(100) {
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_that_lasts_is_followed_forth_and_back() {
+    fn a_persistent_jump_is_accepted() {
         let mut clock = SteadyClock::default();
         read(&mut clock, 0, HOUR_MS);
         assert_eq!(read(&mut clock, 1000, 1000), HOUR_MS + 1000);
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaps_about_is_never_followed() {
+    fn a_clock_that_keeps_jumping_is_never_accepted() {
         let mut clock = SteadyClock::default();
         read(&mut clock, 0, 0);
         for at in (1000..60_000).step_by(1000) {
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_slewed_or_stands_still_is_followed() {
+    fn a_slewed_or_stopped_clock_is_accepted() {
         let mut clock = SteadyClock::default();
         for at in (0..60_000).step_by(100) {
             assert_eq!(read(&mut clock, at, at / 2), at / 2);

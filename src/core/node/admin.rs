@@ -2,28 +2,30 @@
 //! entries.
 
 use super::io::{AdminRequest, Answer, Effect, Reply, Route};
-use super::{Effects, Life, Node};
+use super::{Effects, Lifecycle, Node};
 use crate::kernel::{ChrApplication, Schema};
 use crate::types::{ClientId, GroupId, Marks, NodeId, RequestNumber};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Handles an admin request.
-    pub(super) fn on_order(&mut self, route: Route, order: AdminRequest, effects: &mut Effects) {
+    pub(super) fn on_admin_request(&mut self, route: Route, order: AdminRequest, effects: &mut Effects) {
         let AdminRequest { group: id, deed } = order;
-        let answer = match &self.life {
-            Life::Halted(_) => return,
-            Life::Running(running) if running.amnesia.is_none() => {
+        let answer = match &self.lifecycle {
+            Lifecycle::Halted(_) => return,
+            Lifecycle::Running(running) if running.amnesia.is_none() => {
                 let waits = running.waiting.contains_key(&id);
                 if waits { Answer::Busy } else { Answer::UnknownGroup }
             }
-            Life::Unborn | Life::Recovering | Life::Running(_) => Answer::Busy,
+            Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Running(_) => Answer::Busy,
         };
         let mut reply =
             Some(Reply { group: id, client: ClientId::new(0), number: RequestNumber::new(0), answer });
         let least = self.least_schema(id);
         if self.amnesia().is_none() {
-            self.with_group(id, effects, |group, turn| {
-                reply = group.order(turn, route, deed, least).map(|answer| group.reply_to_operator(answer));
+            self.with_group(id, effects, |group, ctx| {
+                reply = group
+                    .handle_admin_request(ctx, route, deed, least)
+                    .map(|answer| group.reply_to_operator(answer));
             });
         }
         effects.extend(reply.map(|reply| Effect::Reply { route, reply }));
@@ -32,7 +34,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Returns the member whose build supports the oldest schema, and that schema. A member that
     /// has not reported one counts as the oldest.
     fn least_schema(&self, id: GroupId) -> Option<(NodeId, Option<Schema>)> {
-        let Life::Running(running) = &self.life else { return None };
+        let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let membership = self.group(id)?.replica.membership();
         let known = |member: &NodeId| {
             let own = (*member == self.config.node).then_some(A::SCHEMA);

@@ -46,7 +46,7 @@ pub(in crate::node) struct Comparison {
     /// The second of consensus time of the newest own checkpoint. `None` if that checkpoint comes
     /// from a snapshot.
     second: Option<u64>,
-    told: BTreeMap<NodeId, Vec<Checkpoint>>,
+    reported: BTreeMap<NodeId, Vec<Checkpoint>>,
     /// Voters whose digests differ, each with the op at which the difference was first seen.
     differing: BTreeMap<NodeId, Op>,
     asked_at: Monotonic,
@@ -55,8 +55,8 @@ pub(in crate::node) struct Comparison {
 impl Comparison {
     /// Creates the state for a replica that continues from `start`.
     pub(in crate::node) fn new(start: Checkpoint) -> Self {
-        let (told, differing) = (BTreeMap::new(), BTreeMap::new());
-        Self { own: Vec::from([start]), second: None, told, differing, asked_at: Monotonic::default() }
+        let (reported, differing) = (BTreeMap::new(), BTreeMap::new());
+        Self { own: Vec::from([start]), second: None, reported, differing, asked_at: Monotonic::default() }
     }
 
     /// Records the checkpoint after applying an entry with timestamp `time`.
@@ -76,29 +76,31 @@ impl Comparison {
 
     /// Returns the `voters` to ask now: those whose latest checkpoint is not this replica's latest.
     /// Returns none if the last round was too recent.
-    pub(in crate::node) fn whom_to_ask(&mut self, now: Monotonic, voters: &[NodeId]) -> Vec<NodeId> {
+    pub(in crate::node) fn voters_to_ask(&mut self, now: Monotonic, voters: &[NodeId]) -> Vec<NodeId> {
         if now.since(self.asked_at) < BETWEEN_QUESTIONS {
             return Vec::new();
         }
         self.asked_at = now;
-        self.told.retain(|node, _| voters.contains(node));
+        self.reported.retain(|node, _| voters.contains(node));
         self.differing.retain(|node, _| voters.contains(node));
-        let is_open = |voter: &NodeId| self.told.get(voter).and_then(|told| told.last()) != self.own.last();
+        let is_open =
+            |voter: &NodeId| self.reported.get(voter).and_then(|reported| reported.last()) != self.own.last();
         voters.iter().copied().filter(is_open).collect()
     }
 
     /// Compares a voter's checkpoints with the local ones. Returns true if they had an op in
     /// common.
-    pub(in crate::node) fn hear(&mut self, voter: NodeId, mut told: Vec<Checkpoint>) -> bool {
-        told.truncate(CHECKPOINTS_MAX);
-        let mut shared = self.own.iter().filter_map(|own| Some((own, digest_at(&told, own.op)?))).peekable();
+    pub(in crate::node) fn hear(&mut self, voter: NodeId, mut reported: Vec<Checkpoint>) -> bool {
+        reported.truncate(CHECKPOINTS_MAX);
+        let mut shared =
+            self.own.iter().filter_map(|own| Some((own, digest_at(&reported, own.op)?))).peekable();
         let is_compared = shared.peek().is_some();
         if let Some((own, _)) = shared.find(|(own, other)| own.digest != *other) {
             self.differing.entry(voter).or_insert(own.op);
         } else if is_compared {
             self.differing.remove(&voter);
         }
-        self.told.insert(voter, told);
+        self.reported.insert(voter, reported);
         is_compared
     }
 
@@ -112,9 +114,10 @@ impl Comparison {
     pub(in crate::node) fn outvoted_at(&self, voters: &[NodeId]) -> Option<Op> {
         let majority = usize_of(u64::from(Quorums::of(voters.len()).replication()));
         let is_outvoted = |own: &&Checkpoint| {
-            let told = || voters.iter().filter_map(|voter| digest_at(self.told.get(voter)?, own.op));
-            told()
-                .any(|other| other != own.digest && told().filter(|same| *same == other).count() >= majority)
+            let reported = || voters.iter().filter_map(|voter| digest_at(self.reported.get(voter)?, own.op));
+            reported().any(|other| {
+                other != own.digest && reported().filter(|same| *same == other).count() >= majority
+            })
         };
         self.own.iter().find(is_outvoted).map(|own| own.op)
     }

@@ -6,16 +6,17 @@
 use alloc::vec::Vec;
 
 use super::digests::Digests;
-use super::{Effects, HaltReason, Life, Message, Node};
+use super::{Effects, HaltReason, Lifecycle, Message, Node};
 use crate::kernel::ChrApplication;
 use crate::types::{Mark, Marks, NodeId};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(super) fn ask_for_digests(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let mut questions = Vec::new();
         for group in running.groups.iter_mut().filter(|group| group.compares_digests()) {
-            let voters = group.comparison.whom_to_ask(self.now.monotonic, &group.replica.membership().voters);
+            let voters =
+                group.comparison.voters_to_ask(self.now.monotonic, &group.replica.membership().voters);
             let others = voters.into_iter().filter(|voter| *voter != self.config.node);
             questions.extend(others.map(|to| (to, group.comparison.digests(group.id(), true))));
         }

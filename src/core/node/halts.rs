@@ -11,7 +11,7 @@
 
 use alloc::format;
 
-use super::{Effects, Group, HaltReason, Life, Node};
+use super::{Effects, Group, HaltReason, Lifecycle, Node};
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor, Halt};
 use crate::node::group::state_reads::StateReads;
@@ -20,9 +20,9 @@ use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Reloads the snapshots of halted groups that may resume, one chunk at a time. Repeats reads
     /// that did not complete.
-    pub(super) fn see_to_halted(&mut self, effects: &mut Effects) {
+    pub(super) fn resume_halted_groups(&mut self, effects: &mut Effects) {
         for index in 0..self.groups().len() {
-            let Life::Running(running) = &mut self.life else { return };
+            let Lifecycle::Running(running) = &mut self.lifecycle else { return };
             let group = &mut running.groups[index];
             let id = group.id();
             // A permanently halted group may be unable to decode even a peer's snapshot.
@@ -31,7 +31,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             group.lost_snapshot = is_lost.then(|| self.engine.saved(id));
             if is_lost {
                 self.marks.hit(Mark::StateLacksSnapshot);
-            } else if group.may_go_on() || (waits && self.engine.saved(id) > group.replica.applied()) {
+            } else if group.may_resume() || (waits && self.engine.saved(id) > group.replica.applied()) {
                 self.read_state(id, effects);
             }
         }
@@ -42,7 +42,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             if let Some(group) = self.group(id).filter(|_| self.engine.saved(id) == Op::GENESIS) {
                 let init = group.replica.init();
                 let executor = Executor::new(self.application.clone(), init.clone());
-                self.go_on_from(id, (executor, init.genesis()), effects);
+                self.resume_from(id, (executor, init.genesis()), effects);
             }
             return;
         };
@@ -74,13 +74,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let init = group.replica.init().clone();
         let Some(body) = name.join(payloads) else { return };
         match Executor::restore(self.application.clone(), init, &body) {
-            Ok(restored) => self.go_on_from(*id, restored, effects),
+            Ok(restored) => self.resume_from(*id, restored, effects),
             // A restart would halt on this error too.
             Err(error) => self.halt(HaltReason::Storage { what: format!("group {id}: {error}") }, effects),
         }
     }
 
-    fn go_on_from(
+    fn resume_from(
         &mut self,
         id: GroupId,
         (executor, last): (Executor<A>, EntryHeader),
@@ -88,13 +88,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     ) {
         let executor = executor.guarded(self.guard);
         let mut still: Option<Halt> = None;
-        self.with_group(id, effects, |group, turn| {
-            still = group.come_back(turn, executor, last).err();
+        self.with_group(id, effects, |group, ctx| {
+            still = group.rebuild_state(ctx, executor, last).err();
         });
-        if let (Some(halt), Life::Running(running)) = (still, &mut self.life)
+        if let (Some(halt), Lifecycle::Running(running)) = (still, &mut self.lifecycle)
             && let Ok(index) = running.groups.binary_search_by_key(&id, Group::id)
         {
-            running.groups[index].stand_still(halt, effects, &mut self.marks);
+            running.groups[index].enter_halt(halt, effects, &mut self.marks);
         }
     }
 }

@@ -118,7 +118,7 @@ pub(in crate::node) struct Heartbeats {
     is_announced: bool,
     /// The highest sequence number sent to any removed peer. A peer that is added again would
     /// ignore lower numbers.
-    said_to_the_left: u64,
+    removed_peers_sequence: u64,
     pairs: BTreeMap<NodeId, Pair>,
     heard: BTreeMap<NodeId, Monotonic>,
     clock: ClusterClock,
@@ -140,13 +140,13 @@ struct Pair {
     heard_sent: Monotonic,
     heard_at: Monotonic,
     /// True if that boot is verified as a successor of the recorded one.
-    is_proven: bool,
+    is_verified: bool,
     /// The peer's durably recorded boot, with the last flush that it reported.
-    noted: Witnessed,
+    recorded: Witnessed,
     /// Sequence number of the first heartbeat that reported this record to the peer.
-    told_from: u64,
+    record_sent_from: u64,
     /// True if the peer has durably recorded this node's current boot.
-    is_introduced: bool,
+    has_recorded_our_boot: bool,
     /// True if the peer's disk is full.
     peer_is_full: bool,
     /// The latest schema that the peer's build supports.
@@ -155,7 +155,7 @@ struct Pair {
 
 /// The node-wide state that every heartbeat reports.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::node) struct OwnFacts {
+pub(in crate::node) struct LocalState {
     /// The number of the last durable flush with records.
     pub flush: u64,
     pub full: bool,
@@ -169,11 +169,11 @@ pub(in crate::node) enum Heard {
     /// It comes from an unknown node, or is not newer than one already received.
     Stale,
     /// The peer has not announced its boot yet.
-    Unnamed,
+    Unannounced,
     /// It is the peer's first heartbeat.
     First,
     /// It comes from the same boot as the previous one.
-    GoesOn,
+    SameBoot,
     /// The peer has restarted since its previous heartbeat.
     Restarted,
 }
@@ -186,11 +186,11 @@ const UNACKNOWLEDGED_MAX: usize = 16;
 impl Heartbeats {
     /// Creates the state for this `boot`, with the recorded boot of each peer.
     pub(in crate::node) fn new(boot: BootId, peers: impl Iterator<Item = (NodeId, Witnessed)>) -> Self {
-        let pairs = peers.map(|(peer, noted)| (peer, Pair::of(noted))).collect();
+        let pairs = peers.map(|(peer, recorded)| (peer, Pair::of(recorded))).collect();
         Self {
             boot,
             is_announced: false,
-            said_to_the_left: 0,
+            removed_peers_sequence: 0,
             pairs,
             heard: BTreeMap::new(),
             clock: ClusterClock::default(),
@@ -198,16 +198,16 @@ impl Heartbeats {
     }
 
     /// Adds `peer`, with its recorded boot, unless it is a peer already.
-    pub(in crate::node) fn meet(&mut self, peer: NodeId, noted: Witnessed) {
-        let sequence = self.said_to_the_left;
-        let pair = || Pair { sequence, told_from: sequence + 1, ..Pair::of(noted) };
+    pub(in crate::node) fn add_peer(&mut self, peer: NodeId, recorded: Witnessed) {
+        let sequence = self.removed_peers_sequence;
+        let pair = || Pair { sequence, record_sent_from: sequence + 1, ..Pair::of(recorded) };
         self.pairs.entry(peer).or_insert_with(pair);
     }
 
     /// Removes the peers for which `is_kept` returns false.
-    pub(in crate::node) fn keep(&mut self, is_kept: impl Fn(NodeId) -> bool) {
+    pub(in crate::node) fn retain_peers(&mut self, is_kept: impl Fn(NodeId) -> bool) {
         let left = self.pairs.iter().filter(|(peer, _)| !is_kept(**peer)).map(|(_, pair)| pair.sequence);
-        self.said_to_the_left = left.max().unwrap_or_default().max(self.said_to_the_left);
+        self.removed_peers_sequence = left.max().unwrap_or_default().max(self.removed_peers_sequence);
         self.pairs.retain(|peer, _| is_kept(*peer));
         self.heard.retain(|peer, _| is_kept(*peer));
     }
@@ -234,8 +234,8 @@ impl Heartbeats {
 
     /// Returns true if `peer` has recorded this node's boot, and so may receive more than
     /// heartbeats.
-    pub(in crate::node) fn is_introduced_to(&self, peer: NodeId) -> bool {
-        self.pairs.get(&peer).is_some_and(|pair| pair.is_introduced)
+    pub(in crate::node) fn is_boot_recorded_by(&self, peer: NodeId) -> bool {
+        self.pairs.get(&peer).is_some_and(|pair| pair.has_recorded_our_boot)
     }
 
     /// Returns true if `node` shares a group with this node.
@@ -264,13 +264,14 @@ impl Heartbeats {
         &mut self,
         now: Now,
         peer: NodeId,
-        own: OwnFacts,
+        own: LocalState,
         groups: impl Iterator<Item = GroupBeat>,
         marks: &mut dyn Marks,
     ) -> Heartbeat {
         let boot = if self.is_announced { self.boot } else { BootId::default() };
         let pair = self.pairs.entry(peer).or_default();
-        let groups: Vec<GroupBeat> = groups.filter(|beat| pair.is_introduced && pair.is_news(beat)).collect();
+        let groups: Vec<GroupBeat> =
+            groups.filter(|beat| pair.has_recorded_our_boot && pair.needs_report(beat)).collect();
         pair.sequence += 1;
         pair.unacknowledged.push_back((pair.sequence, groups.clone()));
         if pair.unacknowledged.len() > UNACKNOWLEDGED_MAX {
@@ -307,7 +308,7 @@ impl Heartbeats {
         let own = self.boot;
         let Some(pair) = self.pairs.get_mut(&peer) else { return Heard::Stale };
         if !beat.boot.is_known() {
-            return Heard::Unnamed;
+            return Heard::Unannounced;
         }
         let before = pair.heard.boot;
         let told = pair.witnessed();
@@ -321,16 +322,16 @@ impl Heartbeats {
             marks.hit(Mark::BeatLost);
         }
         if newer {
-            pair.begin_anew();
+            pair.reset();
         }
         // A delayed heartbeat may report an earlier flush than the recorded one.
-        let known = if beat.boot == pair.noted.boot { pair.noted.flush } else { 0 };
+        let known = if beat.boot == pair.recorded.boot { pair.recorded.flush } else { 0 };
         pair.heard = Witnessed { boot: beat.boot, flush: beat.flush.max(known) };
         pair.heard_sequence = beat.sequence;
         (pair.heard_sent, pair.heard_at) = (beat.clock.sent, now);
         pair.peer_is_full = beat.full;
         pair.peer_schema = beat.schema;
-        pair.is_introduced |= beat.witnessed.boot == own;
+        pair.has_recorded_our_boot |= beat.witnessed.boot == own;
         if beat.heard_boot == own {
             pair.acknowledge(beat.heard_sequence);
             if let Some(sample) = beat.clock.sample(now) {
@@ -339,17 +340,17 @@ impl Heartbeats {
         } else {
             pair.known.clear();
         }
-        let has_heard = beat.heard_boot == own && beat.heard_sequence >= pair.told_from;
-        pair.is_proven |= beat.boot == pair.noted.boot || !pair.noted.boot.is_known() || has_heard;
+        let has_heard = beat.heard_boot == own && beat.heard_sequence >= pair.record_sent_from;
+        pair.is_verified |= beat.boot == pair.recorded.boot || !pair.recorded.boot.is_known() || has_heard;
         if pair.witnessed() != told {
             // Earlier heartbeats carried an outdated record, so acknowledging them proves nothing.
-            pair.told_from = pair.sequence + 1;
+            pair.record_sent_from = pair.sequence + 1;
         }
-        if pair.is_proven {
+        if pair.is_verified {
             self.heard.insert(peer, now);
         }
         match (newer, before.is_known()) {
-            (false, _) => Heard::GoesOn,
+            (false, _) => Heard::SameBoot,
             (true, false) => Heard::First,
             (true, true) => Heard::Restarted,
         }
@@ -357,26 +358,26 @@ impl Heartbeats {
 
     /// Returns the boot and flush to record for `peer`, if that boot is verified as a successor of
     /// the recorded one.
-    pub(in crate::node) fn to_note(&self, peer: NodeId) -> Option<Witnessed> {
-        self.pairs.get(&peer).filter(|pair| pair.is_proven).map(|pair| pair.heard)
+    pub(in crate::node) fn boot_to_record(&self, peer: NodeId) -> Option<Witnessed> {
+        self.pairs.get(&peer).filter(|pair| pair.is_verified).map(|pair| pair.heard)
     }
 
     /// Returns true if some peer's verified boot is not durably recorded yet.
-    pub(in crate::node) fn is_noting(&self) -> bool {
-        self.pairs.values().any(|pair| pair.is_proven && pair.heard.boot != pair.noted.boot)
+    pub(in crate::node) fn is_recording(&self) -> bool {
+        self.pairs.values().any(|pair| pair.is_verified && pair.heard.boot != pair.recorded.boot)
     }
 
-    /// Notes that `noted` is now the durable record for `peer`. Returns true if it names a new
+    /// Notes that `recorded` is now the durable record for `peer`. Returns true if it names a new
     /// boot.
-    pub(in crate::node) fn set_noted(&mut self, peer: NodeId, noted: Witnessed) -> bool {
+    pub(in crate::node) fn set_recorded(&mut self, peer: NodeId, recorded: Witnessed) -> bool {
         let Some(pair) = self.pairs.get_mut(&peer) else { return false };
-        if pair.noted.boot == noted.boot {
+        if pair.recorded.boot == recorded.boot {
             return false;
         }
-        pair.noted = noted;
+        pair.recorded = recorded;
         // A different boot was verified only against the previous record.
-        pair.is_proven &= noted.boot == pair.heard.boot;
-        pair.told_from = pair.sequence + 1;
+        pair.is_verified &= recorded.boot == pair.heard.boot;
+        pair.record_sent_from = pair.sequence + 1;
         true
     }
 }
@@ -397,27 +398,27 @@ impl ClockBeat {
 
 impl Pair {
     /// Creates the state for a peer that has not been heard yet, from its recorded boot.
-    fn of(noted: Witnessed) -> Self {
-        Self { noted, told_from: 1, ..Self::default() }
+    fn of(recorded: Witnessed) -> Self {
+        Self { recorded, record_sent_from: 1, ..Self::default() }
     }
 
     /// Resets the state after the peer has restarted and lost everything that this node reported.
-    fn begin_anew(&mut self) {
-        let Self { sequence, told_from, is_introduced, .. } = *self;
-        let noted = self.witnessed();
-        *self = Self { sequence, noted, told_from, is_introduced, ..Self::default() };
+    fn reset(&mut self) {
+        let Self { sequence, record_sent_from, has_recorded_our_boot, .. } = *self;
+        let recorded = self.witnessed();
+        *self = Self { sequence, recorded, record_sent_from, has_recorded_our_boot, ..Self::default() };
     }
 
     /// Returns what this node can attest about the peer's disk: the recorded boot and the last
     /// flush heard from it.
     fn witnessed(&self) -> Witnessed {
-        if self.heard.boot == self.noted.boot { self.heard } else { self.noted }
+        if self.heard.boot == self.recorded.boot { self.heard } else { self.recorded }
     }
 
     /// Returns true if the peer needs this group state. A primary reports every change. Another
     /// replica reports changes in its storage progress, and corrects a peer that may believe that
     /// it leads.
-    fn is_news(&self, beat: &GroupBeat) -> bool {
+    fn needs_report(&self, beat: &GroupBeat) -> bool {
         match self.known.get(&beat.group) {
             // While entries are uncommitted, the peer's acknowledgement may have been lost. This
             // report makes it repeat the acknowledgement.
@@ -458,7 +459,7 @@ impl Pair {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::{ClockBeat, Heard, Heartbeat, Heartbeats, OwnFacts};
+    use super::{ClockBeat, Heard, Heartbeat, Heartbeats, LocalState};
     use crate::consensus::{ClockSample, Timeouts};
     use crate::engine::Witnessed;
     use crate::kernel::Schema;
@@ -476,89 +477,89 @@ mod tests {
     }
 
     /// Creates a node in boot number `start`, with this record of its only peer.
-    fn node(start: u64, peer: NodeId, noted: Witnessed) -> Heartbeats {
-        let mut beats = Heartbeats::new(boot(start), [(peer, noted)].into_iter());
-        assert!(beats.announce());
-        beats
+    fn node(start: u64, peer: NodeId, recorded: Witnessed) -> Heartbeats {
+        let mut heartbeats = Heartbeats::new(boot(start), [(peer, recorded)].into_iter());
+        assert!(heartbeats.announce());
+        heartbeats
     }
 
-    fn beat_of(beats: &mut Heartbeats, to: NodeId, flush: u64) -> Heartbeat {
-        let own = OwnFacts { flush, full: false, schema: Schema::FIRST };
-        beats.beat(Now::default(), to, own, Vec::new().into_iter(), &mut NoMarks)
+    fn beat_of(heartbeats: &mut Heartbeats, to: NodeId, flush: u64) -> Heartbeat {
+        let own = LocalState { flush, full: false, schema: Schema::FIRST };
+        heartbeats.beat(Now::default(), to, own, Vec::new().into_iter(), &mut NoMarks)
     }
 
-    fn hear(beats: &mut Heartbeats, from: NodeId, beat: &Heartbeat) -> Heard {
-        beats.hear((Monotonic::default(), Timeouts::default().trust()), from, beat, &mut NoMarks)
+    fn hear(heartbeats: &mut Heartbeats, from: NodeId, beat: &Heartbeat) -> Heard {
+        heartbeats.hear((Monotonic::default(), Timeouts::default().trust()), from, beat, &mut NoMarks)
     }
 
     #[test]
-    fn a_node_is_introduced_once_its_start_is_noted() {
+    fn the_handshake_completes_once_the_boot_is_recorded() {
         let mut a = node(7, B, known(3, 40));
         let mut b = node(4, A, known(7, 5));
         let first = beat_of(&mut b, A, 50);
         assert_eq!(hear(&mut a, B, &first), Heard::First);
-        assert_eq!(a.to_note(B), None, "it has not shown that it knows of start 3");
+        assert_eq!(a.boot_to_record(B), None, "it has not shown that it knows of start 3");
         assert_eq!(hear(&mut b, A, &beat_of(&mut a, B, 9)), Heard::First);
         let second = beat_of(&mut b, A, 50);
-        assert_eq!(hear(&mut a, B, &second), Heard::GoesOn);
-        assert_eq!(a.to_note(B), Some(known(4, 50)));
-        assert!(a.is_noting() && !b.is_introduced_to(A));
+        assert_eq!(hear(&mut a, B, &second), Heard::SameBoot);
+        assert_eq!(a.boot_to_record(B), Some(known(4, 50)));
+        assert!(a.is_recording() && !b.is_boot_recorded_by(A));
 
-        assert!(a.set_noted(B, known(4, 50)) && !a.is_noting());
+        assert!(a.set_recorded(B, known(4, 50)) && !a.is_recording());
         hear(&mut b, A, &beat_of(&mut a, B, 9));
-        assert!(b.is_introduced_to(A));
+        assert!(b.is_boot_recorded_by(A));
     }
 
     #[test]
-    fn a_beat_that_was_acknowledged_before_a_start_was_noted_proves_no_other() {
+    fn an_acknowledgement_from_before_a_recorded_boot_verifies_no_later_boot() {
         let mut a = node(7, B, known(3, 40));
         let mut b = node(4, A, Witnessed::default());
         hear(&mut b, A, &beat_of(&mut a, B, 9));
         let acknowledges = beat_of(&mut b, A, 50);
-        assert!(a.set_noted(B, known(4, 50)));
+        assert!(a.set_recorded(B, known(4, 50)));
         let other = Heartbeat { boot: BootId { nonce: 1, ..boot(5) }, ..acknowledges };
         hear(&mut a, B, &other);
-        assert_eq!(a.to_note(B), None, "what it has heard was of start 3");
+        assert_eq!(a.boot_to_record(B), None, "what it has heard was of start 3");
     }
 
     #[test]
-    fn a_beat_that_was_acknowledged_before_a_flush_was_heard_proves_nothing_of_it() {
+    fn an_acknowledgement_from_before_a_reported_flush_does_not_verify_it() {
         let mut a = node(7, B, known(3, 40));
         let mut b = node(3, A, Witnessed::default());
         let mut again = node(4, A, Witnessed::default());
         hear(&mut again, A, &beat_of(&mut a, B, 9));
         hear(&mut a, B, &beat_of(&mut b, A, 200));
         hear(&mut a, B, &beat_of(&mut again, A, 60));
-        assert_eq!(a.to_note(B), None, "what it has heard was of flush 40");
+        assert_eq!(a.boot_to_record(B), None, "what it has heard was of flush 40");
         hear(&mut again, A, &beat_of(&mut a, B, 9));
         hear(&mut a, B, &beat_of(&mut again, A, 60));
-        assert_eq!(a.to_note(B), Some(known(4, 60)));
+        assert_eq!(a.boot_to_record(B), Some(known(4, 60)));
     }
 
     #[test]
-    fn a_beat_that_comes_late_lowers_nothing() {
+    fn a_delayed_heartbeat_does_not_lower_the_recorded_flush() {
         let mut a = node(7, B, known(3, 40));
         let mut b = node(3, A, Witnessed::default());
         let late = beat_of(&mut b, A, 30);
         hear(&mut a, B, &late);
-        assert_eq!(a.to_note(B), Some(known(3, 40)));
+        assert_eq!(a.boot_to_record(B), Some(known(3, 40)));
         assert_eq!(beat_of(&mut a, B, 9).witnessed, known(3, 40));
     }
 
     #[test]
-    fn a_peer_that_is_met_again_hears_the_next_beat() {
+    fn a_peer_that_is_added_again_accepts_the_next_heartbeat() {
         let mut a = node(7, B, known(3, 40));
         let mut b = node(3, A, Witnessed::default());
         (0..5).for_each(|flush| {
             hear(&mut b, A, &beat_of(&mut a, B, flush));
         });
-        a.keep(|_| false);
-        a.meet(B, known(3, 40));
-        assert_eq!(hear(&mut b, A, &beat_of(&mut a, B, 9)), Heard::GoesOn);
+        a.retain_peers(|_| false);
+        a.add_peer(B, known(3, 40));
+        assert_eq!(hear(&mut b, A, &beat_of(&mut a, B, 9)), Heard::SameBoot);
     }
 
     #[test]
-    fn what_was_heard_of_a_disk_outlives_the_start_that_said_so() {
+    fn a_reported_flush_is_remembered_after_the_peer_restarts() {
         let mut a = node(7, B, known(3, 40));
         let mut b = node(3, A, Witnessed::default());
         hear(&mut a, B, &beat_of(&mut b, A, 60));
@@ -568,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_read_by_the_way_there_and_back_and_not_at_all_when_time_stood_still() {
+    fn a_clock_sample_has_the_round_trip_and_is_dropped_after_a_suspend() {
         let at = |ms: u64| Monotonic::from_nanos(1_000_000 * ms);
         let ms = Nanos::from_millis;
         let beat =
@@ -580,10 +581,10 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_name_yet_is_not_taken_for_anybody() {
+    fn an_unannounced_boot_is_not_recorded() {
         let mut a = node(7, B, known(3, 40));
         let mut b = Heartbeats::new(boot(4), [(A, Witnessed::default())].into_iter());
-        assert_eq!(hear(&mut a, B, &beat_of(&mut b, A, 50)), Heard::Unnamed);
-        assert!(a.to_note(B).is_none() && a.heard().is_empty());
+        assert_eq!(hear(&mut a, B, &beat_of(&mut b, A, 50)), Heard::Unannounced);
+        assert!(a.boot_to_record(B).is_none() && a.heard().is_empty());
     }
 }

@@ -74,7 +74,7 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     engine: Engine,
     prng: Prng,
     guard: Guard,
-    life: Life<A>,
+    lifecycle: Lifecycle<A>,
     clock: SteadyClock,
     now: Now,
     disk_ops: Vec<DiskOp>,
@@ -85,9 +85,9 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
 }
 
 #[derive(Clone)]
-enum Life<A: ChrApplication> {
+enum Lifecycle<A: ChrApplication> {
     /// No disk operation has been issued yet.
-    Unborn,
+    NotStarted,
     /// The disk is being read.
     Recovering,
     Running(Box<Running<A>>),
@@ -114,13 +114,13 @@ struct Running<A: ChrApplication> {
     /// each unresponsive peer costs a timeout.
     chunk_senders: BTreeMap<GroupId, NodeId>,
     /// Chunks that no peer could supply, each with the end of its backoff.
-    resting_chunks: BTreeMap<(GroupId, u64), Monotonic>,
+    chunk_backoffs: BTreeMap<(GroupId, u64), Monotonic>,
     /// True while the last fetched chunk is being written. The next fetch waits for that write.
-    keeps_fetched: bool,
+    is_storing_fetched: bool,
     /// The last corrupt chunk that was requested.
-    last_rotten: (GroupId, u64),
+    last_corrupt_chunk: (GroupId, u64),
     heartbeats: Heartbeats,
-    next_beat: Monotonic,
+    next_heartbeat: Monotonic,
     /// Set once a peer has shown that this disk was wiped or rolled back. The node is mute from
     /// then on.
     amnesia: Option<Amnesia>,
@@ -137,7 +137,7 @@ struct Waiting {
     /// The op that the lost snapshot covered.
     at_least: Op,
     /// The peers' latest heartbeats for this group, kept because they are not repeated.
-    beats: BTreeMap<NodeId, Beat>,
+    heartbeats: BTreeMap<NodeId, Beat>,
 }
 
 impl<A: ChrApplication> Node<A> {
@@ -158,7 +158,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             engine,
             prng: Prng::from_key(entropy),
             guard: Guard::NONE,
-            life: Life::Unborn,
+            lifecycle: Lifecycle::NotStarted,
             clock: SteadyClock::default(),
             now: Now::default(),
             disk_ops: Vec::new(),
@@ -208,11 +208,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             // A mute node must not commit anything either.
             Input::Message { message: Message::Group { .. }, .. } if self.amnesia().is_some() => {}
             Input::Message { from, message: Message::Group { group, body } } => {
-                self.with_group(group, effects, |group, turn| {
-                    if group.is_arriving() {
-                        turn.marks.hit(Mark::HeardWhileArriving);
-                    } else if let Err(discard) = group.replica.on_message(turn, from, body) {
-                        group.discard(discard, turn.marks);
+                self.with_group(group, effects, |group, ctx| {
+                    if group.awaits_handshake() {
+                        ctx.marks.hit(Mark::HeardWhileArriving);
+                    } else if let Err(discard) = group.replica.on_message(ctx, from, body) {
+                        group.discard(discard, ctx.marks);
                     }
                 });
             }
@@ -221,17 +221,17 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Input::Query { route, query } => self.on_query(route, &query, effects),
             Input::SideEffectDone { group, done } => {
                 let pace = pace(&self.config);
-                self.with_group(group, effects, |group, turn| {
-                    group.side_effects.ended(done, pace, turn.marks);
+                self.with_group(group, effects, |group, ctx| {
+                    group.side_effects.ended(done, pace, ctx.marks);
                 });
             }
             Input::LookUp { route, group, sought } => self.look_up(route, group, sought, effects),
-            Input::Order { route, order } => self.on_order(route, order, effects),
+            Input::Order { route, order } => self.on_admin_request(route, order, effects),
             Input::Work { route, work } => self.on_work(route, work, effects),
             Input::Leave => {
                 // Each group tries a different voter first, which spreads the primaries over the
                 // remaining nodes.
-                self.for_each_group(effects, |group, turn| group.replica.leave(turn, group.id().get()));
+                self.for_each_group(effects, |group, ctx| group.replica.leave(ctx, group.id().get()));
             }
         }
     }
@@ -239,11 +239,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Returns the time at which `step(Input::Timeout)` is due. The driver must not deliver it
     /// early, but may be arbitrarily late.
     pub fn deadline(&self) -> Option<Monotonic> {
-        match &self.life {
-            Life::Unborn => Some(Monotonic::default()),
-            Life::Recovering | Life::Halted(_) => None,
-            Life::Running(running) if self.wants_to_pump(running) => Some(self.now.monotonic),
-            Life::Running(running) => {
+        match &self.lifecycle {
+            Lifecycle::NotStarted => Some(Monotonic::default()),
+            Lifecycle::Recovering | Lifecycle::Halted(_) => None,
+            Lifecycle::Running(running) if self.wants_to_pump(running) => Some(self.now.monotonic),
+            Lifecycle::Running(running) => {
                 let writing = running.writing.as_ref().map(WritingSnapshot::due);
                 let mut due = Monotonic::sooner(self.engine.deadline(), writing);
                 for group in &running.groups {
@@ -253,7 +253,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                         due = Monotonic::sooner(due, group.side_effects.deadline(pace(&self.config)));
                     }
                 }
-                Monotonic::sooner(due, Some(running.next_beat))
+                Monotonic::sooner(due, Some(running.next_heartbeat))
             }
         }
     }
@@ -265,19 +265,19 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Returns the node's status.
     pub fn status(&self) -> NodeStatus {
-        let (phase, incarnation) = match &self.life {
-            Life::Unborn | Life::Recovering => (Phase::Recovering, Incarnation::default()),
-            Life::Running(running) => (Phase::Running, running.heartbeats.boot().incarnation),
-            Life::Halted(incarnation) => (Phase::Halted, *incarnation),
+        let (phase, incarnation) = match &self.lifecycle {
+            Lifecycle::NotStarted | Lifecycle::Recovering => (Phase::Recovering, Incarnation::default()),
+            Lifecycle::Running(running) => (Phase::Running, running.heartbeats.boot().incarnation),
+            Lifecycle::Halted(incarnation) => (Phase::Halted, *incarnation),
         };
         let full = self.engine.is_full();
         let groups = self.groups();
         let amnesia = self.amnesia().cloned();
-        let waiting = match &self.life {
-            Life::Running(running) => {
+        let waiting = match &self.lifecycle {
+            Lifecycle::Running(running) => {
                 running.waiting.iter().map(|(id, waiting)| (*id, waiting.at_least)).collect()
             }
-            Life::Unborn | Life::Recovering | Life::Halted(_) => Vec::new(),
+            Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Halted(_) => Vec::new(),
         };
         let left_behind = |group: &Group<A>| {
             let id = group.id();
@@ -294,9 +294,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Returns the evidence that this node's disk was wiped or rolled back, if a peer has supplied
     /// any. Such a node is mute.
     pub fn amnesia(&self) -> Option<&Amnesia> {
-        match &self.life {
-            Life::Running(running) => running.amnesia.as_ref(),
-            Life::Unborn | Life::Recovering | Life::Halted(_) => None,
+        match &self.lifecycle {
+            Lifecycle::Running(running) => running.amnesia.as_ref(),
+            Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Halted(_) => None,
         }
     }
 
@@ -345,9 +345,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     fn groups(&self) -> &[Group<A>] {
-        match &self.life {
-            Life::Running(running) => &running.groups,
-            Life::Unborn | Life::Recovering | Life::Halted(_) => &[],
+        match &self.lifecycle {
+            Lifecycle::Running(running) => &running.groups,
+            Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Halted(_) => &[],
         }
     }
 
@@ -357,52 +357,52 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     fn group_mut(&mut self, id: GroupId) -> Option<&mut Group<A>> {
-        let Life::Running(running) = &mut self.life else { return None };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return None };
         let index = running.groups.binary_search_by_key(&id, Group::id).ok()?;
         Some(&mut running.groups[index])
     }
 
     fn on_timeout(&mut self, effects: &mut Effects) {
-        match &self.life {
-            Life::Unborn => {
+        match &self.lifecycle {
+            Lifecycle::NotStarted => {
                 if let Err(error) = self.config.validate() {
                     return self.halt(HaltReason::Config { what: error.to_string() }, effects);
                 }
-                self.life = Life::Recovering;
+                self.lifecycle = Lifecycle::Recovering;
                 let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
                 let nonce = self.prng.next_u64();
                 self.engine.start(self.config.cluster, self.config.node, nonce, out);
                 self.emit_disk_ops(effects);
             }
-            Life::Recovering | Life::Halted(_) => {}
-            Life::Running(running) => {
-                let beats = running.next_beat <= self.now.monotonic;
+            Lifecycle::Recovering | Lifecycle::Halted(_) => {}
+            Lifecycle::Running(running) => {
+                let is_heartbeat_due = running.next_heartbeat <= self.now.monotonic;
                 let now = self.now.monotonic;
                 let disk_owes_since = self.engine.owed_since();
-                self.for_each_group(effects, |group, turn| {
-                    if beats {
-                        group.judge_own_use(turn, disk_owes_since);
+                self.for_each_group(effects, |group, ctx| {
+                    if is_heartbeat_due {
+                        group.judge_own_use(ctx, disk_owes_since);
                     }
                     // Due side effects are started when the group settles.
                     if group.replica.deadline().is_some_and(|at| at <= now) {
-                        group.replica.on_timeout(turn);
+                        group.replica.on_timeout(ctx);
                     }
                 });
-                if beats {
+                if is_heartbeat_due {
                     self.send_heartbeats(effects);
-                    self.give_up_queries(effects);
+                    self.expire_queries(effects);
                     self.shorten_journal(effects);
-                    self.see_to_transfer(effects);
-                    self.see_to_halted(effects);
-                    self.see_to_chunks(effects);
+                    self.drive_snapshot_transfer(effects);
+                    self.resume_halted_groups(effects);
+                    self.drive_chunk_fetch(effects);
                     self.fill_gaps(effects);
                     self.copy_forward(effects);
                     self.reclaim_space(effects);
-                    self.keep_disk(effects);
+                    self.maintain_disk(effects);
                     self.ask_for_digests(effects);
                 }
-                if matches!(self.life, Life::Running(_)) {
-                    self.write_snapshot_on(effects);
+                if matches!(self.lifecycle, Lifecycle::Running(_)) {
+                    self.continue_snapshot(effects);
                     self.pump(effects);
                 }
             }
@@ -410,7 +410,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     fn on_disk(&mut self, done: DiskDone, effects: &mut Effects) {
-        if matches!(self.life, Life::Halted(_)) {
+        if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
         }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -420,13 +420,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Ok(Some(EngineEvent::Written)) => return,
             Ok(Some(EngineEvent::Opened(opened))) => self.run(opened, effects),
             Ok(Some(EngineEvent::Durable(_))) => {
-                self.for_each_group(effects, |group, turn| group.on_durable(turn))
+                self.for_each_group(effects, |group, ctx| group.on_durable(ctx))
             }
             Ok(Some(EngineEvent::Rotten { records, nameless })) => {
                 self.write_again(&records, effects);
                 for ordinals in nameless {
-                    self.for_each_group(effects, |group, turn| {
-                        group.replica.write_again_all(turn, ordinals);
+                    self.for_each_group(effects, |group, ctx| {
+                        group.replica.write_again_all(ctx, ordinals);
                     });
                 }
             }
@@ -444,11 +444,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             Ok(Some(EngineEvent::Received { group, body })) => self.on_received(group, body, effects),
             Ok(None) => {}
-            Err(error) => self.halt_over(error, effects),
+            Err(error) => self.halt_on_engine_error(error, effects),
         }
         self.fetch_next(effects);
         self.archive(effects);
-        self.introduce(effects);
+        self.continue_handshake(effects);
     }
 
     /// Rewrites corrupt journal records from memory.
@@ -456,10 +456,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         for record in records {
             match *record {
                 RecordName::Entry(group, op) => {
-                    self.with_group(group, effects, |group, turn| group.replica.write_again(turn, op));
+                    self.with_group(group, effects, |group, ctx| group.replica.write_again(ctx, op));
                 }
                 RecordName::Promise(group) => {
-                    self.with_group(group, effects, |group, turn| group.replica.renew_promise(turn));
+                    self.with_group(group, effects, |group, ctx| group.replica.renew_promise(ctx));
                 }
                 // The flush directory that named the record contains all of it, and is stored in
                 // two flushes.
@@ -469,16 +469,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     fn halt(&mut self, reason: HaltReason, effects: &mut Effects) {
-        let incarnation = match &self.life {
-            Life::Running(running) => running.heartbeats.boot().incarnation,
-            Life::Unborn | Life::Recovering | Life::Halted(_) => Incarnation::default(),
+        let incarnation = match &self.lifecycle {
+            Lifecycle::Running(running) => running.heartbeats.boot().incarnation,
+            Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Halted(_) => Incarnation::default(),
         };
-        self.life = Life::Halted(incarnation);
+        self.lifecycle = Lifecycle::Halted(incarnation);
         effects.push(Effect::Halt(reason));
     }
 
     /// Halts the node because of a storage engine error.
-    fn halt_over(&mut self, error: EngineError, effects: &mut Effects) {
+    fn halt_on_engine_error(&mut self, error: EngineError, effects: &mut Effects) {
         let reason = match error {
             EngineError::Disk(what) => HaltReason::Disk { what },
             EngineError::Storage(what) => HaltReason::Storage { what },
@@ -491,17 +491,17 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let (client, number) = (request.command.client, request.command.number);
             Effect::Reply { route, reply: Reply { group: request.group, client, number, answer } }
         };
-        match &mut self.life {
-            Life::Halted(_) => {}
-            Life::Unborn | Life::Recovering => {
+        match &mut self.lifecycle {
+            Lifecycle::Halted(_) => {}
+            Lifecycle::NotStarted | Lifecycle::Recovering => {
                 self.marks.hit(Mark::BusyRecovering);
                 effects.push(refused(&request, Answer::Busy));
             }
-            Life::Running(running) if running.amnesia.is_some() => {
+            Lifecycle::Running(running) if running.amnesia.is_some() => {
                 self.marks.hit(Mark::BusyMute);
                 effects.push(refused(&request, Answer::Busy));
             }
-            Life::Running(running) => {
+            Lifecycle::Running(running) => {
                 let Ok(index) = running.groups.binary_search_by_key(&request.group, Group::id) else {
                     let waits = running.waiting.contains_key(&request.group);
                     effects.push(refused(&request, if waits { Answer::Busy } else { Answer::UnknownGroup }));
@@ -535,10 +535,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// other groups' requests. Otherwise a busy group could keep the disk occupied and starve them.
     fn pump(&mut self, effects: &mut Effects) {
         let is_long_flush_due =
-            || matches!(&self.life, Life::Running(running) if self.wants_to_pump(running));
+            || matches!(&self.lifecycle, Lifecycle::Running(running) if self.wants_to_pump(running));
         if self.engine.flush_threshold().is_some_and(|bytes| bytes == 0 || is_long_flush_due()) {
             let pace = pace(&self.config);
-            self.for_each_group(effects, |group, turn| group.propose(turn, pace));
+            self.for_each_group(effects, |group, ctx| group.propose(ctx, pace));
         }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         self.engine.flush(self.now.monotonic, out);
@@ -571,10 +571,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         effects: &mut Effects,
         act: impl FnOnce(&mut Group<A>, &mut StepContext<'_>),
     ) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Ok(index) = running.groups.binary_search_by_key(&id, Group::id) else { return };
         let Some(journal) = self.engine.writer() else { return };
-        let mut turn = StepContext {
+        let mut ctx = StepContext {
             now: self.now,
             journal,
             prng: &mut self.prng,
@@ -585,29 +585,29 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             out: &mut self.outgoing,
             marks: &mut self.marks,
         };
-        act(&mut running.groups[index], &mut turn);
-        let is_arriving = running.groups[index].is_arriving();
+        act(&mut running.groups[index], &mut ctx);
+        let awaits_handshake = running.groups[index].awaits_handshake();
         for (to, body) in self.outgoing.drain(..) {
-            if is_arriving || !running.may_speak_to(to) {
+            if awaits_handshake || !running.may_send_to(to) {
                 self.marks.hit(Mark::NotIntroduced);
                 continue;
             }
             effects.push(Effect::Send { to, message: Message::Group { group: id, body } });
         }
         let membership = running.groups[index].replica.membership();
-        if running.groups[index].met < membership.epoch {
+        if running.groups[index].peers_epoch < membership.epoch {
             let addresses = membership.addresses.iter().filter(|(node, _)| *node != self.config.node);
             effects.extend(
                 addresses.map(|(node, address)| Effect::Meet { node: *node, address: address.clone() }),
             );
-            running.meet_members(index, self.config.node, &mut self.engine);
+            running.update_peers(index, self.config.node, &mut self.engine);
         }
         let group = &mut running.groups[index];
         group.settle(effects, &mut self.marks);
         let (when, is_mute) = ((self.now.monotonic, pace(&self.config)), running.amnesia.is_some());
-        group.see_to_side_effects(when, is_mute, effects, &mut self.marks);
+        group.start_due_side_effects(when, is_mute, effects, &mut self.marks);
         if group.replica.waits_to_vote() {
-            self.let_new_voters_take_part(effects);
+            self.start_new_voters(effects);
             if self.group(id).is_some_and(|group| group.replica.waits_to_vote()) {
                 self.marks.hit(Mark::NewVoterWaits);
             }

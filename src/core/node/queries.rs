@@ -7,7 +7,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::{Effects, Life, Node};
+use super::{Effects, Lifecycle, Node};
 use crate::codec;
 use crate::consensus::vsr::{ReadTicket, VsrNode};
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
@@ -20,7 +20,7 @@ pub(in crate::node) struct Queries<A: ChrApplication> {
     /// Linearizable queries, answered in order of arrival.
     waiting: VecDeque<Waiting<A>>,
     /// Long polls.
-    awaiting: Vec<Awaiting<A>>,
+    awaiting: Vec<LongPoll<A>>,
     /// The applied op at which the long polls were last checked.
     looked_at: Op,
 }
@@ -29,27 +29,27 @@ pub(in crate::node) struct Queries<A: ChrApplication> {
 struct Waiting<A: ChrApplication> {
     route: Route,
     number: u64,
-    request: Asked<A>,
+    request: DecodedQuery<A>,
     ticket: ReadTicket,
     since: Monotonic,
 }
 
 #[derive(Clone)]
-struct Awaiting<A: ChrApplication> {
+struct LongPoll<A: ChrApplication> {
     route: Route,
     number: u64,
-    request: Asked<A>,
+    request: DecodedQuery<A>,
     until: Monotonic,
 }
 
 /// A decoded query.
 #[derive(Clone)]
-enum Asked<A: ChrApplication> {
+enum DecodedQuery<A: ChrApplication> {
     State(A::QueryRequest),
     Dead(DeadQuery),
 }
 
-impl<A: ChrApplication> Asked<A> {
+impl<A: ChrApplication> DecodedQuery<A> {
     /// Returns true if a long poll can be answered now. A panic counts as an answer.
     fn is_query_ready(&self, executor: &Executor<A>) -> bool {
         match self {
@@ -96,19 +96,19 @@ impl<A: ChrApplication> Queries<A> {
         }
         if self.looked_at != executor.applied() {
             self.looked_at = executor.applied();
-            let is_over = |awaiting: &Awaiting<A>| awaiting.request.is_query_ready(executor);
-            self.answer_awaiting(is_over, executor, effects);
+            let is_over = |awaiting: &LongPoll<A>| awaiting.request.is_query_ready(executor);
+            self.answer_long_polls(is_over, executor, effects);
         }
     }
 
     /// Answers the long polls that satisfy `is_over`.
-    fn answer_awaiting(
+    fn answer_long_polls(
         &mut self,
-        mut is_over: impl FnMut(&Awaiting<A>) -> bool,
+        mut is_over: impl FnMut(&LongPoll<A>) -> bool,
         executor: &Executor<A>,
         effects: &mut Effects,
     ) {
-        for Awaiting { route, number, request, .. } in
+        for LongPoll { route, number, request, .. } in
             self.awaiting.extract_if(.., |awaiting| is_over(awaiting))
         {
             effects.push(Effect::Answer { route, number, answer: answer(executor, request) });
@@ -125,7 +125,7 @@ impl<A: ChrApplication> Queries<A> {
     }
 
     /// Answers `Busy` to the linearizable queries that have waited for `patience` or longer.
-    fn give_up(&mut self, now: Monotonic, patience: Nanos, effects: &mut Effects, marks: &mut dyn Marks) {
+    fn expire(&mut self, now: Monotonic, patience: Nanos, effects: &mut Effects, marks: &mut dyn Marks) {
         let is_over = |waiting: &mut Waiting<A>| now.since(waiting.since) >= patience;
         while let Some(Waiting { route, number, .. }) = self.waiting.pop_front_if(is_over) {
             marks.hit(Mark::QueryGivenUp);
@@ -134,13 +134,13 @@ impl<A: ChrApplication> Queries<A> {
     }
 }
 
-fn answer<A: ChrApplication>(executor: &Executor<A>, asked: Asked<A>) -> QueryAnswer {
+fn answer<A: ChrApplication>(executor: &Executor<A>, asked: DecodedQuery<A>) -> QueryAnswer {
     let body = match asked {
-        Asked::State(request) => match executor.query(request) {
+        DecodedQuery::State(request) => match executor.query(request) {
             Ok(response) => codec::encode(&response),
             Err(what) => return QueryAnswer::Panicked { what },
         },
-        Asked::Dead(question) => codec::encode(&executor.outbox().dead().query(&question)),
+        DecodedQuery::Dead(question) => codec::encode(&executor.outbox().dead().query(&question)),
     };
     if u64_of(body.len()) > u64::from(ANSWER_BYTES_MAX) {
         return QueryAnswer::TooLong { max: ANSWER_BYTES_MAX };
@@ -150,7 +150,7 @@ fn answer<A: ChrApplication>(executor: &Executor<A>, asked: Asked<A>) -> QueryAn
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(super) fn on_query(&mut self, route: Route, query: &Query, effects: &mut Effects) {
-        if matches!(self.life, Life::Halted(_)) {
+        if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
         }
         if let Err(answer) = self.take_query(route, query, effects) {
@@ -164,10 +164,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return Err(QueryAnswer::Busy);
         }
         let group = self.group(query.group).ok_or(QueryAnswer::UnknownGroup)?;
-        let request = Asked::read(query)?;
+        let request = DecodedQuery::read(query)?;
         // The disk may have been wiped and have lost state that this node showed before. Only a
         // quorum can rule that out.
-        if group.is_arriving() {
+        if group.awaits_handshake() {
             self.marks.hit(Mark::QueryBeforeArrival);
             return Err(QueryAnswer::Busy);
         }
@@ -189,13 +189,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return Err(QueryAnswer::Busy);
         }
         let (number, now) = (query.number, self.now.monotonic);
-        self.with_group(query.group, effects, |group, turn| match query.freshness {
+        self.with_group(query.group, effects, |group, ctx| match query.freshness {
             Freshness::Awaited { patience } => {
-                let until = now.after(patience.min(PATIENCE_MAX));
-                group.queries.awaiting.push(Awaiting { route, number, request, until });
+                let until = now.after(patience.min(LONG_POLL_TIMEOUT_MAX));
+                group.queries.awaiting.push(LongPoll { route, number, request, until });
             }
             Freshness::Linearizable | Freshness::Stale => {
-                let (ticket, since) = (group.replica.ask_read_index(turn), now);
+                let (ticket, since) = (group.replica.ask_read_index(ctx), now);
                 group.queries.waiting.push_back(Waiting { route, number, request, ticket, since });
             }
         });
@@ -205,23 +205,23 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Returns true if the node is running, no disk rollback was detected, and the group is not
     /// waiting for a peer's snapshot.
     fn may_show(&self, group: GroupId) -> bool {
-        let Life::Running(running) = &self.life else { return false };
+        let Lifecycle::Running(running) = &self.lifecycle else { return false };
         running.amnesia.is_none() && !running.waiting.contains_key(&group)
     }
 
     /// Rejects linearizable queries that no quorum confirmed in time, and answers expired long
     /// polls from the current state.
-    pub(super) fn give_up_queries(&mut self, effects: &mut Effects) {
+    pub(super) fn expire_queries(&mut self, effects: &mut Effects) {
         let (now, patience) = (self.now.monotonic, self.config.timeouts.abdicate);
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         for group in &mut running.groups {
-            group.queries.give_up(now, patience, effects, &mut self.marks);
+            group.queries.expire(now, patience, effects, &mut self.marks);
             let mut queries = core::mem::take(&mut group.queries);
-            queries.answer_awaiting(|awaiting| awaiting.until <= now, group.executor(), effects);
+            queries.answer_long_polls(|awaiting| awaiting.until <= now, group.executor(), effects);
             group.queries = queries;
         }
     }
 }
 
 /// Maximum timeout of a long poll.
-const PATIENCE_MAX: Nanos = Nanos::from_secs(60);
+const LONG_POLL_TIMEOUT_MAX: Nanos = Nanos::from_secs(60);

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_is_in_bytes_what_it_was_when_its_version_came() {
+    fn released_message_encodings_never_change() {
         for (version, lines) in GOLDEN {
             for line in lines.lines() {
                 let (words, bytes) = line.rsplit_once(' ').expect("words, and bytes behind them");

@@ -247,7 +247,7 @@ impl EntryHeader {
     /// Creates a header and computes its hash.
     #[expect(
         clippy::too_many_arguments,
-        reason = "one argument a field of the layout; every caller is in this room"
+        reason = "one argument per field of the layout; only `types` calls it"
     )]
     pub(in crate::types) fn seal(
         group: GroupId,
@@ -288,7 +288,7 @@ impl Entry {
     ) -> Self {
         let payload_bytes = match u32::try_from(payload.len()) {
             Ok(bytes) => bytes,
-            Err(_) => panic!("a payload is bounded far below 4 GiB"),
+            Err(_) => panic!("an entry payload must be under 4 GiB, not {} bytes", payload.len()),
         };
         let (group, op, hash) = (parent.group, parent.op.next(), Hash::of(&payload));
         let header = EntryHeader::seal(group, kind, view, op, timestamp, hash, parent.hash, payload_bytes);

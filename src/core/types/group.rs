@@ -111,8 +111,8 @@ impl GroupInit {
 
     /// Returns the header of op 0. Every replica derives it, and no journal stores it.
     pub fn genesis(&self) -> EntryHeader {
-        let founding = Hash::of(&codec::encode(self));
-        EntryHeader::genesis(self.group, founding)
+        let init_hash = Hash::of(&codec::encode(self));
+        EntryHeader::genesis(self.group, init_hash)
     }
 
     /// Returns the first view. It depends on the group id, which spreads the groups' primaries over
@@ -124,14 +124,14 @@ impl GroupInit {
 }
 
 impl EntryHeader {
-    fn genesis(group: GroupId, founding: Hash) -> Self {
+    fn genesis(group: GroupId, init_hash: Hash) -> Self {
         Self::seal(
             group,
             EntryKind::Genesis,
             View::new(0),
             Op::GENESIS,
             Timestamp::default(),
-            founding,
+            init_hash,
             Hash::ZERO,
             0,
         )

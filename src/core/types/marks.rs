@@ -290,11 +290,11 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_one_marks_alone_and_names_its_room() {
+    fn mark_texts_are_unique_and_name_a_component() {
         for (index, mark) in Mark::ALL.iter().enumerate() {
             assert!(!Mark::ALL[..index].iter().any(|other| other.text() == mark.text()), "{}", mark.text());
-            let room = mark.text().split_once(": ").map(|(room, _)| room);
-            assert!(matches!(room, Some("engine" | "vsr" | "kernel" | "node")), "{}", mark.text());
+            let component = mark.text().split_once(": ").map(|(component, _)| component);
+            assert!(matches!(component, Some("engine" | "vsr" | "kernel" | "node")), "{}", mark.text());
         }
     }
 }

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_learns_before_it_votes_and_the_epoch_begins_with_who_led() {
+    fn a_node_learns_before_it_votes_and_the_primary_keeps_leading() {
         let three = founding(&[1, 2, 3]);
         assert_eq!(three.primary_of(three.first_view), NodeId::new(2), "spread by group");
         let learns = apply(&three, &add(9)).expect("room");
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_is_told_and_leads_no_more() {
+    fn a_removed_member_is_remembered_and_does_not_lead() {
         let gone = apply(&founding(&[1, 2, 3]), &remove(2)).expect("two are left");
         assert_eq!((&gone.voters, &gone.former), (&nodes(&[1, 3]), &nodes(&[2])));
         assert_eq!(gone.primary_of(gone.first_view), NodeId::new(1));
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_allowed_is_named() {
+    fn an_invalid_change_gives_the_reason() {
         let three = founding(&[1, 2, 3]);
         let told = |of: &Membership, change: &MembershipChange| {
             apply(of, change).map(|_| ()).map_err(|error| error.to_string())

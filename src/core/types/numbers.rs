@@ -216,6 +216,6 @@ pub fn u64_of(count: usize) -> u64 {
 pub fn usize_of(count: u64) -> usize {
     match usize::try_from(count) {
         Ok(count) => count,
-        Err(_) => panic!("the count was bounded before"),
+        Err(_) => panic!("count {count} does not fit in usize; the caller must bound it"),
     }
 }

@@ -25,7 +25,7 @@ impl Prng {
     /// # Panics
     /// Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "a number below zero does not exist");
+        assert!(bound > 0, "the bound of a random draw must be at least 1");
         let product = u128::from(self.next_u64()) * u128::from(bound);
         u64::try_from(product >> 64).unwrap_or(u64::MAX)
     }

@@ -49,7 +49,7 @@ proptest! {
     }
 
     #[test]
-    fn an_entry_cut_short_is_told(entry in entries(), cut in any::<prop::sample::Index>()) {
+    fn a_truncated_entry_is_detected(entry in entries(), cut in any::<prop::sample::Index>()) {
         let bytes = layout(&entry);
         let cut = cut.index(bytes.len());
         let expected = if cut < ENTRY_HEADER_BYTES { EntryError::Truncated } else { EntryError::PayloadHash };
@@ -57,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_in_an_entry_is_told_by_the_part_it_is_in(
+    fn a_flipped_bit_is_attributed_to_header_or_payload(
         entry in entries(),
         place in any::<prop::sample::Index>(),
         bit in 0..8_u8,
@@ -70,7 +70,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_behind_an_entry_are_told(entry in entries(), extra in prop::collection::vec(any::<u8>(), 1..4)) {
+    fn trailing_bytes_are_detected(entry in entries(), extra in prop::collection::vec(any::<u8>(), 1..4)) {
         let mut bytes = layout(&entry);
         bytes.extend(extra);
         prop_assert_eq!(Entry::from_layout(&Bytes::from(bytes)), Err(EntryError::PayloadHash));
@@ -117,7 +117,7 @@ proptest! {
 }
 
 #[test]
-fn founding_facts_that_cannot_be_are_told() {
+fn invalid_bootstrap_parameters_are_rejected() {
     let with = |voters: &[u64], sessions_max| {
         let voters = voters.iter().copied().map(NodeId::new).collect();
         GroupInit { voters, sessions_max, ..init(5) }.validate()

@@ -16,18 +16,18 @@ use crate::types::{CommitIndex, Entry, Mark, NodeId, Op};
 impl VsrNode {
     /// Asks a peer for any entries that the archive needs and the log lacks. The archive ends at
     /// `archived`.
-    pub fn ask_below(&mut self, turn: &mut StepContext<'_>, archived: Op) {
-        self.wants_below = Some(archived);
-        if let Some(lacking) = self.lacks_below(archived) {
-            ask(turn, self.next_peer(), lacking);
+    pub fn ask_below(&mut self, ctx: &mut StepContext<'_>, archived: Op) {
+        self.backfill_after = Some(archived);
+        if let Some(lacking) = self.missing_for_archive(archived) {
+            request_range(ctx, self.next_peer(), lacking);
         }
     }
 
-    fn lacks_below(&mut self, archived: Op) -> Option<(Op, Op)> {
+    fn missing_for_archive(&mut self, archived: Op) -> Option<(Op, Op)> {
         let base = self.log.base_op();
-        self.below.retain(|op, _| *op > archived && *op <= base);
+        self.backfill.retain(|op, _| *op > archived && *op <= base);
         let mut lacking = (archived.next().get()..=base.get()).map(Op::new);
-        if let Some(from) = lacking.find(|op| !self.below.contains_key(op)) {
+        if let Some(from) = lacking.find(|op| !self.backfill.contains_key(op)) {
             return Some((from, base));
         }
         Some((self.rotted_above(archived)?, self.applied))
@@ -40,14 +40,14 @@ impl VsrNode {
 
     /// Consumes the `entries` that the archive needs and returns the others. If `peer` supplied
     /// something new, it is asked for the rest at once, since it may have the only copy.
-    pub(super) fn take_below(
+    pub(super) fn take_backfill(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         peer: NodeId,
         commit: CommitIndex,
         entries: Vec<Entry>,
     ) -> Result<Vec<Entry>, Discard> {
-        let Some(archived) = self.wants_below else { return Ok(entries) };
+        let Some(archived) = self.backfill_after else { return Ok(entries) };
         let (base, applied) = (self.log.base_op(), self.applied);
         let is_wanted =
             |entry: &Entry| entry.op() > archived && entry.op() <= applied && commit.covers(entry.op());
@@ -55,35 +55,35 @@ impl VsrNode {
         if wanted.is_empty() {
             return Ok(others);
         }
-        let lacked = self.lacks_below(archived);
+        let lacked = self.missing_for_archive(archived);
         for entry in wanted {
             self.check_entry(&entry)?;
             if entry.op() <= base {
-                self.below.insert(entry.op(), entry);
+                self.backfill.insert(entry.op(), entry);
             } else if self.log.wants(&entry) {
-                turn.marks.hit(Mark::FaultyFilledForArchive);
-                self.extend_or_fill(turn, entry)?;
+                ctx.marks.hit(Mark::FaultyFilledForArchive);
+                self.extend_or_fill(ctx, entry)?;
             }
         }
-        while let Some(entry) = self.below.remove(&self.log.base_op()) {
+        while let Some(entry) = self.backfill.remove(&self.log.base_op()) {
             if !self.log.grow_downward(&entry) {
                 break;
             }
             // Journal the entry, so that it is not only in memory until a chunk holds it.
             let op = entry.op();
-            let ordinal = self.record(turn, entry);
+            let ordinal = self.record(ctx, entry);
             self.log.note_recorded(op, ordinal);
-            turn.marks.hit(Mark::LogGrewDownward);
+            ctx.marks.hit(Mark::LogGrewDownward);
         }
-        if let Some(rest) = self.lacks_below(archived).filter(|rest| Some(*rest) != lacked) {
-            ask(turn, peer, rest);
+        if let Some(rest) = self.missing_for_archive(archived).filter(|rest| Some(*rest) != lacked) {
+            request_range(ctx, peer, rest);
         }
         Ok(others)
     }
 }
 
-fn ask(turn: &mut StepContext<'_>, peer: NodeId, (from, to): (Op, Op)) {
-    turn.marks.hit(Mark::AskedBelow);
-    let most = u64::from(turn.limits.repair_entries_max).max(1) - 1;
-    turn.out.push((peer, VsrMessage::RequestEntries { from, to: to.min(from.plus(most)) }));
+fn request_range(ctx: &mut StepContext<'_>, peer: NodeId, (from, to): (Op, Op)) {
+    ctx.marks.hit(Mark::AskedBelow);
+    let most = u64::from(ctx.limits.repair_entries_max).max(1) - 1;
+    ctx.out.push((peer, VsrMessage::RequestEntries { from, to: to.min(from.plus(most)) }));
 }

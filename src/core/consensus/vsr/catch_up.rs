@@ -26,44 +26,39 @@ impl VsrNode {
 
     /// Installs a snapshot that is already current on this disk. `last` is its last entry and
     /// `membership` the membership at that op. Returns false if the replica does not need it.
-    pub fn install(
-        &mut self,
-        turn: &mut StepContext<'_>,
-        last: EntryHeader,
-        membership: &Membership,
-    ) -> bool {
+    pub fn install(&mut self, ctx: &mut StepContext<'_>, last: EntryHeader, membership: &Membership) -> bool {
         if last.op() <= self.applied || self.lacks_nothing() {
             return false;
         }
         if matches!(self.status, Status::Primary(_)) {
-            turn.marks.hit(Mark::SilentToCatchUp);
+            ctx.marks.hit(Mark::SilentToCatchUp);
             self.fall_silent();
         }
         let contradicts = self.contradicts_log_of_view(&last);
         let joins = self.log.install(last);
-        turn.marks.hit(if joins { Mark::SnapshotJoinsLog } else { Mark::SnapshotReplacesLog });
+        ctx.marks.hit(if joins { Mark::SnapshotJoinsLog } else { Mark::SnapshotReplacesLog });
         self.applied = last.op();
         if self.init.archive.is_none() {
-            self.set_released(last.op(), turn.marks);
+            self.set_released(last.op(), ctx.marks);
         }
         self.commit = self.commit.max(last.op());
-        turn.journal.note_commit(self.init.group, CommitIndex::At(self.commit));
+        ctx.journal.note_commit(self.init.group, CommitIndex::At(self.commit));
         if let Status::Backup(backup) = &mut self.status {
             backup.early = backup.early.split_off(&last.op().next());
         }
         if membership.epoch > self.membership().epoch {
-            turn.marks.hit(Mark::EpochBySnapshot);
-            self.enter_epoch(turn, membership.clone());
-        } else if contradicts || (!joins && self.has_told_its_log()) {
-            turn.marks.hit(Mark::SilentAfterSnapshot);
+            ctx.marks.hit(Mark::EpochBySnapshot);
+            self.enter_epoch(ctx, membership.clone());
+        } else if contradicts || (!joins && self.has_sent_do_view_change()) {
+            ctx.marks.hit(Mark::SilentAfterSnapshot);
             self.set_phase(Phase::Silent);
-            self.wish(turn);
+            self.start_view_change(ctx);
         }
         // The primary may have announced commits beyond the snapshot while an earlier entry was
         // missing here. That heartbeat was acknowledged, so an idle group will not repeat it.
-        self.commit_as_told(turn);
-        self.on_durable(turn);
-        self.ask(turn);
+        self.commit_announced(ctx);
+        self.on_durable(ctx);
+        self.request_missing(ctx);
         true
     }
 
@@ -85,7 +80,7 @@ impl VsrNode {
     }
 
     /// Returns true if peers may rely on the `DoViewChange` that this replica sent in this view.
-    fn has_told_its_log(&self) -> bool {
+    fn has_sent_do_view_change(&self) -> bool {
         matches!(
             &self.status,
             Status::ViewChange(ViewChange { phase: Phase::Collecting(_) | Phase::Repairing, .. })

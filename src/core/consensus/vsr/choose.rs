@@ -16,7 +16,7 @@ use crate::types::{EntryHeader, Mark, Marks, Op, Quorums};
 pub(super) enum Choice {
     /// More messages are needed, either for a quorum or to decide about an op without a copy.
     Wait,
-    /// The log of the view.
+    /// The view starts with this log.
     Log(ChosenLog),
 }
 

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::members::Members;
-use super::{Backup, Beat, Primary, Status, VsrNode, Wish};
+use super::{Backup, Beat, Primary, Status, ViewChangeRequest, VsrNode};
 use crate::codec;
 use crate::consensus::{Limits, StepContext, VsrMessage};
 use crate::types::{
@@ -28,7 +28,7 @@ use crate::types::{
 
 /// A peer that is in a later epoch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ahead {
+pub(super) struct PeerAhead {
     pub(super) node: NodeId,
     view: View,
     /// The heartbeat from the primary of the latest view known to have started in that epoch. It is
@@ -91,7 +91,7 @@ impl VsrNode {
 
     /// Returns true if the member is known to hold the retained history up to `least`, with no gap
     /// after it.
-    fn keeps_all(&self, node: NodeId, least: Op) -> bool {
+    fn has_full_history(&self, node: NodeId, least: Op) -> bool {
         match self.members.index(node) {
             Some(index) if index == self.members.me() => self.complete_to() >= least && !self.has_gap(),
             Some(index) => self.complete[index] >= least && !self.gaps.contains(&index),
@@ -105,38 +105,38 @@ impl VsrNode {
     /// [`NotNow`] if the change is invalid or cannot be made yet.
     pub fn propose_change(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         timestamp: Timestamp,
         change: &MembershipChange,
     ) -> Result<Op, NotNow> {
         let lead = self.members.node(self.members.me());
         let next = self.membership().changed(change, self.head().next(), lead).map_err(NotNow::Refused)?;
-        if !self.can_change(turn.limits) {
+        if !self.can_change(ctx.limits) {
             return Err(NotNow::Busy);
         }
         if next.voters != self.membership().voters
             && let Err(why) = self
-                .may_vote(&next.voters, turn.limits)
-                .and_then(|()| self.hears_majority(&next.voters, turn))
+                .may_vote(&next.voters, ctx.limits)
+                .and_then(|()| self.check_majority_alive(&next.voters, ctx))
         {
-            turn.marks.hit(match why {
+            ctx.marks.hit(match why {
                 NotNow::Lags { .. } => Mark::PromotionTooEarly,
                 NotNow::Silent { .. } => Mark::ChangeWaitsForMajority,
                 NotNow::Busy | NotNow::Lacks { .. } | NotNow::Refused(_) => Mark::ChangeWaitsForHistory,
             });
             return Err(why);
         }
-        Ok(self.propose_membership(turn, timestamp, &next))
+        Ok(self.propose_membership(ctx, timestamp, &next))
     }
 
     pub(super) fn propose_membership(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         timestamp: Timestamp,
         next: &Membership,
     ) -> Op {
         let payload = Bytes::from(codec::encode(next));
-        self.propose(turn, timestamp, EntryKind::Membership, payload)
+        self.propose(ctx, timestamp, EntryKind::Membership, payload)
     }
 
     /// Checks that `next` may become the voters. Each new voter must know that it is a member, and
@@ -144,26 +144,26 @@ impl VsrNode {
     /// group with a departing node.
     fn may_vote(&self, next: &[NodeId], limits: &Limits) -> Result<(), NotNow> {
         let head = self.head();
-        let on_its_way = u64::from(limits.pipeline_entries_max);
+        let in_flight = u64::from(limits.pipeline_entries_max);
         // Entries that this log has dropped are not in flight: the voter would need a snapshot for
         // them.
         let begins = self.membership().at.max(self.log.base_op());
-        let least = Op::new(head.get().saturating_sub(on_its_way)).max(begins);
+        let least = Op::new(head.get().saturating_sub(in_flight)).max(begins);
         let is_new = |voter: &&NodeId| !self.membership().voters.contains(voter);
         for voter in next.iter().filter(is_new) {
             let acknowledged = self.acknowledged_by(*voter).unwrap_or_default();
             if acknowledged < least {
                 return Err(NotNow::Lags { ops: head.above(acknowledged) });
             }
-            if !self.keeps_all(*voter, least) {
+            if !self.has_full_history(*voter, least) {
                 return Err(NotNow::Lacks { node: *voter });
             }
         }
         let me = self.members.node(self.members.me());
         let is_kept = if next.contains(&me) {
-            self.keeps_all(me, least)
+            self.has_full_history(me, least)
         } else {
-            next.iter().any(|voter| self.keeps_all(*voter, least))
+            next.iter().any(|voter| self.has_full_history(*voter, least))
         };
         if is_kept { Ok(()) } else { Err(NotNow::Lacks { node: me }) }
     }
@@ -171,9 +171,9 @@ impl VsrNode {
     /// Checks that a majority of `next` is alive. The membership entry cannot be revoked and
     /// nothing may follow it, so without that majority the group would stall until a node returns.
     /// An example is removing a live voter out of three while another is dead.
-    fn hears_majority(&self, next: &[NodeId], turn: &StepContext<'_>) -> Result<(), NotNow> {
+    fn check_majority_alive(&self, next: &[NodeId], ctx: &StepContext<'_>) -> Result<(), NotNow> {
         let me = self.members.node(self.members.me());
-        let is_silent = |voter: &NodeId| *voter != me && !turn.hears(*voter);
+        let is_silent = |voter: &NodeId| *voter != me && !ctx.is_alive(*voter);
         let nodes: Vec<NodeId> = next.iter().copied().filter(is_silent).collect();
         let is_majority =
             u64_of(next.len() - nodes.len()) >= u64::from(Quorums::of(next.len()).replication());
@@ -184,7 +184,7 @@ impl VsrNode {
     /// be committed first (Ongaro, "bug in single-server membership changes", raft-dev 2015).
     pub(super) fn can_change(&self, limits: &Limits) -> bool {
         let Status::Primary(primary) = &self.status else { return false };
-        self.can_propose(limits) && self.commit >= primary.confirming.began_with()
+        self.can_propose(limits) && self.commit >= primary.read_rounds.began_with()
     }
 
     /// Returns true if the group is known to be in a later epoch.
@@ -215,7 +215,7 @@ impl VsrNode {
         let entry = self.log.entry(op).filter(|entry| entry.header().kind() == EntryKind::Membership)?;
         match codec::decode(entry.payload()) {
             Ok(membership) => Some(membership),
-            Err(error) => panic!("group {} op {op} is no membership: {error}", self.init.group),
+            Err(error) => panic!("group {} op {op}: invalid membership: {error}", self.init.group),
         }
     }
 
@@ -234,48 +234,48 @@ impl VsrNode {
     }
 
     /// Enters the next epoch if the entry that ends the current one is committed.
-    pub(super) fn settle_epoch(&mut self, turn: &mut StepContext<'_>) {
+    pub(super) fn advance_epoch(&mut self, ctx: &mut StepContext<'_>) {
         while self.commit > self.membership().at && self.makes_a_membership(self.commit) {
             let Some(next) = self.membership_at(self.commit) else { return };
-            if !self.is_sure_to_outlive(turn) {
+            if !self.persist_forced_commit(ctx) {
                 return;
             }
-            self.tell_of_the_end(turn);
-            self.enter_epoch(turn, next);
+            self.broadcast_epoch_end(ctx);
+            self.enter_epoch(ctx, next);
         }
     }
 
     /// On the primary, broadcasts the committed membership entry. No later `Prepare` would carry
     /// that commit.
-    fn tell_of_the_end(&self, turn: &mut StepContext<'_>) {
+    fn broadcast_epoch_end(&self, ctx: &mut StepContext<'_>) {
         let Some(entry) = self.log.entry(self.commit).filter(|_| self.leads()) else { return };
         let message =
             VsrMessage::Entries { log_view: self.log_view, commit: self.commit(), entries: vec![entry] };
-        self.send_to_others(turn, &message);
+        self.send_to_others(ctx, &message);
     }
 
     /// Enters the first view of an epoch. That view's log is the committed log of this replica.
-    pub(super) fn enter_epoch(&mut self, turn: &mut StepContext<'_>, membership: Membership) {
-        turn.marks.hit(Mark::EpochEntered);
+    pub(super) fn enter_epoch(&mut self, ctx: &mut StepContext<'_>, membership: Membership) {
+        ctx.marks.hit(Mark::EpochEntered);
         let has_voted = self.votes() && !self.waits_to_vote;
         self.take_membership(membership);
         self.waits_to_vote = self.votes() && !has_voted;
         let view = self.membership().first_view;
         (self.view, self.log_view) = (view, view);
-        self.note_later_beats(turn.marks);
+        self.apply_later_heartbeats(ctx.marks);
         self.status = if self.waits_to_vote {
             Status::Outside
         } else if self.members.takes_part(self.members.me()) {
-            self.status_in_first_view(turn.now.monotonic)
+            self.status_in_first_view(ctx.now.monotonic)
         } else {
-            turn.marks.hit(Mark::LeftOut);
+            ctx.marks.hit(Mark::LeftOut);
             Status::Outside
         };
-        self.promise(turn, None);
+        self.write_hard_state(ctx, None);
         self.timers.resend = None;
-        self.arm_patience(turn);
-        self.follow(turn);
-        self.resume_repair(turn);
+        self.arm_progress_timer(ctx);
+        self.follow(ctx);
+        self.resume_repair(ctx);
     }
 
     /// Resumes the repair of missing payloads once the replica has its role in a new epoch.
@@ -283,27 +283,27 @@ impl VsrNode {
     /// A restart can find a committed payload corrupt. The replica enters later epochs without it,
     /// and no message of the group points at a gap below the commit, so only the resend timer gets
     /// it repaired. A primary accepts no entries from its peers, so it gives up its view instead.
-    fn resume_repair(&mut self, turn: &mut StepContext<'_>) {
+    fn resume_repair(&mut self, ctx: &mut StepContext<'_>) {
         if self.missing().is_none() {
             return;
         }
         if matches!(self.status, Status::Primary(_)) {
-            self.resign(turn);
-            self.arm_patience(turn);
+            self.step_down(ctx);
+            self.arm_progress_timer(ctx);
         }
-        self.ask_later(turn);
+        self.schedule_resend(ctx);
     }
 
     /// Applies the saved heartbeats of peers that reached this epoch earlier. They report what
     /// those peers have on disk, and an idle group will not repeat them.
-    fn note_later_beats(&mut self, marks: &mut dyn Marks) {
-        for (node, beat) in core::mem::take(&mut self.later_beats) {
+    fn apply_later_heartbeats(&mut self, marks: &mut dyn Marks) {
+        for (node, beat) in core::mem::take(&mut self.later_heartbeats) {
             if let Some(member) = self.members.index(node) {
                 self.note_released(member, beat.released, marks);
                 self.note_complete(member, &beat);
             }
             if beat.view.epoch() > self.view.epoch() {
-                self.later_beats.insert(node, beat);
+                self.later_heartbeats.insert(node, beat);
             }
         }
     }
@@ -327,31 +327,31 @@ impl VsrNode {
 
     /// Starts participating as a voter. The node calls this once a quorum of the voters has
     /// recorded its boot.
-    pub fn take_part(&mut self, turn: &mut StepContext<'_>) {
+    pub fn take_part(&mut self, ctx: &mut StepContext<'_>) {
         if !core::mem::take(&mut self.waits_to_vote) {
             return;
         }
-        self.status = self.status_in_first_view(turn.now.monotonic);
-        self.arm_patience(turn);
-        if let Some(beat) = self.last_beat.filter(|beat| beat.view >= self.view) {
-            turn.marks.hit(Mark::NewVoterIsLate);
+        self.status = self.status_in_first_view(ctx.now.monotonic);
+        self.arm_progress_timer(ctx);
+        if let Some(beat) = self.last_heartbeat.filter(|beat| beat.view >= self.view) {
+            ctx.marks.hit(Mark::NewVoterIsLate);
             let from = self.members.node(self.primary_of(beat.view));
-            self.take_beat(turn, from, beat);
+            self.handle_heartbeat(ctx, from, beat);
         }
-        self.resume_repair(turn);
-        self.on_durable(turn);
+        self.resume_repair(ctx);
+        self.on_durable(ctx);
     }
 
     /// Moves to the view of the peer that was ahead if this replica has reached its epoch.
     /// Otherwise requests more entries.
-    fn follow(&mut self, turn: &mut StepContext<'_>) {
+    fn follow(&mut self, ctx: &mut StepContext<'_>) {
         let Some(ahead) = self.ahead else { return };
         if ahead.view.epoch() > self.view.epoch() {
-            return self.ask(turn);
+            return self.request_missing(ctx);
         }
         self.ahead = None;
         if let Some((primary, beat)) = ahead.beat {
-            self.take_beat(turn, primary, beat);
+            self.handle_heartbeat(ctx, primary, beat);
         }
     }
 
@@ -368,18 +368,18 @@ impl VsrNode {
         self.complete = (0..members.len()).map(complete).collect();
         let has_gap = |index: &usize| before(*index).is_some_and(|index| self.gaps.contains(&index));
         self.gaps = (0..members.len()).filter(has_gap).collect();
-        self.wishes = vec![Wish::default(); members.len()];
+        self.view_change_requests = vec![ViewChangeRequest::default(); members.len()];
         self.members = members;
     }
 
     /// Notes that `node` mentioned a view of a later epoch, and schedules a repair request.
-    pub(super) fn hear_of_later_epoch(
+    pub(super) fn on_later_epoch(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         node: NodeId,
         (view, beat): (View, Option<Beat>),
     ) {
-        turn.marks.hit(Mark::LaterEpochHeardOf);
+        ctx.marks.hit(Mark::LaterEpochHeardOf);
         let known = self.ahead;
         let before = known.and_then(|known| known.beat);
         // A StartViewChange for a view that may never start must not displace a primary's
@@ -390,8 +390,8 @@ impl VsrNode {
             known.view < view || (known.view == view && (led.is_some() || known.beat.is_none()))
         });
         let (node, view) = known.filter(|_| !is_news).map_or((node, view), |known| (known.node, known.view));
-        self.ahead = Some(Ahead { node, view, beat: led.or(before) });
-        self.ask_later(turn);
+        self.ahead = Some(PeerAhead { node, view, beat: led.or(before) });
+        self.schedule_resend(ctx);
     }
 }
 

@@ -101,13 +101,13 @@ impl VsrNode {
     /// Appends new records for the entries up to `to` whose newest record is at or before
     /// `through`. For a corrupt entry it writes the header, so that the replica still knows that it
     /// once held the entry.
-    pub fn copy_forward(&mut self, turn: &mut StepContext<'_>, to: Op, through: Ordinal) {
+    pub fn copy_forward(&mut self, ctx: &mut StepContext<'_>, to: Op, through: Ordinal) {
         for op in self.live_ops(to, through).collect::<Vec<_>>() {
             let ordinal = match (self.log.entry(op), self.log.header(op)) {
-                (Some(entry), _) => self.record(turn, entry),
+                (Some(entry), _) => self.record(ctx, entry),
                 (None, Some(header)) => {
-                    turn.marks.hit(Mark::FaultyCopiedForward);
-                    turn.journal.append(Record::FaultyEntry(*header))
+                    ctx.marks.hit(Mark::FaultyCopiedForward);
+                    ctx.journal.append(Record::FaultyEntry(*header))
                 }
                 (None, None) => continue,
             };

@@ -77,52 +77,52 @@ impl VsrNode {
 
     /// Starts a forced reconfiguration that removes `lost`, the only other voter. Repeating the
     /// call has no effect.
-    pub fn outlive(&mut self, turn: &mut StepContext<'_>, lost: NodeId) {
-        if self.outlives.replace(lost) == Some(lost) {
+    pub fn outlive(&mut self, ctx: &mut StepContext<'_>, lost: NodeId) {
+        if self.lost_voter.replace(lost) == Some(lost) {
             return;
         }
-        turn.marks.hit(Mark::GoesOnAlone);
-        self.members.stand_alone();
+        ctx.marks.hit(Mark::GoesOnAlone);
+        self.members.become_sole_quorum();
         // No other voter is left to record this node's boot.
-        self.take_part(turn);
+        self.take_part(ctx);
         if self.leads() {
-            self.acknowledge_own(turn);
+            self.acknowledge_own(ctx);
         } else {
-            self.enter(turn, self.next_view_of(self.members.me()));
+            self.enter(ctx, self.next_view_of(self.members.me()));
         }
-        self.settle(turn);
+        self.settle(ctx);
     }
 
     /// Returns true if the replica may enter the next epoch. In a forced reconfiguration, the
     /// commit that ends the epoch must be durable first, so this writes the hard state if needed.
     /// After a restart no quorum could commit it again, and the operator may already have been told
     /// that it succeeded.
-    pub(super) fn is_sure_to_outlive(&mut self, turn: &mut StepContext<'_>) -> bool {
-        if self.outlives.is_some() && self.promised_commit < self.commit {
-            self.promise(turn, None);
+    pub(super) fn persist_forced_commit(&mut self, ctx: &mut StepContext<'_>) -> bool {
+        if self.lost_voter.is_some() && self.hard_state_commit < self.commit {
+            self.write_hard_state(ctx, None);
         }
-        self.outlives.is_none() || !self.writes.iter().any(Write::is_promise)
+        self.lost_voter.is_none() || !self.writes.iter().any(Write::is_hard_state)
     }
 
     /// Advances a forced reconfiguration: takes the lead, then proposes the membership without the
     /// lost voter once the view's initial log is committed.
-    pub(super) fn settle_outliving(&mut self, turn: &mut StepContext<'_>) {
-        let Some(lost) = self.outlives else { return };
+    pub(super) fn advance_forced_reconfiguration(&mut self, ctx: &mut StepContext<'_>) {
+        let Some(lost) = self.lost_voter else { return };
         let me = self.members.me();
         let change = MembershipChange::Outlive { node: lost };
         let next = self.membership().changed(&change, self.head().next(), self.members.node(me));
         let Some(next) = next.ok().filter(|_| self.votes()) else {
-            self.outlives = None;
+            self.lost_voter = None;
             return;
         };
         // A pending change may have started another epoch with the same two voters.
-        self.members.stand_alone();
+        self.members.become_sole_quorum();
         if self.primary_of(self.view) != me {
-            self.enter(turn, self.next_view_of(me));
-        } else if self.can_change(turn.limits)
-            && let Some(time) = self.next_timestamp(turn.now, turn.clock, turn.timeouts)
+            self.enter(ctx, self.next_view_of(me));
+        } else if self.can_change(ctx.limits)
+            && let Some(time) = self.next_timestamp(ctx.now, ctx.clock, ctx.timeouts)
         {
-            self.propose_membership(turn, time, &next);
+            self.propose_membership(ctx, time, &next);
         }
     }
 }

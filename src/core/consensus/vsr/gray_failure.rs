@@ -21,43 +21,44 @@ impl VsrNode {
     /// Called at every heartbeat.
     pub fn judge_own_use(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         knows_time: bool,
         disk_owes_since: Option<Monotonic>,
     ) {
-        let now = turn.now.monotonic;
+        let now = ctx.now.monotonic;
         let Status::Primary(primary) = &mut self.status else { return };
-        primary.timeless_since = if knows_time { None } else { primary.timeless_since.or(Some(now)) };
-        let lasts = |since: Option<Monotonic>, patience| since.is_some_and(|at| now.since(at) >= patience);
-        let is_timeless = lasts(primary.timeless_since, turn.timeouts.abdicate);
-        let is_stalled = lasts(disk_owes_since, turn.timeouts.disk_patience);
-        if self.members.voters().len() == 1 || !(is_timeless || is_stalled) {
+        primary.no_clock_quorum_since =
+            if knows_time { None } else { primary.no_clock_quorum_since.or(Some(now)) };
+        let lasts = |since: Option<Monotonic>, timeout| since.is_some_and(|at| now.since(at) >= timeout);
+        let lacks_clock_quorum = lasts(primary.no_clock_quorum_since, ctx.timeouts.abdicate);
+        let is_stalled = lasts(disk_owes_since, ctx.timeouts.disk_patience);
+        if self.members.voters().len() == 1 || !(lacks_clock_quorum || is_stalled) {
             return;
         }
-        turn.marks.hit(if is_timeless { Mark::ResignedWithoutTime } else { Mark::ResignedOverDisk });
-        self.resign(turn);
-        self.arm_patience(turn);
+        ctx.marks.hit(if lacks_clock_quorum { Mark::ResignedWithoutTime } else { Mark::ResignedOverDisk });
+        self.step_down(ctx);
+        self.arm_progress_timer(ctx);
     }
 
     /// Steps down if this primary has waited too long for a peer's snapshot. The peers may be
     /// halted at a later event, which this primary cannot skip for them. Called at every heartbeat.
-    pub fn judge_own_state(&mut self, turn: &mut StepContext<'_>, lacks_state: bool) {
-        let now = turn.now.monotonic;
+    pub fn judge_own_state(&mut self, ctx: &mut StepContext<'_>, lacks_state: bool) {
+        let now = ctx.now.monotonic;
         let Status::Primary(primary) = &mut self.status else { return };
-        primary.stateless_since = lacks_state.then(|| primary.stateless_since.unwrap_or(now));
-        let is_in_vain =
-            primary.stateless_since.is_some_and(|since| now.since(since) >= turn.timeouts.abdicate);
-        if is_in_vain && self.members.voters().len() > 1 {
-            self.resign(turn);
-            self.arm_patience(turn);
+        primary.awaiting_state_since = lacks_state.then(|| primary.awaiting_state_since.unwrap_or(now));
+        let has_timed_out =
+            primary.awaiting_state_since.is_some_and(|since| now.since(since) >= ctx.timeouts.abdicate);
+        if has_timed_out && self.members.voters().len() > 1 {
+            self.step_down(ctx);
+            self.arm_progress_timer(ctx);
         }
     }
 
     /// Steps down as primary and asks for the next view.
-    pub(super) fn resign(&mut self, turn: &mut StepContext<'_>) {
-        turn.marks.hit(Mark::Resigned);
+    pub(super) fn step_down(&mut self, ctx: &mut StepContext<'_>) {
+        ctx.marks.hit(Mark::Resigned);
         self.fall_silent();
-        self.wish(turn);
+        self.start_view_change(ctx);
     }
 
     /// Stops participating in the current view.

@@ -29,7 +29,7 @@ pub(super) struct HardState {
 #[derive(Clone, Debug)]
 pub(super) struct Recovered {
     /// `None` if the replica never wrote a hard state, and therefore never sent a message.
-    pub promise: Option<HardState>,
+    pub hard_state: Option<HardState>,
     pub log: Log,
     pub commit: Op,
 }
@@ -52,13 +52,13 @@ pub(super) fn recover(
     recovered: &RecoveredLog,
     marks: &mut dyn Marks,
 ) -> Result<Recovered, CodecError> {
-    let promise: Option<(Ordinal, HardState)> = match &recovered.hard_state {
+    let hard_state: Option<(Ordinal, HardState)> = match &recovered.hard_state {
         Some((ordinal, bytes)) => Some((*ordinal, codec::decode(bytes)?)),
         None => None,
     };
-    let mut log = rebuild(lowest_base(&snapshot, recovered), promise.as_ref(), recovered);
+    let mut log = rebuild(lowest_base(&snapshot, recovered), hard_state.as_ref(), recovered);
     if !log.contains(snapshot.op(), snapshot.hash()) {
-        log = rebuild(Base::entry(snapshot), promise.as_ref(), recovered);
+        log = rebuild(Base::entry(snapshot), hard_state.as_ref(), recovered);
     }
     log.cover(snapshot.op());
     if log.first_missing_above(snapshot.op()).is_some() {
@@ -68,10 +68,11 @@ pub(super) fn recover(
     if recovered.entries.values().any(faulty) {
         marks.hit(Mark::RestartWithFaultyEntry);
     }
-    let promise = promise.map(|(_, state)| state);
-    let promised_commit = promise.as_ref().map_or(Op::GENESIS, |state| state.commit);
-    let commit = promised_commit.max(recovered.commit.op_or_genesis()).min(log.head_op()).max(snapshot.op());
-    Ok(Recovered { promise, log, commit })
+    let hard_state = hard_state.map(|(_, state)| state);
+    let hard_state_commit = hard_state.as_ref().map_or(Op::GENESIS, |state| state.commit);
+    let commit =
+        hard_state_commit.max(recovered.commit.op_or_genesis()).min(log.head_op()).max(snapshot.op());
+    Ok(Recovered { hard_state, log, commit })
 }
 
 /// Returns the lowest base from which the journal's entries chain up to the snapshot.
@@ -88,18 +89,18 @@ fn lowest_base(snapshot: &EntryHeader, recovered: &RecoveredLog) -> Base {
 
 /// Follows the hash chain upward from `base`. On a conflict the later write wins: the header suffix
 /// overrides older records, and newer records override the suffix.
-fn rebuild(base: Base, promise: Option<&(Ordinal, HardState)>, recovered: &RecoveredLog) -> Log {
-    let promised_at = promise.map_or(Ordinal::new(0), |(ordinal, _)| *ordinal);
-    let suffix: &[EntryHeader] = promise.map_or(&[], |(_, state)| &state.suffix);
-    let first_promised = suffix.first().map(|header| header.op());
+fn rebuild(base: Base, hard_state: Option<&(Ordinal, HardState)>, recovered: &RecoveredLog) -> Log {
+    let stored_at = hard_state.map_or(Ordinal::new(0), |(ordinal, _)| *ordinal);
+    let suffix: &[EntryHeader] = hard_state.map_or(&[], |(_, state)| &state.suffix);
+    let first_stored = suffix.first().map(|header| header.op());
     let mut log = Log::new(base);
     loop {
         let op = log.head_op().next();
         let record = recovered.entries.get(&op);
-        let newer = record.filter(|(ordinal, _)| *ordinal > promised_at);
-        let promised = suffix.iter().find(|header| header.op() == op);
-        let below_promise = first_promised.is_none_or(|first| op < first);
-        match (newer, promised, record) {
+        let newer = record.filter(|(ordinal, _)| *ordinal > stored_at);
+        let stored = suffix.iter().find(|header| header.op() == op);
+        let below_suffix = first_stored.is_none_or(|first| op < first);
+        match (newer, stored, record) {
             (Some((ordinal, entry)), _, _) if log.can_follow(entry.header()) => {
                 log.append_recovered(*ordinal, entry)
             }
@@ -109,7 +110,7 @@ fn rebuild(base: Base, promise: Option<&(Ordinal, HardState)>, recovered: &Recov
                 log.append_recovered(*ordinal, entry);
             }
             (_, Some(header), _) if log.can_follow(header) => log.append_header(*header),
-            (_, None, Some((ordinal, entry))) if below_promise && log.can_follow(entry.header()) => {
+            (_, None, Some((ordinal, entry))) if below_suffix && log.can_follow(entry.header()) => {
                 log.append_recovered(*ordinal, entry);
             }
             _ => return log,

@@ -22,13 +22,13 @@ use crate::types::{Mark, Monotonic, NodeId, View, usize_of};
 
 /// The state of a leadership transfer on the primary.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct HandingOver {
+pub(super) struct LeadershipTransfer {
     to: usize,
     /// Deadline for the target to catch up. Nothing is prepared meanwhile.
     until: Monotonic,
     /// End of the backoff after the target failed to catch up in time. It keeps repeated operator
     /// requests from blocking the group.
-    rests_until: Option<Monotonic>,
+    backoff_until: Option<Monotonic>,
 }
 
 /// The reason a leadership transfer was not started.
@@ -56,8 +56,8 @@ impl VsrNode {
     ///
     /// # Errors
     /// [`NoHandOver`] if the transfer is impossible or must wait. The group continues unaffected.
-    pub fn hand_over(&mut self, turn: &mut StepContext<'_>, node: NodeId) -> Result<(), NoHandOver> {
-        let now = turn.now.monotonic;
+    pub fn hand_over(&mut self, ctx: &mut StepContext<'_>, node: NodeId) -> Result<(), NoHandOver> {
+        let now = ctx.now.monotonic;
         let to = self.members.index(node).filter(|index| self.members.is_voter(*index));
         let to = to.ok_or(NoHandOver::NoVoter)?;
         if to == self.members.me() {
@@ -67,34 +67,34 @@ impl VsrNode {
             return Err(NoHandOver::Changing);
         }
         let lacks = self.head().above(self.acknowledged_by(node).unwrap_or_default());
-        if lacks > u64::from(turn.limits.pipeline_entries_max) {
-            turn.marks.hit(Mark::HandOverTooEarly);
+        if lacks > u64::from(ctx.limits.pipeline_entries_max) {
+            ctx.marks.hit(Mark::HandOverTooEarly);
             return Err(NoHandOver::Lags { ops: lacks });
         }
-        if !turn.hears(node) {
+        if !ctx.is_alive(node) {
             return Err(NoHandOver::Silent);
         }
         let Status::Primary(primary) = &mut self.status else { return Err(NoHandOver::NoVoter) };
-        match primary.handing_over {
-            Some(HandingOver { rests_until: Some(until), .. }) if now < until => {
+        match primary.transfer {
+            Some(LeadershipTransfer { backoff_until: Some(until), .. }) if now < until => {
                 return Err(NoHandOver::Rests);
             }
             // This transfer is already running. Keep its deadline.
-            Some(HandingOver { to: known, rests_until: None, .. }) if known == to => {}
+            Some(LeadershipTransfer { to: known, backoff_until: None, .. }) if known == to => {}
             _ => {
-                let until = now.after(turn.timeouts.view_change);
-                primary.handing_over = Some(HandingOver { to, until, rests_until: None });
-                self.prepare_head_again(turn, to);
+                let until = now.after(ctx.timeouts.view_change);
+                primary.transfer = Some(LeadershipTransfer { to, until, backoff_until: None });
+                self.prepare_head_again(ctx, to);
             }
         }
-        self.settle_hand_over(turn);
+        self.advance_leadership_transfer(ctx);
         Ok(())
     }
 
     /// Transfers leadership to any eligible voter before the node shuts down. The other voters are
     /// tried in order, starting at index `first` modulo their number.
-    pub fn leave(&mut self, turn: &mut StepContext<'_>, first: u32) {
-        if !self.leads() || self.hands_over() {
+    pub fn leave(&mut self, ctx: &mut StepContext<'_>, first: u32) {
+        if !self.leads() || self.is_transferring_leadership() {
             return;
         }
         let mut others: Vec<NodeId> = self.members.voters().to_vec();
@@ -102,40 +102,40 @@ impl VsrNode {
         let Some(first) = usize_of(first.into()).checked_rem(others.len()) else { return };
         others.rotate_left(first);
         // A voter that is not eligible now may be on a later call.
-        others.into_iter().any(|node| self.hand_over(turn, node).is_ok());
+        others.into_iter().any(|node| self.hand_over(ctx, node).is_ok());
     }
 
     /// Resends the head's `Prepare`. Its acknowledgement may have been lost, and once everything is
     /// committed only a `Prepare` makes the backup repeat it.
-    fn prepare_head_again(&self, turn: &mut StepContext<'_>, to: usize) {
+    fn prepare_head_again(&self, ctx: &mut StepContext<'_>, to: usize) {
         let Some(entry) = self.log.entry(self.log.head_op()) else { return };
         let (view, commit) = (self.view, self.commit());
-        self.send(turn, to, VsrMessage::Prepare { view, commit, entry });
+        self.send(ctx, to, VsrMessage::Prepare { view, commit, entry });
     }
 
     /// Returns true while a leadership transfer blocks new entries.
-    pub(super) fn hands_over(&self) -> bool {
+    pub(super) fn is_transferring_leadership(&self) -> bool {
         matches!(&self.status, Status::Primary(primary)
-            if primary.handing_over.is_some_and(|handing| handing.rests_until.is_none()))
+            if primary.transfer.is_some_and(|transfer| transfer.backoff_until.is_none()))
     }
 
     /// Completes the transfer once the target holds the entire log, or aborts it at the deadline.
-    pub(super) fn settle_hand_over(&mut self, turn: &mut StepContext<'_>) {
-        let now = turn.now.monotonic;
+    pub(super) fn advance_leadership_transfer(&mut self, ctx: &mut StepContext<'_>) {
+        let now = ctx.now.monotonic;
         let Status::Primary(primary) = &self.status else { return };
-        let Some(HandingOver { to, until, rests_until: None }) = primary.handing_over else { return };
+        let Some(LeadershipTransfer { to, until, backoff_until: None }) = primary.transfer else { return };
         if self.leads() && primary.acknowledged[to] >= self.head() {
-            turn.marks.hit(Mark::HandedOver);
+            ctx.marks.hit(Mark::HandedOver);
             let view = self.next_view_of(to);
             for voter in self.members.others().filter(|index| self.members.is_voter(*index)) {
-                self.send(turn, voter, VsrMessage::HandOver { view });
+                self.send(ctx, voter, VsrMessage::HandOver { view });
             }
-            self.enter(turn, view);
+            self.enter(ctx, view);
         } else if now >= until {
-            turn.marks.hit(Mark::HandOverGivenUp);
-            let rests_until = Some(now.after(turn.timeouts.view_change.times(RESTS_FOR)));
+            ctx.marks.hit(Mark::HandOverGivenUp);
+            let backoff_until = Some(now.after(ctx.timeouts.view_change.times(BACKOFF_FACTOR)));
             if let Status::Primary(primary) = &mut self.status {
-                primary.handing_over = Some(HandingOver { to, until, rests_until });
+                primary.transfer = Some(LeadershipTransfer { to, until, backoff_until });
             }
         }
     }
@@ -143,7 +143,7 @@ impl VsrNode {
     /// Returns the deadline of the running transfer.
     pub(super) fn hand_over_deadline(&self) -> Option<Monotonic> {
         let Status::Primary(primary) = &self.status else { return None };
-        primary.handing_over.filter(|handing| handing.rests_until.is_none()).map(|handing| handing.until)
+        primary.transfer.filter(|transfer| transfer.backoff_until.is_none()).map(|transfer| transfer.until)
     }
 
     /// Returns the first view after the current one in which `voter` is the primary.
@@ -158,7 +158,7 @@ impl VsrNode {
     /// Handles `HandOver` by entering the view that the old primary names.
     pub(super) fn on_hand_over(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: usize,
         view: View,
     ) -> Result<(), Discard> {
@@ -168,11 +168,11 @@ impl VsrNode {
         if !self.members.is_voter(from) || !self.votes() {
             return Err(Discard::OutOfPlace);
         }
-        turn.marks.hit(Mark::HandOverFollowed);
-        self.enter(turn, view);
+        ctx.marks.hit(Mark::HandOverFollowed);
+        self.enter(ctx, view);
         Ok(())
     }
 }
 
 /// Backoff after an aborted transfer, as a multiple of the time for which it blocked the group.
-const RESTS_FOR: u64 = 4;
+const BACKOFF_FACTOR: u64 = 4;

@@ -35,7 +35,7 @@ impl Members {
     }
 
     /// Makes this voter, one of two, a quorum by itself.
-    pub(super) fn stand_alone(&mut self) {
+    pub(super) fn become_sole_quorum(&mut self) {
         self.is_alone = true;
     }
 

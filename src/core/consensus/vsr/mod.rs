@@ -57,17 +57,17 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use choose::ChosenLog;
-use epochs::Ahead;
 pub use epochs::NotNow;
+use epochs::PeerAhead;
 pub use forced_reconfiguration::NoOutliving;
 use hard_state::HardState;
-use leadership_transfer::HandingOver;
+use leadership_transfer::LeadershipTransfer;
 pub use leadership_transfer::NoHandOver;
 use log::Log;
 use members::Members;
 pub use quorum_tracker::QuorumTracker;
 pub use reads::ReadTicket;
-use reads::{Asking, Confirming};
+use reads::{ReadRequests, ReadRounds};
 
 use crate::consensus::{Discard, DoViewChange, StepContext, VsrMessage};
 use crate::engine::{At, LogLookup, LookupResult, Record, archived_bytes};
@@ -98,10 +98,10 @@ pub struct VsrNode {
     /// Members that had not yet released the entries that this replica dropped.
     left_behind: BTreeSet<usize>,
     /// The latest `StartViewChange` from each replica.
-    wishes: Vec<Wish>,
+    view_change_requests: Vec<ViewChangeRequest>,
     /// The latest heartbeat from a primary. Heartbeats do not repeat their contents, so it is kept
     /// in case its view starts here later.
-    last_beat: Option<Beat>,
+    last_heartbeat: Option<Beat>,
     /// Staged records that are not durable yet, in order.
     writes: VecDeque<Write>,
     timers: Timers,
@@ -112,21 +112,21 @@ pub struct VsrNode {
     /// The peer that last responded with `Covered`, and the op that it named.
     covered_by: Option<(NodeId, Op)>,
     /// A peer that is known to be in a later epoch.
-    ahead: Option<Ahead>,
+    ahead: Option<PeerAhead>,
     /// The latest heartbeats from peers in a later epoch. Those peers will not repeat what they
     /// reported about their disks.
-    later_beats: BTreeMap<NodeId, Beat>,
+    later_heartbeats: BTreeMap<NodeId, Beat>,
     /// True if this replica has become a voter but does not participate yet.
     waits_to_vote: bool,
     /// The voter that an operator declared lost, during a forced reconfiguration.
-    outlives: Option<NodeId>,
+    lost_voter: Option<NodeId>,
     /// The commit index in the last hard state written.
-    promised_commit: Op,
+    hard_state_commit: Op,
     /// The end of the archive, if the archive needs backfill from there up to the log.
-    wants_below: Option<Op>,
+    backfill_after: Option<Op>,
     /// Backfilled entries that do not connect to the log's base yet.
-    below: BTreeMap<Op, Entry>,
-    asking: Asking,
+    backfill: BTreeMap<Op, Entry>,
+    read_requests: ReadRequests,
 }
 
 /// The replica's role in its view.
@@ -149,12 +149,12 @@ struct Primary {
     /// Time at which the oldest uncommitted entry began to wait.
     waiting_since: Monotonic,
     /// Time since which the primary has had no clock quorum.
-    timeless_since: Option<Monotonic>,
+    no_clock_quorum_since: Option<Monotonic>,
     /// Time since which the primary has waited for a peer's snapshot.
-    stateless_since: Option<Monotonic>,
-    confirming: Confirming,
+    awaiting_state_since: Option<Monotonic>,
+    read_rounds: ReadRounds,
     /// The running or last aborted leadership transfer.
-    handing_over: Option<HandingOver>,
+    transfer: Option<LeadershipTransfer>,
 }
 
 #[derive(Clone, Debug)]
@@ -168,9 +168,9 @@ struct Backup {
     /// True if the primary reported that it leads and has not withdrawn that.
     led: bool,
     /// The highest commit index that the primary announced in this view. It may exceed the head.
-    told: Op,
+    announced_commit: Op,
     /// Time of the primary's last message about this particular group.
-    last_word: Monotonic,
+    last_message_at: Monotonic,
 }
 
 #[derive(Clone, Debug)]
@@ -199,7 +199,7 @@ enum Phase {
 
 /// A `StartViewChange` that a replica sent. It expires unless it is repeated.
 #[derive(Clone, Copy, Debug, Default)]
-struct Wish {
+struct ViewChangeRequest {
     view: View,
     at: Monotonic,
 }
@@ -207,14 +207,14 @@ struct Wish {
 #[derive(Clone, Debug)]
 enum Write {
     Entry(Ordinal, Op),
-    Promise(Ordinal, View, View),
+    HardState(Ordinal, View, View),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Timers {
     /// Progress deadline. It detects a silent primary on a backup, a stuck view change, or an entry
     /// that stays uncommitted on a primary.
-    patience: Option<Monotonic>,
+    progress: Option<Monotonic>,
     /// Deadline for retransmitting unanswered requests.
     resend: Option<Monotonic>,
 }
@@ -226,136 +226,136 @@ impl VsrNode {
     /// [`Discard`] with the reason, if the message was dropped.
     pub fn on_message(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
-        let result = self.take_message(turn, from, message);
-        self.settle(turn);
+        let result = self.handle_message(ctx, from, message);
+        self.settle(ctx);
         result
     }
 
-    fn take_message(
+    fn handle_message(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
         if let Some(view) = message.view().filter(|view| view.epoch() > self.view.epoch()) {
-            self.hear_of_later_epoch(turn, node, (view, None));
+            self.on_later_epoch(ctx, node, (view, None));
             return Ok(());
         }
         let Some(from) = self.members.index(node) else {
-            return self.take_from_stranger(turn, node, message);
+            return self.handle_non_member_message(ctx, node, message);
         };
         // A non-member ignores messages that belong to a view. It only receives committed entries.
         if matches!(self.status, Status::Outside) && message.view().is_some() {
             return Err(Discard::OutOfPlace);
         }
         match message {
-            VsrMessage::Prepare { view, commit, entry } => self.on_prepare(turn, from, view, commit, entry),
+            VsrMessage::Prepare { view, commit, entry } => self.on_prepare(ctx, from, view, commit, entry),
             VsrMessage::PrepareOk { view, from: first, to, hash } => {
-                self.on_prepare_ok(turn, from, view, (first, to, hash))
+                self.on_prepare_ok(ctx, from, view, (first, to, hash))
             }
-            VsrMessage::StartViewChange { view } => self.on_start_view_change(turn, from, view),
-            VsrMessage::DoViewChange(message) => self.on_do_view_change(turn, from, message),
-            VsrMessage::HandOver { view } => self.on_hand_over(turn, from, view),
+            VsrMessage::StartViewChange { view } => self.on_start_view_change(ctx, from, view),
+            VsrMessage::DoViewChange(message) => self.on_do_view_change(ctx, from, message),
+            VsrMessage::HandOver { view } => self.on_hand_over(ctx, from, view),
             VsrMessage::StartView { view, commit, headers } => {
-                self.on_start_view(turn, from, view, ChosenLog { commit, headers, source: from })
+                self.on_start_view(ctx, from, view, ChosenLog { commit, headers, source: from })
             }
             VsrMessage::RequestEntries { from: first, to } => {
-                self.on_request_entries(turn, from, first, to);
+                self.on_request_entries(ctx, from, first, to);
                 Ok(())
             }
             VsrMessage::Covered { to } => self.on_covered(node, to),
-            VsrMessage::RequestReadIndex { token } => self.on_request_read_index(turn, from, token),
-            VsrMessage::ConfirmView { view, round } => self.on_confirm_view(turn, from, (view, round)),
-            VsrMessage::ViewConfirmed { view, round } => self.on_view_confirmed(turn, from, (view, round)),
-            VsrMessage::ReadIndex { token, index } => self.on_read_index(turn, token, index),
+            VsrMessage::RequestReadIndex { token } => self.on_request_read_index(ctx, from, token),
+            VsrMessage::ConfirmView { view, round } => self.on_confirm_view(ctx, from, (view, round)),
+            VsrMessage::ViewConfirmed { view, round } => self.on_view_confirmed(ctx, from, (view, round)),
+            VsrMessage::ReadIndex { token, index } => self.on_read_index(ctx, token, index),
             VsrMessage::Entries { log_view, commit, entries } => {
-                self.on_entries(turn, node, (log_view, commit), entries)
+                self.on_entries(ctx, node, (log_view, commit), entries)
             }
         }
     }
 
     /// Handles a message from a non-member. The sender may be a member in a later epoch, so a
     /// replica that is behind accepts committed entries from it.
-    fn take_from_stranger(
+    fn handle_non_member_message(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
         match message {
             VsrMessage::Covered { to } if self.is_behind() => self.on_covered(node, to),
             VsrMessage::Entries { commit, entries, .. } if self.is_behind() => {
-                self.on_entries(turn, node, (View::default(), commit), entries)
+                self.on_entries(ctx, node, (View::default(), commit), entries)
             }
             _ => Err(Discard::Stranger),
         }
     }
 
     /// Handles this group's part of a heartbeat from `from`.
-    pub fn on_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
+    pub fn on_beat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         if beat.view.epoch() > self.view.epoch() {
-            self.later_beats.insert(from, beat);
-            self.hear_of_later_epoch(turn, from, (beat.view, Some(beat)));
+            self.later_heartbeats.insert(from, beat);
+            self.on_later_epoch(ctx, from, (beat.view, Some(beat)));
         } else {
-            self.take_beat(turn, from, beat);
+            self.handle_heartbeat(ctx, from, beat);
         }
-        self.settle(turn);
+        self.settle(ctx);
     }
 
-    fn take_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
+    fn handle_heartbeat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         let Some(from) = self.members.index(from) else { return };
-        self.note_released(from, beat.released, turn.marks);
+        self.note_released(from, beat.released, ctx.marks);
         self.note_complete(from, &beat);
-        if beat.leads && self.last_beat.is_none_or(|last| last.view <= beat.view) {
-            self.last_beat = Some(beat);
+        if beat.leads && self.last_heartbeat.is_none_or(|last| last.view <= beat.view) {
+            self.last_heartbeat = Some(beat);
         }
         if matches!(self.status, Status::Outside) {
             return;
         }
         if beat.leads && beat.view > self.view {
-            turn.marks.hit(Mark::EnteredByBeat);
-            self.enter(turn, beat.view);
+            ctx.marks.hit(Mark::EnteredByBeat);
+            self.enter(ctx, beat.view);
         } else if beat.leads && beat.view == self.view && self.primary_of(self.view) == from {
-            self.on_primary_beat(turn, beat);
+            self.on_primary_heartbeat(ctx, beat);
         } else if !beat.leads && self.primary_of(self.view) == from {
-            self.on_primary_lost(turn);
+            self.on_primary_lost(ctx);
         }
     }
 
     /// Notes that the node `from` has restarted, and so no longer leads any view that it led.
-    pub fn on_peer_restarted(&mut self, turn: &mut StepContext<'_>, from: NodeId) {
+    pub fn on_peer_restarted(&mut self, ctx: &mut StepContext<'_>, from: NodeId) {
         if self.primary() == from {
-            self.on_primary_lost(turn);
+            self.on_primary_lost(ctx);
         }
     }
 
     /// Handles journal records that have become durable.
-    pub fn on_durable(&mut self, turn: &mut StepContext<'_>) {
-        self.note_durable(turn);
-        self.settle(turn);
+    pub fn on_durable(&mut self, ctx: &mut StepContext<'_>) {
+        self.note_durable(ctx);
+        self.settle(ctx);
     }
 
     /// Advances pending epoch changes and leadership transfers. Runs at the end of every input.
-    fn settle(&mut self, turn: &mut StepContext<'_>) {
-        self.settle_epoch(turn);
-        self.settle_outliving(turn);
-        self.settle_hand_over(turn);
+    fn settle(&mut self, ctx: &mut StepContext<'_>) {
+        self.advance_epoch(ctx);
+        self.advance_forced_reconfiguration(ctx);
+        self.advance_leadership_transfer(ctx);
     }
 
-    fn note_durable(&mut self, turn: &mut StepContext<'_>) {
-        let durable = turn.journal.durable();
+    fn note_durable(&mut self, ctx: &mut StepContext<'_>) {
+        let durable = ctx.journal.durable();
         self.log.advance_recorded(self.released(), durable);
         while let Some(write) = self.writes.front() {
             match *write {
                 Write::Entry(ordinal, op) if ordinal <= durable => self.log.mark_durable(op, ordinal),
-                Write::Promise(ordinal, view, log_view) if ordinal <= durable => {
+                Write::HardState(ordinal, view, log_view) if ordinal <= durable => {
                     self.durable = (view, log_view)
                 }
-                Write::Entry(..) | Write::Promise(..) => break,
+                Write::Entry(..) | Write::HardState(..) => break,
             }
             self.writes.pop_front();
         }
@@ -363,31 +363,31 @@ impl VsrNode {
             return;
         }
         match &self.status {
-            Status::Primary(_) => self.acknowledge_own(turn),
-            Status::Backup(_) => self.acknowledge(turn),
-            Status::ViewChange(_) => self.go_on_with_view_change(turn),
+            Status::Primary(_) => self.acknowledge_own(ctx),
+            Status::Backup(_) => self.acknowledge(ctx),
+            Status::ViewChange(_) => self.advance_view_change(ctx),
             Status::Outside => {}
         }
     }
 
     /// Fires the timers that are due.
-    pub fn on_timeout(&mut self, turn: &mut StepContext<'_>) {
-        let now = turn.now.monotonic;
-        if self.timers.patience.is_some_and(|at| at <= now) {
-            self.timers.patience = None;
-            self.lose_patience(turn);
+    pub fn on_timeout(&mut self, ctx: &mut StepContext<'_>) {
+        let now = ctx.now.monotonic;
+        if self.timers.progress.is_some_and(|at| at <= now) {
+            self.timers.progress = None;
+            self.on_progress_timeout(ctx);
         }
         if self.timers.resend.is_some_and(|at| at <= now) {
             self.timers.resend = None;
-            self.resend(turn);
+            self.resend(ctx);
         }
-        self.repeat_ask(turn);
-        self.settle(turn);
+        self.resend_read_request(ctx);
+        self.settle(ctx);
     }
 
     /// Returns the time at which [`VsrNode::on_timeout`] is due.
     pub fn deadline(&self) -> Option<Monotonic> {
-        let timers = Monotonic::sooner(self.timers.patience, self.timers.resend);
+        let timers = Monotonic::sooner(self.timers.progress, self.timers.resend);
         Monotonic::sooner(timers, Monotonic::sooner(self.read_deadline(), self.hand_over_deadline()))
     }
 
@@ -529,13 +529,13 @@ impl VsrNode {
     ///
     /// Does nothing while a hard state write is in flight, or during a view change. The headers
     /// sent in a view change must stay the same, and the log may no longer match them.
-    pub fn renew_promise(&mut self, turn: &mut StepContext<'_>) {
+    pub fn renew_promise(&mut self, ctx: &mut StepContext<'_>) {
         if matches!(self.status, Status::ViewChange(_)) {
             return;
         }
-        if self.durable == (self.view, self.log_view) && !self.writes.iter().any(Write::is_promise) {
-            turn.marks.hit(Mark::PinnedByPromise);
-            self.promise(turn, None);
+        if self.durable == (self.view, self.log_view) && !self.writes.iter().any(Write::is_hard_state) {
+            ctx.marks.hit(Mark::PinnedByPromise);
+            self.write_hard_state(ctx, None);
         }
     }
 
@@ -548,7 +548,7 @@ impl VsrNode {
     }
 
     /// Stages the hard state, atomically with the truncation above `cut_above` if there is one.
-    fn promise(&mut self, turn: &mut StepContext<'_>, cut_above: Option<Op>) {
+    fn write_hard_state(&mut self, ctx: &mut StepContext<'_>, cut_above: Option<Op>) {
         let suffix = self.suffix_headers();
         let membership = self.membership().clone();
         let state =
@@ -557,15 +557,15 @@ impl VsrNode {
         let mut records = Vec::with_capacity(2);
         records.extend(cut_above.map(|above| Record::Truncation { group, above }));
         records.push(Record::HardState { group, state: state.to_bytes() });
-        let ordinal = turn.journal.append_together(records);
-        self.writes.push_back(Write::Promise(ordinal, self.view, self.log_view));
-        self.promised_commit = self.commit;
+        let ordinal = ctx.journal.append_together(records);
+        self.writes.push_back(Write::HardState(ordinal, self.view, self.log_view));
+        self.hard_state_commit = self.commit;
     }
 
     /// Stages an entry in the journal and returns its record's ordinal.
-    fn record(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Ordinal {
+    fn record(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Ordinal {
         let op = entry.op();
-        let ordinal = turn.journal.append(Record::Entry(entry));
+        let ordinal = ctx.journal.append(Record::Entry(entry));
         self.writes.push_back(Write::Entry(ordinal, op));
         ordinal
     }
@@ -580,22 +580,22 @@ impl VsrNode {
     ///
     /// The hard state's headers start at the commit, so they include every header that has no
     /// record. A restart therefore recovers the complete log of its log view. The commit also stops
-    /// at the end of the epoch: see [`VsrNode::settle_epoch`].
-    fn commit_up_to(&mut self, turn: &mut StepContext<'_>, op: Op) {
+    /// at the end of the epoch: see [`VsrNode::advance_epoch`].
+    fn commit_up_to(&mut self, ctx: &mut StepContext<'_>, op: Op) {
         let op = self.end_of_epoch(self.log.held_to(self.commit, op));
         if op > self.commit {
             self.commit = op;
-            turn.journal.note_commit(self.init.group, CommitIndex::At(op));
+            ctx.journal.note_commit(self.init.group, CommitIndex::At(op));
         }
     }
 
-    fn send(&self, turn: &mut StepContext<'_>, to: usize, message: VsrMessage) {
-        turn.out.push((self.members.node(to), message));
+    fn send(&self, ctx: &mut StepContext<'_>, to: usize, message: VsrMessage) {
+        ctx.out.push((self.members.node(to), message));
     }
 
-    fn send_to_others(&self, turn: &mut StepContext<'_>, message: &VsrMessage) {
+    fn send_to_others(&self, ctx: &mut StepContext<'_>, message: &VsrMessage) {
         for index in self.members.others() {
-            turn.out.push((self.members.node(index), message.clone()));
+            ctx.out.push((self.members.node(index), message.clone()));
         }
     }
 
@@ -608,24 +608,24 @@ impl VsrNode {
 }
 
 impl Write {
-    fn is_promise(&self) -> bool {
-        matches!(self, Self::Promise(..))
+    fn is_hard_state(&self) -> bool {
+        matches!(self, Self::HardState(..))
     }
 }
 
 impl Primary {
     /// Creates the state for a view that starts with this commit, head and number of members.
     fn new(commit: Op, head: Op, members: usize, now: Monotonic) -> Self {
-        let (tracker, confirming) = (QuorumTracker::new(commit, head), Confirming::new(head));
+        let (tracker, read_rounds) = (QuorumTracker::new(commit, head), ReadRounds::new(head));
         let acknowledged = vec![Op::GENESIS; members];
         Self {
             tracker,
             acknowledged,
             waiting_since: now,
-            timeless_since: None,
-            stateless_since: None,
-            confirming,
-            handing_over: None,
+            no_clock_quorum_since: None,
+            awaiting_state_since: None,
+            read_rounds,
+            transfer: None,
         }
     }
 }
@@ -653,9 +653,9 @@ impl Backup {
             early: BTreeMap::new(),
             acknowledged: Op::GENESIS,
             prepared: Op::GENESIS,
-            told: Op::GENESIS,
+            announced_commit: Op::GENESIS,
             led: false,
-            last_word: now,
+            last_message_at: now,
         }
     }
 }

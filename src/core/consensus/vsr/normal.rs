@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Backup, Beat, Status, VsrNode, Wish};
+use super::{Backup, Beat, Status, ViewChangeRequest, VsrNode};
 use crate::codec;
 use crate::consensus::{ClusterClock, Discard, Limits, StepContext, Timeouts, VsrMessage};
 use crate::types::{CommitIndex, Entry, EntryKind, Hash, Mark, Membership, Now, Op, Timestamp, View};
@@ -16,7 +16,7 @@ impl VsrNode {
         self.leads()
             && self.waiting() < u64::from(limits.pipeline_entries_max)
             && !self.ends_epoch()
-            && !self.hands_over()
+            && !self.is_transferring_leadership()
     }
 
     /// Returns the cluster time: this node's wall time, unless a majority of clocks outvotes it.
@@ -42,26 +42,26 @@ impl VsrNode {
     /// Panics if [`VsrNode::can_propose`] is false.
     pub fn propose(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         timestamp: Timestamp,
         kind: EntryKind,
         payload: Bytes,
     ) -> Op {
-        assert!(self.can_propose(turn.limits), "only a primary with room in its pipeline proposes");
+        assert!(self.can_propose(ctx.limits), "propose requires can_propose to be true");
         let Some(head) = self.log.header(self.log.head_op()) else {
             panic!("a primary knows the header of its head");
         };
         let entry = Entry::next(head, kind, self.view, timestamp, payload);
-        let ordinal = self.record(turn, entry.clone());
+        let ordinal = self.record(ctx, entry.clone());
         let (view, commit) = (self.view, self.commit());
         for to in self.members.others() {
-            self.send(turn, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
+            self.send(ctx, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
         }
         self.log.append(entry, ordinal);
         if let Status::Primary(primary) = &mut self.status {
             if primary.tracker.waiting() == 0 {
-                primary.waiting_since = turn.now.monotonic;
-                self.timers.patience = Some(turn.now.monotonic.after(turn.timeouts.abdicate));
+                primary.waiting_since = ctx.now.monotonic;
+                self.timers.progress = Some(ctx.now.monotonic.after(ctx.timeouts.abdicate));
             }
             primary.tracker.push();
         }
@@ -70,7 +70,7 @@ impl VsrNode {
 
     pub(super) fn on_prepare(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: usize,
         view: View,
         commit: CommitIndex,
@@ -78,48 +78,48 @@ impl VsrNode {
     ) -> Result<(), Discard> {
         self.check_from_primary(from, view)?;
         if view > self.view {
-            turn.marks.hit(Mark::EnteredByPrepare);
-            self.enter(turn, view);
+            ctx.marks.hit(Mark::EnteredByPrepare);
+            self.enter(ctx, view);
             return Ok(());
         }
         let head = self.log.head_op();
         self.check_entry(&entry)?;
         let Status::Backup(backup) = &mut self.status else { return Err(Discard::OutOfPlace) };
-        backup.hear(turn, entry.op(), commit);
+        backup.hear(ctx, entry.op(), commit);
         let (op, acknowledged) = (entry.op(), backup.acknowledged);
-        self.commit_as_told(turn);
+        self.commit_announced(ctx);
         let Status::Backup(backup) = &mut self.status else { return Ok(()) };
         if entry.op() > head.next() {
-            let bound = 2 * u64::from(turn.limits.pipeline_entries_max);
+            let bound = 2 * u64::from(ctx.limits.pipeline_entries_max);
             if entry.op().above(head) <= bound {
                 backup.early.insert(entry.op(), entry);
-                turn.marks.hit(Mark::EarlyPrepare);
+                ctx.marks.hit(Mark::EarlyPrepare);
             } else {
-                turn.marks.hit(Mark::PrepareTooEarly);
+                ctx.marks.hit(Mark::PrepareTooEarly);
             }
-            self.ask_later(turn);
+            self.schedule_resend(ctx);
         } else {
-            self.take_prepared(turn, entry)?;
+            self.take_prepared(ctx, entry)?;
             if op <= acknowledged {
                 // Either the primary missed the acknowledgement (VRR 4.1, step 4) or the network
                 // duplicated the prepare.
-                turn.marks.hit(Mark::PrepareAnsweredAgain);
-                self.send_prepare_ok(turn, op, acknowledged);
+                ctx.marks.hit(Mark::PrepareAnsweredAgain);
+                self.send_prepare_ok(ctx, op, acknowledged);
             }
         }
-        self.commit_as_told(turn);
+        self.commit_announced(ctx);
         Ok(())
     }
 
     /// Commits up to the primary's announced commit index, as far as the log allows, and schedules
     /// a request for any missing entries.
-    pub(super) fn commit_as_told(&mut self, turn: &mut StepContext<'_>) {
+    pub(super) fn commit_announced(&mut self, ctx: &mut StepContext<'_>) {
         let Status::Backup(backup) = &self.status else { return };
-        let told = backup.told;
-        self.commit_up_to(turn, told);
-        if told > self.commit {
-            turn.marks.hit(Mark::CommitHeldBack);
-            self.ask_later(turn);
+        let announced_commit = backup.announced_commit;
+        self.commit_up_to(ctx, announced_commit);
+        if announced_commit > self.commit {
+            ctx.marks.hit(Mark::CommitHeldBack);
+            self.schedule_resend(ctx);
         }
     }
 
@@ -162,8 +162,8 @@ impl VsrNode {
 
     /// Stores a prepared entry at or directly after the head, then any buffered prepares that
     /// follow it.
-    fn take_prepared(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
-        self.extend_or_fill(turn, entry)?;
+    fn take_prepared(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
+        self.extend_or_fill(ctx, entry)?;
         loop {
             let next = self.log.head_op().next();
             let Status::Backup(backup) = &mut self.status else { return Ok(()) };
@@ -172,13 +172,13 @@ impl VsrNode {
             }
             backup.early = backup.early.split_off(&next);
             let Some(entry) = backup.early.remove(&next) else { return Ok(()) };
-            turn.marks.hit(Mark::EarlyPrepareTaken);
-            self.extend_or_fill(turn, entry)?;
+            ctx.marks.hit(Mark::EarlyPrepareTaken);
+            self.extend_or_fill(ctx, entry)?;
         }
     }
 
     /// Appends an entry that follows the head, or fills in a missing payload.
-    pub(super) fn extend_or_fill(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
+    pub(super) fn extend_or_fill(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<(), Discard> {
         if entry.op() == self.log.head_op().next() {
             if !self.log.can_follow(entry.header()) {
                 return Err(Discard::Inconsistent);
@@ -189,17 +189,17 @@ impl VsrNode {
             }
             // The hard state must hold every header above the commit. A missing payload therefore
             // stops the log from growing past this bound.
-            if self.log.head_op().above(self.commit) >= 2 * u64::from(turn.limits.pipeline_entries_max) {
-                turn.marks.hit(Mark::LogStopped);
-                self.ask_later(turn);
+            if self.log.head_op().above(self.commit) >= 2 * u64::from(ctx.limits.pipeline_entries_max) {
+                ctx.marks.hit(Mark::LogStopped);
+                self.schedule_resend(ctx);
                 return Err(Discard::OutOfPlace);
             }
-            let ordinal = self.record(turn, entry.clone());
+            let ordinal = self.record(ctx, entry.clone());
             self.log.append(entry, ordinal);
         } else if self.log.wants(&entry) {
-            let ordinal = self.record(turn, entry.clone());
+            let ordinal = self.record(ctx, entry.clone());
             self.log.fill(&entry, ordinal);
-            turn.marks.hit(Mark::PayloadFilled);
+            ctx.marks.hit(Mark::PayloadFilled);
         } else if !self.log.contains(entry.op(), entry.hash()) {
             return Err(Discard::Inconsistent);
         }
@@ -208,7 +208,7 @@ impl VsrNode {
 
     pub(super) fn on_prepare_ok(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: usize,
         view: View,
         (first, to, hash): (Op, Op, Hash),
@@ -225,81 +225,81 @@ impl VsrNode {
             primary.tracker.acknowledge(from, first, to);
             primary.acknowledged[from] = primary.acknowledged[from].max(to);
         }
-        self.advance_commit(turn);
+        self.advance_commit(ctx);
         Ok(())
     }
 
     /// Counts the primary's own durable records as acknowledgements.
-    pub(super) fn acknowledge_own(&mut self, turn: &mut StepContext<'_>) {
+    pub(super) fn acknowledge_own(&mut self, ctx: &mut StepContext<'_>) {
         let (me, first, to) = (self.members.me(), self.commit.next(), self.log.durable_to());
         if let Status::Primary(primary) = &mut self.status {
             primary.tracker.acknowledge(me, first, to);
         }
-        self.advance_commit(turn);
+        self.advance_commit(ctx);
     }
 
-    fn advance_commit(&mut self, turn: &mut StepContext<'_>) {
+    fn advance_commit(&mut self, ctx: &mut StepContext<'_>) {
         let (majority, next) = (self.members.majority(), self.next_majority());
         let Status::Primary(primary) = &mut self.status else { return };
         let commit = primary.tracker.advance(majority, next);
         if commit > self.commit {
-            primary.waiting_since = turn.now.monotonic;
-            self.commit_up_to(turn, commit);
+            primary.waiting_since = ctx.now.monotonic;
+            self.commit_up_to(ctx, commit);
         }
     }
 
     /// On a backup, acknowledges the ops that have become durable since the last acknowledgement.
-    pub(super) fn acknowledge(&mut self, turn: &mut StepContext<'_>) {
+    pub(super) fn acknowledge(&mut self, ctx: &mut StepContext<'_>) {
         let to = self.log.durable_to();
         let Status::Backup(backup) = &mut self.status else { return };
         let first = backup.acknowledged.next();
         if to >= first {
             backup.acknowledged = to;
-            self.send_prepare_ok(turn, first, to);
+            self.send_prepare_ok(ctx, first, to);
         }
     }
 
-    fn send_prepare_ok(&self, turn: &mut StepContext<'_>, from: Op, to: Op) {
+    fn send_prepare_ok(&self, ctx: &mut StepContext<'_>, from: Op, to: Op) {
         let Some(hash) = self.log.header(to).map(|header| header.hash()) else { return };
         let message = VsrMessage::PrepareOk { view: self.view, from, to, hash };
-        self.send(turn, self.primary_of(self.view), message);
+        self.send(ctx, self.primary_of(self.view), message);
     }
 
     /// Handles the primary's heartbeat: repeats acknowledgements that may have been lost, and
     /// schedules a request for missing entries.
-    pub(super) fn on_primary_beat(&mut self, turn: &mut StepContext<'_>, beat: Beat) {
+    pub(super) fn on_primary_heartbeat(&mut self, ctx: &mut StepContext<'_>, beat: Beat) {
         let Status::Backup(backup) = &mut self.status else { return };
-        backup.hear(turn, beat.head, beat.commit);
-        self.wishes.fill(Wish::default());
+        backup.hear(ctx, beat.head, beat.commit);
+        self.view_change_requests.fill(ViewChangeRequest::default());
         let acknowledged = backup.acknowledged;
-        self.commit_as_told(turn);
+        self.commit_announced(ctx);
         let unheard = beat.commit.op_or_genesis().min(self.commit).next();
         if self.durable == (self.view, self.log_view) && acknowledged >= unheard {
-            turn.marks.hit(Mark::AckRepeated);
-            self.send_prepare_ok(turn, unheard, acknowledged);
+            ctx.marks.hit(Mark::AckRepeated);
+            self.send_prepare_ok(ctx, unheard, acknowledged);
         }
         if beat.head > self.log.head_op() {
-            turn.marks.hit(Mark::BeatShowsGap);
-            self.ask_later(turn);
+            ctx.marks.hit(Mark::BeatShowsGap);
+            self.schedule_resend(ctx);
         }
     }
 
     /// Shortens the view change timeout after the primary reports that it no longer leads.
-    pub(super) fn on_primary_lost(&mut self, turn: &mut StepContext<'_>) {
+    pub(super) fn on_primary_lost(&mut self, ctx: &mut StepContext<'_>) {
         let Status::Backup(backup) = &mut self.status else { return };
         if core::mem::take(&mut backup.led) {
-            turn.marks.hit(Mark::PrimaryLost);
-            let span = turn.timeouts.resend;
-            self.timers.patience = self.votes().then(|| turn.jittered(span));
+            ctx.marks.hit(Mark::PrimaryLost);
+            let span = ctx.timeouts.resend;
+            self.timers.progress = self.votes().then(|| ctx.jittered(span));
         }
     }
 }
 
 impl Backup {
-    fn hear(&mut self, turn: &StepContext<'_>, prepared: Op, commit: CommitIndex) {
-        self.told = self.told.max(commit.op_or_genesis());
+    fn hear(&mut self, ctx: &StepContext<'_>, prepared: Op, commit: CommitIndex) {
+        self.announced_commit = self.announced_commit.max(commit.op_or_genesis());
         self.prepared = self.prepared.max(prepared);
         self.led = true;
-        self.last_word = turn.now.monotonic;
+        self.last_message_at = ctx.now.monotonic;
     }
 }

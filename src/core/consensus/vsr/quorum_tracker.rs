@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_membership_is_committed_by_both_and_what_lies_below_by_one() {
+    fn only_the_membership_entry_needs_both_majorities() {
         let (old, new) = (Majority::of(0..3), Majority::of([0, 3]));
         let mut tracker = QuorumTracker::new(Op::new(4), Op::new(6));
         tracker.acknowledge(0, Op::new(5), Op::new(6));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledgements_beyond_what_waits_count_for_nothing() {
+    fn acknowledgements_outside_the_pending_range_are_ignored() {
         let mut tracker = QuorumTracker::new(Op::new(4), Op::new(5));
         tracker.acknowledge(1, Op::new(1), Op::new(4));
         tracker.acknowledge(1, Op::new(9), Op::new(12));

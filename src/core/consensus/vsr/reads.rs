@@ -30,7 +30,7 @@ pub struct ReadTicket(u64);
 
 /// The state of a replica's own read index requests.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct ReadRequests {
     /// Number of requests so far.
     asks: u64,
     /// Random token of the request in flight, which also distinguishes it from those of earlier
@@ -45,22 +45,22 @@ pub(super) struct Asking {
 
 /// The state of a primary's view confirmation rounds.
 #[derive(Clone, Debug)]
-pub(super) struct Confirming {
+pub(super) struct ReadRounds {
     /// The head of the log when the view started. Earlier views committed nothing above it.
     began_with: Op,
     /// Number of the latest round.
     round: u64,
     /// The read index of the round in flight.
     index: Op,
-    waiting: Vec<Asked>,
+    waiting: Vec<ReadRequest>,
     confirmed: BTreeSet<usize>,
     /// Requests that arrived after the round started and must wait for the next one.
-    late: Vec<Asked>,
+    late: Vec<ReadRequest>,
 }
 
 /// A read index request that the primary received.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Asked {
+struct ReadRequest {
     from: usize,
     token: u64,
 }
@@ -70,64 +70,64 @@ impl VsrNode {
     /// that view started.
     pub fn has_applied_the_views_log(&self) -> bool {
         let Status::Primary(primary) = &self.status else { return false };
-        self.leads() && self.applied >= primary.confirming.began_with
+        self.leads() && self.applied >= primary.read_rounds.began_with
     }
 
     /// Requests a read index that covers everything committed so far.
-    pub fn ask_read_index(&mut self, turn: &mut StepContext<'_>) -> ReadTicket {
-        if self.asking.token.is_some() {
-            turn.marks.hit(Mark::ReadsShareAnAsk);
-            self.asking.is_wanted_again = true;
-            return ReadTicket(self.asking.asks + 1);
+    pub fn ask_read_index(&mut self, ctx: &mut StepContext<'_>) -> ReadTicket {
+        if self.read_requests.token.is_some() {
+            ctx.marks.hit(Mark::ReadsShareAnAsk);
+            self.read_requests.is_wanted_again = true;
+            return ReadTicket(self.read_requests.asks + 1);
         }
-        self.ask_anew(turn);
-        ReadTicket(self.asking.asks)
+        self.start_read_request(ctx);
+        ReadTicket(self.read_requests.asks)
     }
 
     /// Returns the read index for `ticket` once a quorum has confirmed it. The read may run when
     /// the state has applied that op.
     pub fn read_index(&self, ticket: ReadTicket) -> Option<Op> {
-        let (ask, index) = self.asking.answered;
+        let (ask, index) = self.read_requests.answered;
         (ticket.0 <= ask).then_some(index)
     }
 
-    fn ask_anew(&mut self, turn: &mut StepContext<'_>) {
-        self.asking.asks += 1;
-        self.asking.is_wanted_again = false;
-        self.asking.token = Some(turn.prng.next_u64());
-        self.send_ask(turn);
+    fn start_read_request(&mut self, ctx: &mut StepContext<'_>) {
+        self.read_requests.asks += 1;
+        self.read_requests.is_wanted_again = false;
+        self.read_requests.token = Some(ctx.prng.next_u64());
+        self.send_read_request(ctx);
     }
 
-    fn send_ask(&mut self, turn: &mut StepContext<'_>) {
-        let Some(token) = self.asking.token else { return };
-        let span = turn.timeouts.resend;
-        self.asking.resend = Some(turn.jittered(span));
+    fn send_read_request(&mut self, ctx: &mut StepContext<'_>) {
+        let Some(token) = self.read_requests.token else { return };
+        let span = ctx.timeouts.resend;
+        self.read_requests.resend = Some(ctx.jittered(span));
         let primary = self.primary_of(self.view);
         if primary == self.members.me() {
             // This replica may not lead yet. The resend timer then retries.
-            let _ = self.on_request_read_index(turn, primary, token);
+            let _ = self.on_request_read_index(ctx, primary, token);
         } else {
-            self.send(turn, primary, VsrMessage::RequestReadIndex { token });
+            self.send(ctx, primary, VsrMessage::RequestReadIndex { token });
         }
     }
 
     /// Returns the time at which the read index request is resent.
     pub(super) fn read_deadline(&self) -> Option<Monotonic> {
-        self.asking.resend
+        self.read_requests.resend
     }
 
     /// Resends an overdue read index request. The message may be lost, or the primary may have
     /// changed.
-    pub(super) fn repeat_ask(&mut self, turn: &mut StepContext<'_>) {
-        if self.asking.resend.is_some_and(|at| at <= turn.now.monotonic) {
-            turn.marks.hit(Mark::ReadAskedAgain);
-            self.send_ask(turn);
+    pub(super) fn resend_read_request(&mut self, ctx: &mut StepContext<'_>) {
+        if self.read_requests.resend.is_some_and(|at| at <= ctx.now.monotonic) {
+            ctx.marks.hit(Mark::ReadAskedAgain);
+            self.send_read_request(ctx);
         }
     }
 
     pub(super) fn on_request_read_index(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: usize,
         token: u64,
     ) -> Result<(), Discard> {
@@ -135,50 +135,50 @@ impl VsrNode {
             return Err(Discard::OutOfPlace);
         }
         let Status::Primary(primary) = &mut self.status else { return Err(Discard::OutOfPlace) };
-        let (confirming, asked) = (&mut primary.confirming, Asked { from, token });
-        if confirming.waiting.contains(&asked) || confirming.late.contains(&asked) {
+        let (read_rounds, asked) = (&mut primary.read_rounds, ReadRequest { from, token });
+        if read_rounds.waiting.contains(&asked) || read_rounds.late.contains(&asked) {
             // The round's messages may be lost, and the replica that triggered it may have stopped
             // retrying.
-            self.ask_voters(turn);
+            self.send_confirm_view(ctx);
             return Ok(());
         }
         // A new request supersedes the same replica's earlier one.
-        confirming.late.retain(|late| late.from != from);
-        confirming.late.push(asked);
-        if confirming.waiting.is_empty() {
-            self.begin_round(turn);
+        read_rounds.late.retain(|late| late.from != from);
+        read_rounds.late.push(asked);
+        if read_rounds.waiting.is_empty() {
+            self.begin_round(ctx);
         }
         Ok(())
     }
 
-    fn begin_round(&mut self, turn: &mut StepContext<'_>) {
+    fn begin_round(&mut self, ctx: &mut StepContext<'_>) {
         let (commit, me) = (self.commit, self.members.me());
         let Status::Primary(primary) = &mut self.status else { return };
-        let confirming = &mut primary.confirming;
-        confirming.waiting = core::mem::take(&mut confirming.late);
-        if confirming.waiting.is_empty() {
+        let read_rounds = &mut primary.read_rounds;
+        read_rounds.waiting = core::mem::take(&mut read_rounds.late);
+        if read_rounds.waiting.is_empty() {
             return;
         }
-        if commit < confirming.began_with {
-            turn.marks.hit(Mark::ReadWaitsForTheViewsLog);
+        if commit < read_rounds.began_with {
+            ctx.marks.hit(Mark::ReadWaitsForTheViewsLog);
         }
-        confirming.round += 1;
-        confirming.index = commit.max(confirming.began_with);
-        confirming.confirmed = BTreeSet::from([me]);
-        self.ask_voters(turn);
-        self.end_round(turn);
+        read_rounds.round += 1;
+        read_rounds.index = commit.max(read_rounds.began_with);
+        read_rounds.confirmed = BTreeSet::from([me]);
+        self.send_confirm_view(ctx);
+        self.end_round(ctx);
     }
 
-    fn ask_voters(&self, turn: &mut StepContext<'_>) {
+    fn send_confirm_view(&self, ctx: &mut StepContext<'_>) {
         if let Status::Primary(primary) = &self.status {
-            let message = VsrMessage::ConfirmView { view: self.view, round: primary.confirming.round };
-            self.send_to_others(turn, &message);
+            let message = VsrMessage::ConfirmView { view: self.view, round: primary.read_rounds.round };
+            self.send_to_others(ctx, &message);
         }
     }
 
     pub(super) fn on_confirm_view(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: usize,
         (view, round): (View, u64),
     ) -> Result<(), Discard> {
@@ -188,73 +188,73 @@ impl VsrNode {
             // retried.
             return Err(Discard::OutOfPlace);
         }
-        self.send(turn, from, VsrMessage::ViewConfirmed { view, round });
+        self.send(ctx, from, VsrMessage::ViewConfirmed { view, round });
         Ok(())
     }
 
     pub(super) fn on_view_confirmed(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: usize,
         (view, round): (View, u64),
     ) -> Result<(), Discard> {
         self.check_led_here(view)?;
         let is_voter = self.members.is_voter(from);
         let Status::Primary(primary) = &mut self.status else { return Err(Discard::OutOfPlace) };
-        if primary.confirming.round == round && is_voter {
-            primary.confirming.confirmed.insert(from);
-            self.end_round(turn);
+        if primary.read_rounds.round == round && is_voter {
+            primary.read_rounds.confirmed.insert(from);
+            self.end_round(ctx);
         }
         Ok(())
     }
 
     /// Answers the round's requests once a quorum has confirmed it, then starts the next round.
-    fn end_round(&mut self, turn: &mut StepContext<'_>) {
+    fn end_round(&mut self, ctx: &mut StepContext<'_>) {
         let quorum = u64::from(self.members.quorums().replication());
         let Status::Primary(primary) = &mut self.status else { return };
-        let confirming = &mut primary.confirming;
-        if u64_of(confirming.confirmed.len()) < quorum {
+        let read_rounds = &mut primary.read_rounds;
+        if u64_of(read_rounds.confirmed.len()) < quorum {
             return;
         }
-        let (index, waiting) = (confirming.index, core::mem::take(&mut confirming.waiting));
+        let (index, waiting) = (read_rounds.index, core::mem::take(&mut read_rounds.waiting));
         if waiting.is_empty() {
             return;
         }
-        for Asked { from, token } in waiting {
+        for ReadRequest { from, token } in waiting {
             if from == self.members.me() {
                 // No read waits for a response with an outdated token.
-                let _ = self.on_read_index(turn, token, index);
+                let _ = self.on_read_index(ctx, token, index);
             } else {
-                self.send(turn, from, VsrMessage::ReadIndex { token, index });
+                self.send(ctx, from, VsrMessage::ReadIndex { token, index });
             }
         }
         if let Status::Primary(primary) = &self.status
-            && primary.confirming.waiting.is_empty()
+            && primary.read_rounds.waiting.is_empty()
         {
-            self.begin_round(turn);
+            self.begin_round(ctx);
         }
     }
 
     pub(super) fn on_read_index(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         token: u64,
         index: Op,
     ) -> Result<(), Discard> {
-        if self.asking.token != Some(token) {
+        if self.read_requests.token != Some(token) {
             return Err(Discard::OutOfPlace);
         }
-        self.asking.token = None;
-        self.asking.resend = None;
-        self.asking.answered = (self.asking.asks, index);
-        if self.asking.is_wanted_again {
-            self.ask_anew(turn);
+        self.read_requests.token = None;
+        self.read_requests.resend = None;
+        self.read_requests.answered = (self.read_requests.asks, index);
+        if self.read_requests.is_wanted_again {
+            self.start_read_request(ctx);
         }
         Ok(())
     }
 }
 
-impl Confirming {
+impl ReadRounds {
     /// Returns the head of the log when the view started.
     pub(super) fn began_with(&self) -> Op {
         self.began_with

@@ -15,8 +15,8 @@ use alloc::vec;
 use super::hard_state::{self, HardState};
 use super::log::Log;
 use super::members::Members;
-use super::reads::Asking;
-use super::{Backup, Phase, Primary, Status, Timers, ViewChange, VsrNode, Wish};
+use super::reads::ReadRequests;
+use super::{Backup, Phase, Primary, Status, Timers, ViewChange, ViewChangeRequest, VsrNode};
 use crate::codec::{self, CodecError};
 use crate::consensus::StepContext;
 use crate::engine::{RecoveredEntry, RecoveredLog};
@@ -36,19 +36,20 @@ impl VsrNode {
         marks: &mut dyn Marks,
     ) -> Result<Self, CodecError> {
         let recovered = hard_state::recover(snapshot, recovered, marks)?;
-        let promise = recovered.promise;
-        let promised = promise.as_ref().map(|promise| promise.membership.clone());
-        let newest = promised.filter(|promised| promised.epoch > membership.epoch).unwrap_or(membership);
+        let hard_state = recovered.hard_state;
+        let stored = hard_state.as_ref().map(|hard_state| hard_state.membership.clone());
+        let newest = stored.filter(|stored| stored.epoch > membership.epoch).unwrap_or(membership);
         let (membership, commit) = Self::recovered_membership(&recovered.log, recovered.commit, newest);
-        let durable =
-            promise.as_ref().map_or_else(Default::default, |promise| (promise.view, promise.log_view));
+        let durable = hard_state
+            .as_ref()
+            .map_or_else(Default::default, |hard_state| (hard_state.view, hard_state.log_view));
         // The node may have stopped after an epoch ended but before the next epoch's first hard
         // state was durable.
         let first = membership.first_view;
         let is_behind = durable.0.epoch() < membership.epoch;
-        let (view, log_view) = if promise.is_none() || is_behind { (first, first) } else { durable };
-        let promise = promise.filter(|_| !is_behind);
-        let is_fresh = promise.is_none() && !is_behind;
+        let (view, log_view) = if hard_state.is_none() || is_behind { (first, first) } else { durable };
+        let hard_state = hard_state.filter(|_| !is_behind);
+        let is_fresh = hard_state.is_none() && !is_behind;
         let members = Members::new(membership, me);
         let mut released = vec![Op::GENESIS; members.len()];
         // The extent of the archive is not known here.
@@ -66,25 +67,25 @@ impl VsrNode {
             log: recovered.log,
             commit,
             applied: snapshot.op(),
-            wishes: vec![Wish::default(); members.len()],
-            last_beat: None,
+            view_change_requests: vec![ViewChangeRequest::default(); members.len()],
+            last_heartbeat: None,
             writes: VecDeque::new(),
             timers: Timers::default(),
             attempts: 0,
             helper: None,
             covered_by: None,
             ahead: None,
-            later_beats: BTreeMap::new(),
+            later_heartbeats: BTreeMap::new(),
             waits_to_vote: false,
-            outlives: None,
-            promised_commit: Op::GENESIS,
-            wants_below: None,
-            below: BTreeMap::new(),
-            asking: Asking::default(),
+            lost_voter: None,
+            hard_state_commit: Op::GENESIS,
+            backfill_after: None,
+            backfill: BTreeMap::new(),
+            read_requests: ReadRequests::default(),
             members,
             init,
         };
-        replica.status = replica.status_after_start(promise, is_fresh);
+        replica.status = replica.status_after_restart(hard_state, is_fresh);
         Ok(replica)
     }
 
@@ -93,15 +94,14 @@ impl VsrNode {
     pub fn last_membership(init: &GroupInit, recovered: &RecoveredLog) -> Membership {
         let state =
             recovered.hard_state.as_ref().and_then(|(_, state)| codec::decode::<HardState>(state).ok());
-        let promised = state.map_or_else(|| Membership::founding(init), |state| state.membership);
-        let behind =
-            recovered.entries.range(promised.at.next()..).filter_map(|(_, (_, entry))| match entry {
-                RecoveredEntry::Whole(entry) if entry.header().kind() == EntryKind::Membership => {
-                    codec::decode(entry.payload()).ok()
-                }
-                RecoveredEntry::Whole(_) | RecoveredEntry::Faulty(_) => None,
-            });
-        behind.last().unwrap_or(promised)
+        let stored = state.map_or_else(|| Membership::founding(init), |state| state.membership);
+        let behind = recovered.entries.range(stored.at.next()..).filter_map(|(_, (_, entry))| match entry {
+            RecoveredEntry::Whole(entry) if entry.header().kind() == EntryKind::Membership => {
+                codec::decode(entry.payload()).ok()
+            }
+            RecoveredEntry::Whole(_) | RecoveredEntry::Faulty(_) => None,
+        });
+        behind.last().unwrap_or(stored)
     }
 
     /// Returns the membership at `commit` of a recovered log, and the commit index. The commit is
@@ -123,18 +123,19 @@ impl VsrNode {
     /// Chooses the status after a restart. A backup resumes its view. A primary never does
     /// (`docs/internals/consensus.md`, rule 10), unless it has no hard state and so never sent a
     /// message.
-    fn status_after_start(&self, promise: Option<HardState>, is_fresh: bool) -> Status {
+    fn status_after_restart(&self, hard_state: Option<HardState>, is_fresh: bool) -> Status {
         let leads = self.primary_of(self.view) == self.members.me();
         if !self.members.takes_part(self.members.me()) {
             Status::Outside
-        } else if let Some(promise) = promise.filter(|promise| promise.log_view < promise.view) {
+        } else if let Some(hard_state) = hard_state.filter(|hard_state| hard_state.log_view < hard_state.view)
+        {
             // The log may have grown since, by entries that the new view committed. A view's
             // DoViewChange must be the same before and after a restart, so it is not resent if the
             // log has lost those headers. Nor is it resent if the log starts above all of them: a
             // peer's snapshot may have replaced a different log.
-            let message = self.view_change_message(promise.commit, &promise.suffix);
+            let message = self.view_change_message(hard_state.commit, &hard_state.suffix);
             let base = self.log.base_op();
-            let mut told = promise.suffix.iter().filter(|header| header.op() >= base).peekable();
+            let mut told = hard_state.suffix.iter().filter(|header| header.op() >= base).peekable();
             let whole =
                 told.peek().is_some() && told.all(|header| self.log.contains(header.op(), header.hash()));
             let phase = if whole { self.collecting() } else { Phase::Silent };
@@ -151,29 +152,29 @@ impl VsrNode {
     }
 
     /// Starts the recovered replica. This must be its first input.
-    pub fn begin(&mut self, turn: &mut StepContext<'_>) {
+    pub fn begin(&mut self, ctx: &mut StepContext<'_>) {
         if self.durable != (self.view, self.log_view) {
-            self.promise(turn, None);
+            self.write_hard_state(ctx, None);
         }
         match &mut self.status {
-            Status::Backup(backup) => backup.last_word = turn.now.monotonic,
-            Status::Primary(primary) => primary.waiting_since = turn.now.monotonic,
+            Status::Backup(backup) => backup.last_message_at = ctx.now.monotonic,
+            Status::Primary(primary) => primary.waiting_since = ctx.now.monotonic,
             Status::ViewChange(_) | Status::Outside => {}
         }
         if self.missing().is_some() {
-            self.ask_later(turn);
+            self.schedule_resend(ctx);
         }
         if let Status::ViewChange(change) = &self.status {
-            turn.marks.hit(match change.phase {
+            ctx.marks.hit(match change.phase {
                 Phase::Silent if self.log_view == self.view => Mark::RestartedPrimarySilent,
                 Phase::Silent => Mark::RestartedReplicaSilent,
                 Phase::Collecting(_) | Phase::CatchingUp(_) | Phase::Repairing => Mark::RestartInViewChange,
             });
         }
         if let Status::ViewChange(ViewChange { phase: Phase::Silent, .. }) = self.status {
-            self.wish(turn);
+            self.start_view_change(ctx);
         }
-        self.arm_patience(turn);
-        self.on_durable(turn);
+        self.arm_progress_timer(ctx);
+        self.on_durable(ctx);
     }
 }

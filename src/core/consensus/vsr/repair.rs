@@ -14,47 +14,47 @@ use crate::types::{CommitIndex, Entry, Mark, NodeId, Op, Ordinal, View, u64_of, 
 impl VsrNode {
     /// Arms the resend timer unless it is armed. The request is delayed because the missing entries
     /// may still be in flight.
-    pub(super) fn ask_later(&mut self, turn: &mut StepContext<'_>) {
+    pub(super) fn schedule_resend(&mut self, ctx: &mut StepContext<'_>) {
         if self.timers.resend.is_none() {
-            let span = turn.timeouts.resend;
-            self.timers.resend = Some(turn.jittered(span));
+            let span = ctx.timeouts.resend;
+            self.timers.resend = Some(ctx.jittered(span));
         }
     }
 
     /// Rewrites the entry at `op` from memory after its record was found corrupt. Does nothing if
     /// the payload is missing or a write is already in flight.
-    pub fn write_again(&mut self, turn: &mut StepContext<'_>, op: Op) {
+    pub fn write_again(&mut self, ctx: &mut StepContext<'_>, op: Op) {
         if let Some(entry) = self.log.entry(op).filter(|_| self.log.is_durable(op)) {
-            turn.marks.hit(Mark::RottenWrittenAgain);
-            let ordinal = self.record(turn, entry);
+            ctx.marks.hit(Mark::RottenWrittenAgain);
+            let ordinal = self.record(ctx, entry);
             self.log.note_recorded(op, ordinal);
         }
     }
 
     /// Rewrites every entry whose newest record has an ordinal above `above` and at most `to`. Also
     /// rewrites the hard state, which may lie in that range.
-    pub fn write_again_all(&mut self, turn: &mut StepContext<'_>, (above, to): (Ordinal, Ordinal)) {
+    pub fn write_again_all(&mut self, ctx: &mut StepContext<'_>, (above, to): (Ordinal, Ordinal)) {
         let ops = (self.log.base_op().next().get()..=self.log.head_op().get()).map(Op::new);
         let is_one = |op: &Op| self.log.recorded(*op).is_some_and(|ordinal| above < ordinal && ordinal <= to);
         for op in ops.filter(is_one).collect::<Vec<_>>() {
-            self.write_again(turn, op);
+            self.write_again(ctx, op);
         }
-        self.renew_promise(turn);
+        self.renew_promise(ctx);
     }
 
     /// Requests the missing entries and arms the resend timer.
-    pub(super) fn ask(&mut self, turn: &mut StepContext<'_>) {
-        let Some((from, to)) = self.wanted(turn) else { return };
-        turn.marks.hit(Mark::EntriesAskedFor);
+    pub(super) fn request_missing(&mut self, ctx: &mut StepContext<'_>) {
+        let Some((from, to)) = self.wanted(ctx) else { return };
+        ctx.marks.hit(Mark::EntriesAskedFor);
         let peer = self.next_peer();
-        turn.out.push((peer, VsrMessage::RequestEntries { from, to }));
-        let span = turn.timeouts.resend;
-        self.timers.resend = Some(turn.jittered(span));
+        ctx.out.push((peer, VsrMessage::RequestEntries { from, to }));
+        let span = ctx.timeouts.resend;
+        self.timers.resend = Some(ctx.jittered(span));
     }
 
     /// Returns the range of ops to request: missing payloads first, then entries beyond the head.
-    fn wanted(&self, turn: &StepContext<'_>) -> Option<(Op, Op)> {
-        let most = u64::from(turn.limits.repair_entries_max).max(1) - 1;
+    fn wanted(&self, ctx: &StepContext<'_>) -> Option<(Op, Op)> {
+        let most = u64::from(ctx.limits.repair_entries_max).max(1) - 1;
         if self.is_behind() {
             let from = self.commit.next();
             return Some((from, from.plus(most)));
@@ -104,24 +104,24 @@ impl VsrNode {
         self.members.node(if peer == me { (peer + 1) % members } else { peer })
     }
 
-    pub(super) fn on_request_entries(&mut self, turn: &mut StepContext<'_>, from: usize, first: Op, to: Op) {
+    pub(super) fn on_request_entries(&mut self, ctx: &mut StepContext<'_>, from: usize, first: Op, to: Op) {
         let mut entries = Vec::new();
         let mut bytes = 0_u64;
-        let most = usize_of(u64::from(turn.limits.repair_entries_max));
+        let most = usize_of(u64::from(ctx.limits.repair_entries_max));
         let mut op = first.max(self.log.base_op().next());
         let me = self.members.me();
         if op > first && from != me {
-            turn.marks.hit(Mark::AskedForForgotten);
-            self.send(turn, from, VsrMessage::Covered { to: self.log.base_op() });
+            ctx.marks.hit(Mark::AskedForForgotten);
+            self.send(ctx, from, VsrMessage::Covered { to: self.log.base_op() });
         } else if self.offers_snapshot_for(first) && from != me {
-            turn.marks.hit(Mark::AskedForRotten);
-            self.send(turn, from, VsrMessage::Covered { to: first });
+            ctx.marks.hit(Mark::AskedForRotten);
+            self.send(ctx, from, VsrMessage::Covered { to: first });
         }
         while op <= to.min(self.log.head_op()) && entries.len() < most {
             if let Some(entry) = self.log.entry(op) {
                 bytes += u64_of(entry.payload().len());
-                if !entries.is_empty() && bytes > u64::from(turn.limits.repair_bytes_max) {
-                    turn.marks.hit(Mark::AnswerBoundByBytes);
+                if !entries.is_empty() && bytes > u64::from(ctx.limits.repair_bytes_max) {
+                    ctx.marks.hit(Mark::AnswerBoundByBytes);
                     break;
                 }
                 entries.push(entry);
@@ -129,17 +129,17 @@ impl VsrNode {
             op = op.next();
         }
         if entries.is_empty() || from == me {
-            turn.marks.hit(Mark::NothingToAnswer);
+            ctx.marks.hit(Mark::NothingToAnswer);
             return;
         }
         // An adopted log does not represent its view until the log view is durable. Until then the
         // receiver may accept only committed entries.
         let (_, durable_log_view) = self.durable;
         if durable_log_view != self.log_view {
-            turn.marks.hit(Mark::AnswerForNoView);
+            ctx.marks.hit(Mark::AnswerForNoView);
         }
         let log_view = if durable_log_view == self.log_view { self.log_view } else { View::default() };
-        self.send(turn, from, VsrMessage::Entries { log_view, commit: self.commit(), entries });
+        self.send(ctx, from, VsrMessage::Entries { log_view, commit: self.commit(), entries });
     }
 
     /// Returns true if a request for the corrupt, applied entry at `op` should get a snapshot
@@ -153,13 +153,13 @@ impl VsrNode {
 
     pub(super) fn on_entries(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         from: NodeId,
         (log_view, commit): (View, CommitIndex),
         entries: Vec<Entry>,
     ) -> Result<(), Discard> {
         let asked_for = entries.len();
-        let entries = self.take_below(turn, from, commit, entries)?;
+        let entries = self.take_backfill(ctx, from, commit, entries)?;
         if entries.is_empty() && asked_for > 0 {
             return Ok(());
         }
@@ -171,16 +171,16 @@ impl VsrNode {
         if !entries.is_sorted_by(|a, b| a.op() < b.op()) {
             return Err(Discard::Inconsistent);
         }
-        let tells_its_log = matches!(
+        let is_log_frozen = matches!(
             &self.status,
             Status::ViewChange(ViewChange { phase: Phase::Collecting(_) | Phase::Silent, .. })
         );
-        if tells_its_log && !leaves_epoch {
-            return self.take_faulty(turn, entries).inspect(|()| self.helper = Some(from));
+        if is_log_frozen && !leaves_epoch {
+            return self.take_faulty(ctx, entries).inspect(|()| self.helper = Some(from));
         }
-        if tells_its_log || matches!(self.status, Status::Primary(_)) {
+        if is_log_frozen || matches!(self.status, Status::Primary(_)) {
             // The group has moved past this view, so this replica's DoViewChange no longer holds.
-            turn.marks.hit(Mark::SilentToCatchUp);
+            ctx.marks.hit(Mark::SilentToCatchUp);
             self.fall_silent();
         }
         let same_log = self.follows() && log_view == self.log_view;
@@ -190,36 +190,36 @@ impl VsrNode {
             self.check_entry(&entry)?;
             if op > self.log.head_op() && self.ends_epoch() {
                 // The remaining entries are requested once this replica has entered their epoch.
-                turn.marks.hit(Mark::EntryOfTheNextEpoch);
+                ctx.marks.hit(Mark::EntryOfTheNextEpoch);
                 break;
             }
             if commit.covers(op) {
-                useful |= self.take_committed(turn, entry)?;
+                useful |= self.take_committed(ctx, entry)?;
             } else if self.log.contains(op, entry.hash()) || (same_log && op == self.log.head_op().next()) {
                 if op > self.log.head_op() {
-                    turn.marks.hit(Mark::HeadExtendedByRepair);
+                    ctx.marks.hit(Mark::HeadExtendedByRepair);
                 }
                 useful |= self.log.is_missing(op) || op > self.log.head_op();
-                self.extend_or_fill(turn, entry)?;
+                self.extend_or_fill(ctx, entry)?;
             }
         }
-        self.commit_as_told(turn);
+        self.commit_announced(ctx);
         if useful {
             self.helper = Some(from);
-            self.go_on_after_repair(turn);
+            self.continue_after_repair(ctx);
         }
         Ok(())
     }
 
     /// Repairs corrupt payloads during a view change. The log's headers stay as the `DoViewChange`
     /// describes them. A repaired entry counts as present once it is durable again.
-    fn take_faulty(&mut self, turn: &mut StepContext<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
+    fn take_faulty(&mut self, ctx: &mut StepContext<'_>, entries: Vec<Entry>) -> Result<(), Discard> {
         let mut useful = false;
         for entry in entries {
             self.check_entry(&entry)?;
             if self.log.wants(&entry) && self.log.was_durable(entry.op(), entry.hash()) {
-                turn.marks.hit(Mark::FaultyRepairedInViewChange);
-                self.extend_or_fill(turn, entry)?;
+                ctx.marks.hit(Mark::FaultyRepairedInViewChange);
+                self.extend_or_fill(ctx, entry)?;
                 useful = true;
             }
         }
@@ -228,14 +228,14 @@ impl VsrNode {
 
     /// Stores an entry that is known to be committed, and returns true if it was new. It replaces
     /// any conflicting entries, which were never committed and never will be.
-    fn take_committed(&mut self, turn: &mut StepContext<'_>, entry: Entry) -> Result<bool, Discard> {
+    fn take_committed(&mut self, ctx: &mut StepContext<'_>, entry: Entry) -> Result<bool, Discard> {
         let op = entry.op();
         if op <= self.log.base_op() {
             return Ok(false);
         }
         let news = !self.log.contains(op, entry.hash()) || self.log.is_missing(op);
         if op > self.log.head_op().next() {
-            turn.marks.hit(Mark::CommittedBeyondHead);
+            ctx.marks.hit(Mark::CommittedBeyondHead);
             return Ok(false);
         }
         let contradicts = op <= self.log.head_op() && !self.log.contains(op, entry.hash());
@@ -243,35 +243,35 @@ impl VsrNode {
             assert!(op > self.commit, "two entries are committed at op {op}");
             if self.log_view == self.view && !self.is_behind() {
                 // A later view, which this replica does not know of yet, committed the entry.
-                turn.marks.hit(Mark::ContradictionOfLaterView);
+                ctx.marks.hit(Mark::ContradictionOfLaterView);
                 return Ok(false);
             }
             let below = op.previous().unwrap_or(Op::GENESIS);
             if !self.log.contains(below, entry.header().parent()) {
-                turn.marks.hit(Mark::ContradictionWithoutParent);
+                ctx.marks.hit(Mark::ContradictionWithoutParent);
                 return Ok(false);
             }
-            turn.marks.hit(Mark::ContradictionReplaced);
+            ctx.marks.hit(Mark::ContradictionReplaced);
             self.log.truncate_above(below);
-            turn.journal.append(Record::Truncation { group: self.init.group, above: below });
+            ctx.journal.append(Record::Truncation { group: self.init.group, above: below });
         }
         if op == self.log.head_op().next() && !self.log.can_follow(entry.header()) {
             return Ok(false);
         }
-        self.extend_or_fill(turn, entry)?;
-        self.commit_up_to(turn, op);
+        self.extend_or_fill(ctx, entry)?;
+        self.commit_up_to(ctx, op);
         Ok(news)
     }
 
     /// Continues the view change or the repair after missing entries have arrived.
-    fn go_on_after_repair(&mut self, turn: &mut StepContext<'_>) {
+    fn continue_after_repair(&mut self, ctx: &mut StepContext<'_>) {
         self.timers.resend = None;
         if self.is_behind() {
-            return self.ask(turn);
+            return self.request_missing(ctx);
         }
         match &self.status {
-            Status::ViewChange(_) => self.go_on_with_view_change(turn),
-            Status::Backup(_) | Status::Outside => self.ask(turn),
+            Status::ViewChange(_) => self.advance_view_change(ctx),
+            Status::Backup(_) | Status::Outside => self.request_missing(ctx),
             Status::Primary(_) => {}
         }
     }

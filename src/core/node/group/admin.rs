@@ -20,17 +20,17 @@ use crate::types::{
 impl<A: ChrApplication> Group<A> {
     /// Handles an admin request. Returns the answer, or `None` if an entry was prepared and the
     /// answer follows when it is applied. `least` is the member with the oldest schema.
-    pub(in crate::node) fn order(
+    pub(in crate::node) fn handle_admin_request(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         route: Route,
         deed: AdminOp,
         least: Option<(NodeId, Option<Schema>)>,
     ) -> Option<Answer> {
         if let AdminOp::Change(MembershipChange::Outlive { node }) = deed {
-            return Some(self.outlive(turn, node));
+            return Some(self.outlive(ctx, node));
         }
-        if self.is_arriving() {
+        if self.awaits_handshake() {
             return Some(Answer::Busy);
         }
         if !self.replica.leads() {
@@ -39,50 +39,50 @@ impl<A: ChrApplication> Group<A> {
         if let (Some(halt), false) = (&self.halted, matches!(deed, AdminOp::Skip(_))) {
             return Some(Answer::Halted(halt.clone()));
         }
-        let prepared = match (deed, self.may_prepare(turn)) {
-            (AdminOp::Lead(node), _) => Err(self.hand_over(turn, node)),
+        let prepared = match (deed, self.may_prepare(ctx)) {
+            (AdminOp::Lead(node), _) => Err(self.hand_over(ctx, node)),
             (_, Err(answer)) => Err(answer),
             (AdminOp::Skip(place), Ok(time)) => self.may_skip(place).map(|()| {
-                turn.marks.hit(Mark::SkipPrepared);
-                self.replica.propose(turn, time, EntryKind::Skip, codec::encode(&place).into())
+                ctx.marks.hit(Mark::SkipPrepared);
+                self.replica.propose(ctx, time, EntryKind::Skip, codec::encode(&place).into())
             }),
             (AdminOp::Activate(to), Ok(time)) => self.may_activate(to, least).map(|()| {
-                turn.marks.hit(Mark::ActivationPrepared);
-                self.replica.propose(turn, time, EntryKind::Activation, codec::encode(&to).into())
+                ctx.marks.hit(Mark::ActivationPrepared);
+                self.replica.propose(ctx, time, EntryKind::Activation, codec::encode(&to).into())
             }),
-            (AdminOp::Change(change), Ok(time)) => self.change(turn, time, &change),
-            (AdminOp::Redrive(id), Ok(time)) => self.may_redrive(id, turn.limits).map(|()| {
-                turn.marks.hit(Mark::RedrivePrepared);
-                self.replica.propose(turn, time, EntryKind::Redrive, codec::encode(&id).into())
+            (AdminOp::Change(change), Ok(time)) => self.change(ctx, time, &change),
+            (AdminOp::Redrive(id), Ok(time)) => self.may_redrive(id, ctx.limits).map(|()| {
+                ctx.marks.hit(Mark::RedrivePrepared);
+                self.replica.propose(ctx, time, EntryKind::Redrive, codec::encode(&id).into())
             }),
             (AdminOp::Discard(id), Ok(time)) => self.check_dead(id).map(|()| {
-                turn.marks.hit(Mark::DiscardPrepared);
-                self.replica.propose(turn, time, EntryKind::Discard, codec::encode(&id).into())
+                ctx.marks.hit(Mark::DiscardPrepared);
+                self.replica.propose(ctx, time, EntryKind::Discard, codec::encode(&id).into())
             }),
         };
         match prepared {
-            Ok(op) => self.ordered.extend(self.replica.hash_at(op).map(|hash| (op, hash, route))),
+            Ok(op) => self.pending_admin.extend(self.replica.hash_at(op).map(|hash| (op, hash, route))),
             Err(answer) => return Some(answer),
         }
         None
     }
 
     /// Returns the timestamp for an admin entry, or `Busy` if no entry can be prepared now.
-    fn may_prepare(&self, turn: &mut StepContext<'_>) -> Result<Timestamp, Answer> {
-        if !self.replica.can_propose(turn.limits) {
+    fn may_prepare(&self, ctx: &mut StepContext<'_>) -> Result<Timestamp, Answer> {
+        if !self.replica.can_propose(ctx.limits) {
             return Err(Answer::Busy);
         }
-        let time = self.replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
+        let time = self.replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
         if time.is_none() {
-            turn.marks.hit(Mark::ClockHeldBack);
+            ctx.marks.hit(Mark::ClockHeldBack);
         }
         time.ok_or(Answer::Busy)
     }
 
-    fn hand_over(&mut self, turn: &mut StepContext<'_>, node: NodeId) -> Answer {
+    fn hand_over(&mut self, ctx: &mut StepContext<'_>, node: NodeId) -> Answer {
         let declined = |why| Answer::Declined { why };
         let not_yet = |why| Answer::NotYet { why };
-        match self.replica.hand_over(turn, node) {
+        match self.replica.hand_over(ctx, node) {
             Ok(()) => not_yet(format!("the group is being handed over to node {node}")),
             Err(NoHandOver::NoVoter) => declined(format!(
                 "node {node} has no vote: {} have one",
@@ -101,23 +101,23 @@ impl<A: ChrApplication> Group<A> {
     /// Starts a forced reconfiguration without the only other voter. This replica need not be the
     /// primary or have completed the boot handshake, since no other voter is left to record its
     /// boot.
-    fn outlive(&mut self, turn: &mut StepContext<'_>, lost: NodeId) -> Answer {
-        if let Err(why) = self.replica.check_outliving(lost, turn.marks) {
+    fn outlive(&mut self, ctx: &mut StepContext<'_>, lost: NodeId) -> Answer {
+        if let Err(why) = self.replica.check_outliving(lost, ctx.marks) {
             return Answer::Declined { why: why.to_string() };
         }
-        self.arrive(turn);
-        self.replica.outlive(turn, lost);
+        self.start(ctx);
+        self.replica.outlive(ctx, lost);
         Answer::NotYet { why: format!("the group goes on without node {lost}") }
     }
 
     fn change(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         time: Timestamp,
         change: &MembershipChange,
     ) -> Result<Op, Answer> {
-        let prepared = self.replica.propose_change(turn, time, change);
-        turn.marks.hit(if prepared.is_ok() { Mark::MembershipPrepared } else { Mark::MembershipDeclined });
+        let prepared = self.replica.propose_change(ctx, time, change);
+        ctx.marks.hit(if prepared.is_ok() { Mark::MembershipPrepared } else { Mark::MembershipDeclined });
         prepared.map_err(|why| match why {
             NotNow::Busy => Answer::Busy,
             NotNow::Lags { ops } => {
@@ -198,7 +198,7 @@ impl<A: ChrApplication> Group<A> {
     pub(super) fn answer_operators(&mut self, effects: &mut Effects) {
         let applied = self.replica.applied();
         let is_over = |(op, ..): &mut (Op, Hash, Route)| *op <= applied;
-        let over: Vec<_> = self.ordered.extract_if(.., is_over).collect();
+        let over: Vec<_> = self.pending_admin.extract_if(.., is_over).collect();
         // Another entry may have replaced it, in a view that this node did not lead.
         for (op, _, route) in
             over.into_iter().filter(|(op, hash, _)| self.replica.hash_at(*op) == Some(*hash))

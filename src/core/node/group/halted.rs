@@ -31,7 +31,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Halts the group: discards the application's state, which is now unreliable, and notifies all
     /// waiting clients and queries.
-    pub(in crate::node) fn stand_still(&mut self, halt: Halt, effects: &mut Effects, marks: &mut dyn Marks) {
+    pub(in crate::node) fn enter_halt(&mut self, halt: Halt, effects: &mut Effects, marks: &mut dyn Marks) {
         marks.hit(Mark::GroupHalted);
         self.executor.lose_state();
         self.executed.clear();
@@ -47,7 +47,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns true if the log skips the event that halted this replica. It can then resume once
     /// its state is rebuilt.
-    pub(in crate::node) fn may_go_on(&self) -> bool {
+    pub(in crate::node) fn may_resume(&self) -> bool {
         let halt = self.halted.as_ref().filter(|halt| halt.skippable);
         halt.is_some_and(|halt| self.executor.skips().contains(&halt.place))
     }
@@ -57,16 +57,16 @@ impl<A: ChrApplication> Group<A> {
     ///
     /// # Errors
     /// A halt that cannot be skipped, if the replay panics or gives different outcomes.
-    pub(in crate::node) fn come_back(
+    pub(in crate::node) fn rebuild_state(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         mut executor: Executor<A>,
         last: EntryHeader,
     ) -> Result<(), Halt> {
         // This snapshot came from a peer while this replica was the primary.
         if last.op() > self.replica.applied() {
-            if self.replica.install(turn, last, executor.membership()) || self.replica.pass_to(last.op()) {
-                turn.marks.hit(Mark::StateFromAhead);
+            if self.replica.install(ctx, last, executor.membership()) || self.replica.pass_to(last.op()) {
+                ctx.marks.hit(Mark::StateFromAhead);
                 self.take_executor(executor);
             }
             return Ok(());
@@ -78,7 +78,7 @@ impl<A: ChrApplication> Group<A> {
             let Some(entry) = self.replica.committed_entry(executor.applied().next()) else { return Ok(()) };
             // This entry was executed here before. A panic now means that the application is not
             // deterministic.
-            let again = executor.apply(&entry, &mut Vec::new(), turn.marks);
+            let again = executor.apply(&entry, &mut Vec::new(), ctx.marks);
             again.map_err(|halt| Halt { skippable: false, ..halt })?;
         }
         if executor.digest() != self.executor.digest() {
@@ -87,7 +87,7 @@ impl<A: ChrApplication> Group<A> {
                         deterministic";
             return Err(Halt { place, skippable: false, what: what.into() });
         }
-        turn.marks.hit(Mark::StateRebuilt);
+        ctx.marks.hit(Mark::StateRebuilt);
         self.take_executor(executor);
         Ok(())
     }

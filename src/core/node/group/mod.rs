@@ -41,7 +41,7 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     pub replica: VsrNode,
     /// `Some` until a quorum has recorded this node's boot. It buffers the peers' heartbeats for
     /// this group, because they are not repeated.
-    arriving: Option<BTreeMap<NodeId, Beat>>,
+    buffered_heartbeats: Option<BTreeMap<NodeId, Beat>>,
     executor: Executor<A>,
     /// Requests that are not in an entry yet.
     queue: Queue,
@@ -55,7 +55,7 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     /// True if the journal is too long and this group's share is too large to copy forward.
     pub keeps_too_much: bool,
     /// Number of consecutive heartbeats without a clock quorum.
-    beats_without_clock: u32,
+    heartbeats_without_clock: u32,
     /// True if a majority of clocks agrees on a time that excludes this node's clock.
     is_outvoted: bool,
     /// Lead of the log's time over the cluster clock, as last measured.
@@ -81,9 +81,9 @@ pub(in crate::node) struct Group<A: ChrApplication> {
     looked_to: Op,
     /// Admin requests that wait for their entry to be applied: its op, its hash and the reply
     /// route.
-    ordered: Vec<(Op, Hash, Route)>,
+    pending_admin: Vec<(Op, Hash, Route)>,
     /// The latest epoch whose members were added as peers.
-    pub met: Epoch,
+    pub peers_epoch: Epoch,
 }
 
 impl<A: ChrApplication> Group<A> {
@@ -91,11 +91,11 @@ impl<A: ChrApplication> Group<A> {
     pub(in crate::node) fn new(
         replica: VsrNode,
         executor: Executor<A>,
-        beats: BTreeMap<NodeId, Beat>,
+        heartbeats: BTreeMap<NodeId, Beat>,
     ) -> Self {
         Self {
             replica,
-            arriving: Some(beats),
+            buffered_heartbeats: Some(heartbeats),
             comparison: Comparison::new(checkpoint(&executor)),
             executor,
             queue: Queue::default(),
@@ -104,7 +104,7 @@ impl<A: ChrApplication> Group<A> {
             led: false,
             holds_floor_since: None,
             keeps_too_much: false,
-            beats_without_clock: 0,
+            heartbeats_without_clock: 0,
             is_outvoted: false,
             ahead: Nanos::default(),
             chunk: ChunkCursor::default(),
@@ -118,8 +118,8 @@ impl<A: ChrApplication> Group<A> {
             state_reads: None,
             lost_snapshot: None,
             looked_to: Op::GENESIS,
-            ordered: Vec::new(),
-            met: Epoch::default(),
+            pending_admin: Vec::new(),
+            peers_epoch: Epoch::default(),
         }
     }
 
@@ -133,30 +133,30 @@ impl<A: ChrApplication> Group<A> {
     }
 
     /// Returns true while the group waits for the boot handshake and does not participate.
-    pub(in crate::node) fn is_arriving(&self) -> bool {
-        self.arriving.is_some()
+    pub(in crate::node) fn awaits_handshake(&self) -> bool {
+        self.buffered_heartbeats.is_some()
     }
 
     /// Returns true if this replica compares digests with the voters. A halted replica does not,
     /// since it already reports a fault.
     pub(in crate::node) fn compares_digests(&self) -> bool {
-        self.halted.is_none() && !self.is_arriving() && !self.replica.is_outside()
+        self.halted.is_none() && !self.awaits_handshake() && !self.replica.is_outside()
     }
 
     /// Starts the replica and passes it the buffered heartbeats.
-    pub(in crate::node) fn arrive(&mut self, turn: &mut StepContext<'_>) {
-        let Some(beats) = self.arriving.take() else { return };
-        self.replica.begin(turn);
-        beats.into_iter().for_each(|(from, beat)| self.replica.on_beat(turn, from, beat));
+    pub(in crate::node) fn start(&mut self, ctx: &mut StepContext<'_>) {
+        let Some(heartbeats) = self.buffered_heartbeats.take() else { return };
+        self.replica.begin(ctx);
+        heartbeats.into_iter().for_each(|(from, beat)| self.replica.on_beat(ctx, from, beat));
     }
 
     /// Handles this group's part of a heartbeat from `from`.
-    pub(in crate::node) fn on_beat(&mut self, turn: &mut StepContext<'_>, from: NodeId, beat: Beat) {
-        match &mut self.arriving {
-            Some(beats) => {
-                beats.insert(from, beat);
+    pub(in crate::node) fn on_beat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
+        match &mut self.buffered_heartbeats {
+            Some(heartbeats) => {
+                heartbeats.insert(from, beat);
             }
-            None => self.replica.on_beat(turn, from, beat),
+            None => self.replica.on_beat(ctx, from, beat),
         }
     }
 
@@ -164,39 +164,40 @@ impl<A: ChrApplication> Group<A> {
     /// down.
     pub(in crate::node) fn judge_own_use(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         disk_owes_since: Option<Monotonic>,
     ) {
-        let time = self.replica.time(turn.now, turn.clock, turn.timeouts);
+        let time = self.replica.time(ctx.now, ctx.clock, ctx.timeouts);
         let lacks_clock = time.is_none() && self.replica.votes();
-        self.beats_without_clock = if lacks_clock { self.beats_without_clock.saturating_add(1) } else { 0 };
-        self.is_outvoted = time.is_some_and(|time| time.as_nanos() != turn.now.wall.as_nanos());
+        self.heartbeats_without_clock =
+            if lacks_clock { self.heartbeats_without_clock.saturating_add(1) } else { 0 };
+        self.is_outvoted = time.is_some_and(|time| time.as_nanos() != ctx.now.wall.as_nanos());
         if self.is_outvoted {
-            turn.marks.hit(Mark::ClockOutvoted);
+            ctx.marks.hit(Mark::ClockOutvoted);
         }
-        let next = self.replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
+        let next = self.replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
         self.ahead = time.zip(next).map_or(self.ahead, |(time, next)| next.since(time));
         // Before the boot handshake completes, the node has too few clock samples.
-        if !self.is_arriving() {
-            self.replica.judge_own_use(turn, !lacks_clock, disk_owes_since);
-            self.replica.judge_own_state(turn, self.lost_snapshot.is_some() && self.may_go_on());
+        if !self.awaits_handshake() {
+            self.replica.judge_own_use(ctx, !lacks_clock, disk_owes_since);
+            self.replica.judge_own_state(ctx, self.lost_snapshot.is_some() && self.may_resume());
         }
     }
 
     /// Tells the replica that more journal records are durable.
-    pub(in crate::node) fn on_durable(&mut self, turn: &mut StepContext<'_>) {
-        if !self.is_arriving() {
-            self.replica.on_durable(turn);
+    pub(in crate::node) fn on_durable(&mut self, ctx: &mut StepContext<'_>) {
+        if !self.awaits_handshake() {
+            self.replica.on_durable(ctx);
         }
     }
 
     /// Discards what `peer` reported before its restart.
-    pub(in crate::node) fn on_peer_restarted(&mut self, turn: &mut StepContext<'_>, peer: NodeId) {
-        match &mut self.arriving {
-            Some(beats) => {
-                beats.remove(&peer);
+    pub(in crate::node) fn on_peer_restarted(&mut self, ctx: &mut StepContext<'_>, peer: NodeId) {
+        match &mut self.buffered_heartbeats {
+            Some(heartbeats) => {
+                heartbeats.remove(&peer);
             }
-            None => self.replica.on_peer_restarted(turn, peer),
+            None => self.replica.on_peer_restarted(ctx, peer),
         }
     }
 
@@ -209,7 +210,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Returns true if this replica has held the floor back for too long. Its own journal may be
     /// short, but a snapshot here would let other members free theirs.
-    pub(in crate::node) fn must_follow_with_a_snapshot(&mut self, now: Monotonic) -> bool {
+    pub(in crate::node) fn is_snapshot_overdue(&mut self, now: Monotonic) -> bool {
         if !self.replica.holds_floor_down() {
             self.holds_floor_since = None;
             return false;
@@ -219,7 +220,7 @@ impl<A: ChrApplication> Group<A> {
 
     /// Tells the archive which part of the log the application references. A halted group has no
     /// valid state and reports nothing.
-    pub(in crate::node) fn tell_references(&self, engine: &mut Engine) {
+    pub(in crate::node) fn report_references(&self, engine: &mut Engine) {
         if self.halted.is_none() {
             engine
                 .need_log(self.id(), self.releases_below().or_else(|| self.executor.oldest_referenced_op()));
@@ -261,8 +262,8 @@ impl<A: ChrApplication> Group<A> {
             return Some(self.reply(command.client, command.number, answer));
         }
         let before = self.waiting.insert(command.client, (command.number, route));
-        let on_its_way = before.is_some_and(|(number, _)| number == command.number);
-        if on_its_way {
+        let in_flight = before.is_some_and(|(number, _)| number == command.number);
+        if in_flight {
             marks.hit(Mark::RetryUnderWay);
         } else {
             self.queue.push(command);
@@ -282,7 +283,7 @@ impl<A: ChrApplication> Group<A> {
         if u64_of(command.body.as_slice().len()) > u64::from(limits.command_bytes_max) {
             return Some(Answer::TooLong { max: limits.command_bytes_max });
         }
-        if self.is_arriving() {
+        if self.awaits_handshake() {
             marks.hit(Mark::BusyArriving);
             return Some(Answer::Busy);
         }
@@ -306,7 +307,7 @@ impl<A: ChrApplication> Group<A> {
         }
         // At a node's first heartbeat the peers' clock samples have not arrived yet. Requests wait
         // for them.
-        if self.beats_without_clock > 1 && !is_waited_for() {
+        if self.heartbeats_without_clock > 1 && !is_waited_for() {
             marks.hit(Mark::RefusedWithoutClock);
             return Some(Answer::NoTime);
         }
@@ -361,43 +362,43 @@ impl<A: ChrApplication> Group<A> {
     /// Returns the consensus time at which this primary must prepare a wake-up entry.
     pub(in crate::node) fn wakeup(&self) -> Option<Timestamp> {
         let is_idle = self.waking.is_none() && self.halted.is_none();
-        let may_wake = is_idle && self.replica.leads() && !self.is_arriving();
+        let may_wake = is_idle && self.replica.leads() && !self.awaits_handshake();
         if may_wake { self.executor.next_wakeup() } else { None }
     }
 
     /// Prepares at most one entry. In order of priority: a due wake-up, side effect outcomes, or a
     /// batch of queued commands.
-    pub(in crate::node) fn propose(&mut self, turn: &mut StepContext<'_>, pace: Pace) {
+    pub(in crate::node) fn propose(&mut self, ctx: &mut StepContext<'_>, pace: Pace) {
         if self.halted.is_some() {
             return;
         }
-        if !self.replica.can_propose(turn.limits) {
+        if !self.replica.can_propose(ctx.limits) {
             if self.replica.leads() && !self.queue.is_empty() {
-                turn.marks.hit(Mark::PipelineFull);
+                ctx.marks.hit(Mark::PipelineFull);
             }
             return;
         }
         if self.queue.is_empty() && self.wakeup().is_none() && !self.side_effects.wants_to_report() {
             return;
         }
-        let Some(time) = self.replica.next_timestamp(turn.now, turn.clock, turn.timeouts) else {
-            turn.marks.hit(Mark::ClockHeldBack);
+        let Some(time) = self.replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts) else {
+            ctx.marks.hit(Mark::ClockHeldBack);
             return;
         };
         if self.wakeup().is_some_and(|at| at <= time) {
-            self.waking = Some(self.replica.propose(turn, time, EntryKind::Wakeup, bytes::Bytes::new()));
+            self.waking = Some(self.replica.propose(ctx, time, EntryKind::Wakeup, bytes::Bytes::new()));
             return;
         }
         if self.side_effects.wants_to_report() {
             let payload = self.side_effects.report(pace);
-            self.replica.propose(turn, time, EntryKind::SideEffects, payload);
+            self.replica.propose(ctx, time, EntryKind::SideEffects, payload);
             return;
         }
-        let Some(batch) = self.queue.take_batch(turn.limits) else { return };
+        let Some(batch) = self.queue.take_batch(ctx.limits) else { return };
         if !self.queue.is_empty() {
-            turn.marks.hit(Mark::BatchFull);
+            ctx.marks.hit(Mark::BatchFull);
         }
-        self.replica.propose(turn, time, EntryKind::Commands, batch);
+        self.replica.propose(ctx, time, EntryKind::Commands, batch);
     }
 
     /// Returns the size of the queued commands in bytes.
@@ -413,7 +414,7 @@ impl<A: ChrApplication> Group<A> {
             && let Some(entry) = self.replica.next_to_apply()
         {
             if let Err(halt) = self.executor.apply(&entry, &mut self.executed, marks) {
-                self.stand_still(halt, effects, marks);
+                self.enter_halt(halt, effects, marks);
                 break;
             }
             self.replica.mark_applied();
@@ -433,20 +434,20 @@ impl<A: ChrApplication> Group<A> {
         }
         let leads = self.replica.leads();
         if self.led && !leads {
-            self.turn_clients_away(effects, marks);
+            self.redirect_clients(effects, marks);
         }
         self.led = leads;
     }
 
     /// Starts the side effects that are due, if this replica has the authority to run them.
-    pub(in crate::node) fn see_to_side_effects(
+    pub(in crate::node) fn start_due_side_effects(
         &mut self,
         when: (Monotonic, Pace),
         is_mute: bool,
         effects: &mut Effects,
         marks: &mut dyn Marks,
     ) {
-        let may_act = !is_mute && !self.is_arriving();
+        let may_act = !is_mute && !self.awaits_handshake();
         let mut token = VsrAuthority::token(&self.replica).filter(|_| may_act);
         if self.halted.is_some() {
             // The group will resume under the same token. A lease forgotten now would be granted a
@@ -467,11 +468,11 @@ impl<A: ChrApplication> Group<A> {
     /// `last`.
     pub(in crate::node) fn install(
         &mut self,
-        turn: &mut StepContext<'_>,
+        ctx: &mut StepContext<'_>,
         executor: Executor<A>,
         last: EntryHeader,
     ) {
-        if self.replica.install(turn, last, executor.membership()) {
+        if self.replica.install(ctx, last, executor.membership()) {
             self.take_executor(executor);
         }
     }
@@ -497,7 +498,7 @@ impl<A: ChrApplication> Group<A> {
     /// Releases the clients after this replica has stopped leading. Queued commands were never
     /// prepared, so their clients are redirected at once. Prepared commands may still commit, so
     /// their clients get no reply and must retry.
-    fn turn_clients_away(&mut self, effects: &mut Effects, marks: &mut dyn Marks) {
+    fn redirect_clients(&mut self, effects: &mut Effects, marks: &mut dyn Marks) {
         let answer = self.not_primary();
         if !self.queue.is_empty() {
             marks.hit(Mark::QueueTurnedAway);
@@ -512,7 +513,7 @@ impl<A: ChrApplication> Group<A> {
             marks.hit(Mark::PreparedForsaken);
         }
         self.waiting.clear();
-        self.ordered.clear();
+        self.pending_admin.clear();
         self.waking = None;
     }
 
@@ -531,7 +532,7 @@ impl<A: ChrApplication> Group<A> {
     /// Returns the group's status, including its storage figures from `engine`.
     pub(in crate::node) fn status(&self, engine: &Engine) -> GroupStatus {
         let (view, log_view) = self.replica.views();
-        let role = if self.is_arriving() {
+        let role = if self.awaits_handshake() {
             Role::ViewChange
         } else if self.replica.leads() {
             Role::Primary
@@ -554,7 +555,7 @@ impl<A: ChrApplication> Group<A> {
             archived: engine.archived(self.id()),
             overlong: engine.overlong(self.id()),
             keeps_too_much: self.keeps_too_much,
-            lacks_clock: self.beats_without_clock > 0,
+            lacks_clock: self.heartbeats_without_clock > 0,
             is_outvoted: self.is_outvoted,
             ahead: self.ahead,
             missing: self.replica.missing(),

@@ -15,18 +15,19 @@ use crate::kernel::ChrApplication;
 use crate::node::io::{Effect, Route};
 use crate::node::status::ArchiveRot;
 use crate::node::transfer::chunk::{ChunkFetch, ChunkGone, RequestChunk};
-use crate::node::transfer::peer_rotation::PeersInTurn;
-use crate::node::{Effects, Group, Life, Message, Node};
+use crate::node::transfer::peer_rotation::PeerRotation;
+use crate::node::{Effects, Group, Lifecycle, Message, Node};
 use crate::types::{GroupId, Mark, Marks, Nanos, NodeId, Op, u64_of};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Seals the next chunk of each group that has applied enough entries.
     pub(in crate::node) fn archive(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         // A fetched chunk can be stored only while no other chunk write is in flight, so sealing
         // yields to it.
-        let fetches = running.keeps_fetched || running.fetch.as_ref().is_some_and(ChunkFetch::is_whole);
+        let fetches =
+            running.is_storing_fetched || running.fetch.as_ref().is_some_and(ChunkFetch::is_complete);
         let yields = fetches && !self.engine.can_write_chunk();
         for group in &mut running.groups {
             let id = group.id();
@@ -39,7 +40,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             if yields || !self.engine.archive_ready(id, out) {
                 continue;
             }
-            group.tell_references(&mut self.engine);
+            group.report_references(&mut self.engine);
             let ops = (from.get()..=to.get()).map(Op::new);
             let replica = &group.replica;
             let entries: Vec<_> = ops.filter_map(|op| replica.committed(op)).collect();
@@ -50,29 +51,29 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Drives the chunk fetch: starts one if a chunk is needed, retries overdue requests, and backs
     /// off if no peer can help.
-    pub(in crate::node) fn see_to_chunks(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+    pub(in crate::node) fn drive_chunk_fetch(&mut self, effects: &mut Effects) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         if let Some(fetch) = &mut running.fetch {
-            let is_rotten = self.engine.is_chunk_rotten(fetch.group, fetch.number);
-            let is_here = !is_rotten && fetch.number < self.engine.next_chunk(fetch.group);
-            if is_here || (fetch.is_in_vain() && !fetch.is_whole()) {
+            let is_corrupt = self.engine.is_chunk_rotten(fetch.group, fetch.number);
+            let is_here = !is_corrupt && fetch.number < self.engine.next_chunk(fetch.group);
+            if is_here || (fetch.is_exhausted() && !fetch.is_complete()) {
                 let chunk = (fetch.group, fetch.begun_with);
                 if fetch.repairs && !fetch.gone.is_empty() {
                     if let Some(group) = running.groups.iter().find(|group| group.id() == chunk.0) {
-                        group.tell_references(&mut self.engine);
+                        group.report_references(&mut self.engine);
                     }
                     self.engine.let_go_of_rotten_chunk(chunk, &mut self.marks);
                 }
                 if !is_here {
-                    let rest = Nanos::from_nanos(self.config.timeouts.resend.as_nanos() * REST_IN_RESENDS);
-                    running.resting_chunks.insert(chunk, self.now.monotonic.after(rest));
+                    let backoff = Nanos::from_nanos(self.config.timeouts.resend.as_nanos() * BACKOFF_RESENDS);
+                    running.chunk_backoffs.insert(chunk, self.now.monotonic.after(backoff));
                 }
                 running.fetch = None;
-            } else if fetch.is_whole() {
-                return self.take_whole_chunk(effects);
+            } else if fetch.is_complete() {
+                return self.store_fetched_chunk(effects);
             } else if fetch.peers.is_overdue(self.now.monotonic, self.config.timeouts.resend) {
                 self.marks.hit(Mark::ChunkAskedAgain);
-                fetch.give_up_on_peer();
+                fetch.try_next_peer();
                 return self.ask_for_piece(effects);
             } else {
                 return;
@@ -84,13 +85,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Requests, as log entries, the history that no peer may have sealed yet. Also notes archive
     /// corruption for the status.
     pub(in crate::node) fn fill_gaps(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &self.life else { return };
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
         let archiving = running.groups.iter().filter(|group| group.replica.init().archive.is_some());
         for id in archiving.map(Group::id).collect::<Vec<_>>() {
             let sealed = self.engine.sealed(id);
             let chunk = self.engine.rotten_chunk_behind((id, 0)).filter(|(group, _)| *group == id);
-            self.with_group(id, effects, |group, turn| {
-                group.replica.ask_below(turn, sealed);
+            self.with_group(id, effects, |group, ctx| {
+                group.replica.ask_below(ctx, sealed);
                 let entry = || group.replica.rotted_above(sealed).map(ArchiveRot::Entry);
                 group.archive_rot = chunk.map(|(_, number)| ArchiveRot::Chunk(number)).or_else(entry);
             });
@@ -98,16 +99,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     fn begin_fetch(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         // Until the last fetched chunk is written, it would still count as missing.
-        if running.keeps_fetched {
+        if running.is_storing_fetched {
             return;
         }
-        running.resting_chunks.retain(|_, until| self.now.monotonic < *until);
-        let is_due = |chunk: &(GroupId, u64)| !running.resting_chunks.contains_key(chunk);
+        running.chunk_backoffs.retain(|_, until| self.now.monotonic < *until);
+        let is_due = |chunk: &(GroupId, u64)| !running.chunk_backoffs.contains_key(chunk);
         let behind = |chunk: &(GroupId, u64)| self.engine.rotten_chunk_behind(*chunk);
-        let rotten = successors(behind(&running.last_rotten), behind)
-            .take(running.resting_chunks.len() + 1)
+        let corrupt = successors(behind(&running.last_corrupt_chunk), behind)
+            .take(running.chunk_backoffs.len() + 1)
             .find(is_due);
         let lacking = running.groups.iter().filter(|group| group.chunk.is_lacking()).map(Group::id);
         let lacking: Vec<_> =
@@ -116,10 +117,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         // peer.
         running.fetches = running.fetches.wrapping_add(1);
         let next = lacking.get(running.fetches / 2 % lacking.len().max(1)).copied();
-        let wanted = if running.fetches.is_multiple_of(2) { next.or(rotten) } else { rotten.or(next) };
+        let wanted = if running.fetches.is_multiple_of(2) { next.or(corrupt) } else { corrupt.or(next) };
         let Some((group, number)) = wanted else { return };
-        running.last_rotten =
-            rotten.filter(|rotten| *rotten == (group, number)).unwrap_or(running.last_rotten);
+        running.last_corrupt_chunk =
+            corrupt.filter(|corrupt| *corrupt == (group, number)).unwrap_or(running.last_corrupt_chunk);
         let peers = running.peers(group, self.config.node);
         if peers.is_empty() {
             return;
@@ -127,17 +128,17 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.marks.hit(Mark::ChunkFetchBegun);
         // No chunk can be sealed after a corrupt newest chunk, until that is repaired or a later
         // chunk replaces it.
-        let repairs = rotten == Some((group, number)) && number + 1 < self.engine.next_chunk(group);
-        let peers = PeersInTurn::new(peers, running.chunk_senders.get(&group).copied());
+        let repairs = corrupt == Some((group, number)) && number + 1 < self.engine.next_chunk(group);
+        let peers = PeerRotation::new(peers, running.chunk_senders.get(&group).copied());
         running.fetch = Some(ChunkFetch::new((group, number), repairs, peers));
         self.ask_for_piece(effects);
     }
 
     fn ask_for_piece(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         // Asking again right after all peers have refused would flood them. The next timeout
         // retries.
-        let Some(fetch) = running.fetch.as_mut().filter(|fetch| !fetch.is_in_vain()) else { return };
+        let Some(fetch) = running.fetch.as_mut().filter(|fetch| !fetch.is_exhausted()) else { return };
         let asked = fetch.ask(self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
         if let Some((to, ask)) = asked {
             self.send(to, Message::RequestChunk(ask), effects);
@@ -170,7 +171,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Handles a peer's notice that it has dropped the requested chunk.
     pub(in crate::node) fn on_chunk_gone(&mut self, from: NodeId, gone: ChunkGone, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(fetch) = &mut running.fetch else { return };
         if fetch.group != gone.group || gone.first <= fetch.number || !fetch.peers.has(from) {
             return;
@@ -182,14 +183,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Handles a piece of a chunk from a peer.
     pub(in crate::node) fn on_piece(&mut self, from: NodeId, piece: &ChunkPiece, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(fetch) = &mut running.fetch else { return };
         let is_next = (fetch.group, fetch.number, u64_of(fetch.file.len()))
             == (piece.group, piece.number, piece.offset);
-        if !is_next || fetch.is_whole() || !fetch.peers.has(from) {
+        if !is_next || fetch.is_complete() || !fetch.peers.has(from) {
             return;
         }
-        fetch.took(piece.bytes.as_slice());
+        fetch.on_data(piece.bytes.as_slice());
         if fetch.length.is_none() {
             fetch.length = Engine::chunk_length(fetch.group, fetch.number, &fetch.file);
         }
@@ -197,9 +198,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.marks.hit(Mark::PieceRefused);
             fetch.refuse();
         }
-        if fetch.is_whole() {
+        if fetch.is_complete() {
             running.chunk_senders.insert(fetch.group, from);
-            self.take_whole_chunk(effects);
+            self.store_fetched_chunk(effects);
         } else {
             self.ask_for_piece(effects);
         }
@@ -207,8 +208,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Passes a complete chunk to the engine, which verifies and stores it. The chunk waits if
     /// another is being written.
-    fn take_whole_chunk(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+    fn store_fetched_chunk(&mut self, effects: &mut Effects) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(mut fetch) = running.fetch.take() else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         if !self.engine.can_write_chunk() {
@@ -218,14 +219,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         let file = Bytes::from(core::mem::take(&mut fetch.file));
         if let Some(group) = running.groups.iter().find(|group| group.id() == fetch.group) {
-            group.tell_references(&mut self.engine);
+            group.report_references(&mut self.engine);
         }
         if !self.engine.take_chunk_file(fetch.group, &file, fetch.skips, out) {
             fetch.refuse();
             running.fetch = Some(fetch);
             return self.ask_for_piece(effects);
         }
-        running.keeps_fetched = true;
+        running.is_storing_fetched = true;
         self.emit_disk_ops(effects);
     }
 
@@ -233,11 +234,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// since a joining node needs many. This runs before new chunks are sealed, which could
     /// otherwise starve it.
     pub(in crate::node) fn fetch_next(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
-        let waits = running.fetch.as_ref().is_some_and(ChunkFetch::is_whole);
-        if (running.keeps_fetched || waits) && self.engine.can_write_chunk() {
-            running.keeps_fetched = false;
-            self.see_to_chunks(effects);
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
+        let waits = running.fetch.as_ref().is_some_and(ChunkFetch::is_complete);
+        if (running.is_storing_fetched || waits) && self.engine.can_write_chunk() {
+            running.is_storing_fetched = false;
+            self.drive_chunk_fetch(effects);
         }
     }
 
@@ -249,7 +250,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         sought: LogLookup,
         effects: &mut Effects,
     ) {
-        if matches!(self.life, Life::Halted(_)) {
+        if matches!(self.lifecycle, Lifecycle::Halted(_)) {
             return;
         }
         let sought = LogLookup { room: sought.room.min(LOOK_UP_ROOM_MAX), ..sought };
@@ -284,6 +285,6 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
 /// Backoff for a chunk that no peer could supply, in resend intervals. It is several times the
 /// length of the failed fetch.
-const REST_IN_RESENDS: u64 = 16;
+const BACKOFF_RESENDS: u64 = 16;
 /// Maximum bytes of further entries that a lookup returns with the requested one.
 const LOOK_UP_ROOM_MAX: u32 = 1 << 20;

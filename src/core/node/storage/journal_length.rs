@@ -7,14 +7,14 @@ use alloc::vec::Vec;
 
 use crate::engine::DiskOut;
 use crate::kernel::ChrApplication;
-use crate::node::{Effects, Life, Node};
+use crate::node::{Effects, Lifecycle, Node};
 use crate::types::{GroupId, Mark, Marks};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Frees the journal segments that are no longer needed. To unpin the oldest segment, it
     /// rewrites hard states and takes one snapshot at a time.
     pub(in crate::node) fn shorten_journal(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let is_too_long = self.engine.is_too_long();
         let mut floors = Vec::with_capacity(running.groups.len());
         for group in &mut running.groups {
@@ -31,7 +31,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         if let Err(error) = self.engine.set_floors(floors.into_iter(), out) {
-            return self.halt_over(error, effects);
+            return self.halt_on_engine_error(error, effects);
         }
         let now = self.now.monotonic;
         let follows: Vec<GroupId> = running
@@ -40,13 +40,13 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             .filter_map(|group| {
                 // If the archive is what lags, a snapshot would not help.
                 let lags = self.engine.saved(group.id()) <= group.replica.released();
-                let follows = group.must_follow_with_a_snapshot(now) || group.keeps_too_much;
+                let follows = group.is_snapshot_overdue(now) || group.keeps_too_much;
                 (follows && lags).then(|| group.id())
             })
             .collect();
         if let Some(pins) = self.engine.pins() {
             for id in pins.promises {
-                self.with_group(id, effects, |group, turn| group.replica.renew_promise(turn));
+                self.with_group(id, effects, |group, ctx| group.replica.renew_promise(ctx));
             }
             let here = pins.snapshots.into_iter().filter(|group| self.group(*group).is_some());
             if let Some(id) = here.min_by_key(|group| self.engine.saved(*group)) {
@@ -61,10 +61,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Runs the engine's disk space management and scrubbing.
-    pub(in crate::node) fn keep_disk(&mut self, effects: &mut Effects) {
+    pub(in crate::node) fn maintain_disk(&mut self, effects: &mut Effects) {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         if let Err(error) = self.engine.keep_space(self.now.monotonic, out) {
-            return self.halt_over(error, effects);
+            return self.halt_on_engine_error(error, effects);
         }
         self.engine.scrub(self.now.monotonic, out);
         self.emit_disk_ops(effects);
@@ -80,7 +80,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let oldest = self.engine.oldest_entries();
         let is_too_long = oldest.is_some() && self.engine.is_too_long();
         let journal_bytes = self.engine.journal_bytes_max();
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         for group in &mut running.groups {
             // The quota must leave room to fill the archive's chunks.
             let chunk_bytes = group.replica.init().archive.map_or(0, |archive| archive.chunk_bytes);
@@ -106,7 +106,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         self.marks.hit(Mark::CopiedForward);
         for (id, to) in oldest {
-            self.with_group(id, effects, |group, turn| group.replica.copy_forward(turn, to, through));
+            self.with_group(id, effects, |group, ctx| group.replica.copy_forward(ctx, to, through));
         }
         self.engine.note_copied_forward();
     }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::engine::{DiskOut, Engine, Overlong};
 use crate::kernel::ChrApplication;
-use crate::node::{Effects, Group, Life, Node, Running};
+use crate::node::{Effects, Group, Lifecycle, Node, Running};
 use crate::types::{GroupId, Mark, Marks, NodeId};
 
 /// The part of an archive that is kept only because the application refers to some of it.
@@ -21,7 +21,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Describes the archive of a group that this node leads, so that a driver can move the
     /// references that pin it. Returns `None` if the application keeps its history anyway.
     pub fn pinned_archive(&self, id: GroupId) -> Option<PinnedArchive> {
-        let Life::Running(running) = &self.life else { return None };
+        let Lifecycle::Running(running) = &self.lifecycle else { return None };
         let group = self.group(id).filter(|group| group.replica.leads())?;
         let cuts = self.engine.archive_cuts(id, group.releases_below()?);
         Some(PinnedArchive { cuts, lacks_space: running.lacks_space(group, self.config.node, &self.engine) })
@@ -35,7 +35,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Drops unreferenced chunks, replaces outdated snapshots, and compacts the journal.
     pub(in crate::node) fn reclaim_space(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &self.life else { return };
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         for group in &running.groups {
             if let Some(needed) = group.releases_below() {
@@ -71,7 +71,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         self.marks.hit(Mark::CopiedForward);
         for (id, to) in oldest {
-            self.with_group(id, effects, |group, turn| group.replica.copy_forward(turn, to, through));
+            self.with_group(id, effects, |group, ctx| group.replica.copy_forward(ctx, to, through));
         }
         self.engine.note_copied_forward();
     }

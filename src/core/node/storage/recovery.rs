@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::consensus::vsr::{Beat, VsrNode};
 use crate::engine::{Opened, RecoveredLog};
 use crate::kernel::{ChrApplication, Executor};
-use crate::node::{Effects, Group, HaltReason, Heartbeats, Life, Node, Running, Waiting};
+use crate::node::{Effects, Group, HaltReason, Heartbeats, Lifecycle, Node, Running, Waiting};
 use crate::types::{GroupInit, Mark, Marks, NodeId};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -37,7 +37,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 }
                 let members: BTreeSet<NodeId> = init.voters.iter().copied().chain(last.members()).collect();
                 peers.extend(&members);
-                waiting.insert(init.group, Waiting { init, members, log, at_least, beats: BTreeMap::new() });
+                waiting.insert(
+                    init.group,
+                    Waiting { init, members, log, at_least, heartbeats: BTreeMap::new() },
+                );
                 continue;
             }
             let snapshot = opened.snapshots.remove(&init.group);
@@ -51,8 +54,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
         }
         peers.remove(&me);
-        let noted = |peer| (peer, opened.witnessed.get(&peer).copied().unwrap_or_default());
-        let heartbeats = Heartbeats::new(opened.boot, peers.into_iter().map(noted));
+        let recorded = |peer| (peer, opened.witnessed.get(&peer).copied().unwrap_or_default());
+        let heartbeats = Heartbeats::new(opened.boot, peers.into_iter().map(recorded));
         let running = Running {
             groups,
             waiting,
@@ -62,15 +65,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             fetch: None,
             fetches: 0,
             chunk_senders: BTreeMap::new(),
-            resting_chunks: BTreeMap::new(),
-            keeps_fetched: false,
-            last_rotten: Default::default(),
+            chunk_backoffs: BTreeMap::new(),
+            is_storing_fetched: false,
+            last_corrupt_chunk: Default::default(),
             heartbeats,
-            next_beat: self.now.monotonic,
+            next_heartbeat: self.now.monotonic,
             amnesia: opened.amnesia,
         };
-        self.life = Life::Running(Box::new(running));
-        self.let_groups_arrive(effects);
+        self.lifecycle = Lifecycle::Running(Box::new(running));
+        self.start_ready_groups(effects);
     }
 
     /// Rebuilds one group from its snapshot and its journal records.
@@ -79,7 +82,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         init: GroupInit,
         snapshot: Option<Bytes>,
         log: RecoveredLog,
-        beats: BTreeMap<NodeId, Beat>,
+        heartbeats: BTreeMap<NodeId, Beat>,
     ) -> Result<Group<A>, String> {
         let named = |error: &dyn ToString| format!("group {}: {}", init.group, error.to_string());
         let application = self.application.clone();
@@ -94,17 +97,17 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let base = (last, executor.membership().clone());
         let replica = VsrNode::recover(init.clone(), self.config.node, base, &log, &mut self.marks)
             .map_err(|error| named(&error))?;
-        Ok(Group::new(replica, executor, beats))
+        Ok(Group::new(replica, executor, heartbeats))
     }
 
     /// Adds a group whose lost snapshot was replaced by a peer's.
     pub(in crate::node) fn add_group(&mut self, group: Group<A>, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let id = group.id();
         let Err(index) = running.groups.binary_search_by_key(&id, Group::id) else {
             panic!("group {id} takes part already");
         };
         running.groups.insert(index, group);
-        self.let_groups_arrive(effects);
+        self.start_ready_groups(effects);
     }
 }

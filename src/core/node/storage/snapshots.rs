@@ -9,7 +9,7 @@ use super::writing_snapshot::WritingSnapshot;
 use crate::engine::{DiskOut, SnapshotChunk};
 use crate::kernel::{ChrApplication, Executor};
 use crate::node::transfer::snapshot::{CHUNKS_AT_ONCE, RequestSnapshot, Transfer};
-use crate::node::{Effects, HaltReason, Life, Message, Node, Running};
+use crate::node::{Effects, HaltReason, Lifecycle, Message, Node, Running};
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Monotonic, NodeId, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
@@ -25,22 +25,22 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             |last: &EntryHeader| last.op() > self.engine.saved(id) || self.engine.is_snapshot_rotten(id);
         let news = group.replica.last_applied().filter(is_wanted);
         let Some(last) = news else { return };
-        let is_writing = matches!(&self.life, Life::Running(running) if running.writing.is_some());
+        let is_writing = matches!(&self.lifecycle, Lifecycle::Running(running) if running.writing.is_some());
         if is_writing || !self.engine.can_save_snapshot() {
             self.marks.hit(Mark::SnapshotWaits);
             return;
         }
         let writer = group.executor().snapshot(last);
         let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
-        if let Life::Running(running) = &mut self.life {
+        if let Lifecycle::Running(running) = &mut self.lifecycle {
             running.writing = Some(WritingSnapshot::new(now, id, writer, chunk_bytes));
         }
     }
 
     /// Serializes the next piece of the snapshot in progress, if one is due. After the last piece
     /// it passes the snapshot to the engine.
-    pub(in crate::node) fn write_snapshot_on(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+    pub(in crate::node) fn continue_snapshot(&mut self, effects: &mut Effects) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
         let Some(writing) = running.writing.as_mut().filter(|writing| writing.due() <= now) else { return };
         if !writing.go_on(now, chunk_bytes) {
@@ -97,7 +97,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Handles a snapshot chunk from a peer.
     pub(in crate::node) fn on_chunk(&mut self, from: NodeId, chunk: SnapshotChunk, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(transfer) = &mut running.transfer else { return };
         let is_wanted =
             transfer.group == chunk.group && transfer.peers.has(from) && chunk.name.op >= transfer.at_least;
@@ -107,18 +107,18 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let coming = self.engine.incoming(0);
         let is_another = coming.is_some_and(|(group, name, _)| (group, name) != (chunk.group, chunk.name));
-        let begins_anew = is_another && transfer.takes_another();
+        let begins_anew = is_another && transfer.may_switch_snapshot();
         let result = if begins_anew {
-            transfer.peers.turn_to(from);
+            transfer.peers.select(from);
             out.marks.hit(Mark::TransferBegunAnew);
             self.engine.forsake_incoming(out).map(|()| false)
         } else {
             self.engine.take_chunk(chunk, out)
         };
-        let is_over = *result.as_ref().unwrap_or(&false) && transfer.took(self.now.monotonic);
+        let is_over = *result.as_ref().unwrap_or(&false) && transfer.on_data(self.now.monotonic);
         self.emit_disk_ops(effects);
         match result {
-            Err(error) => self.halt_over(error, effects),
+            Err(error) => self.halt_on_engine_error(error, effects),
             Ok(_) if is_over || begins_anew => self.ask_for_snapshot(effects),
             Ok(_) => {}
         }
@@ -126,11 +126,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Installs a peer's snapshot after the engine has made it current.
     pub(in crate::node) fn on_received(&mut self, id: GroupId, body: Bytes, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         running.transfer.take_if(|transfer| transfer.group == id);
         if let Some(waiting) = running.waiting.remove(&id) {
             self.marks.hit(Mark::GroupBackByTransfer);
-            match self.recover_group(waiting.init, Some(body), waiting.log, waiting.beats) {
+            match self.recover_group(waiting.init, Some(body), waiting.log, waiting.heartbeats) {
                 Ok(group) => self.add_group(group, effects),
                 Err(what) => self.halt(HaltReason::Storage { what }, effects),
             }
@@ -142,7 +142,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         match Executor::restore(self.application.clone(), init, &body) {
             Ok((executor, last)) => {
                 let executor = executor.guarded(self.guard);
-                self.with_group(id, effects, |group, turn| group.install(turn, executor, last));
+                self.with_group(id, effects, |group, ctx| group.install(ctx, executor, last));
             }
             Err(error) => {
                 self.halt(HaltReason::Storage { what: format!("group {id}: {error}") }, effects);
@@ -152,8 +152,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     /// Drives the snapshot transfer: starts one if a group needs it, retries overdue requests, and
     /// ends one that is no longer needed.
-    pub(in crate::node) fn see_to_transfer(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &self.life else { return };
+    pub(in crate::node) fn drive_snapshot_transfer(&mut self, effects: &mut Effects) {
+        let Lifecycle::Running(running) = &self.lifecycle else { return };
         let Some(transfer) = &running.transfer else { return self.begin_transfer(None, effects) };
         if !running.lacks(transfer.group, transfer.at_least) {
             self.end_transfer(effects);
@@ -165,43 +165,44 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         // Groups take turns in order of their ids.
         let others = running.wanted().filter(|(group, ..)| *group != transfer.group);
         let next = others.min_by_key(|(group, ..)| (*group < transfer.group, *group));
-        if next.is_some() && self.is_hopeless(running, transfer) {
+        if next.is_some() && self.is_stalled(running, transfer) {
             self.marks.hit(Mark::TransferGivesWay);
             self.end_transfer(effects);
             return self.begin_transfer(next, effects);
         }
-        self.ask_somebody_else(effects);
+        self.ask_next_peer(effects);
     }
 
     /// Returns true if no peer is supplying the snapshot. While any of its peers is alive, a
     /// partial transfer is abandoned only after a delay longer than a slow disk explains. The peer
     /// may have lost the snapshot.
-    fn is_hopeless(&self, running: &Running<A>, transfer: &Transfer) -> bool {
+    fn is_stalled(&self, running: &Running<A>, transfer: &Transfer) -> bool {
         let (now, timeouts) = (self.now.monotonic, &self.config.timeouts);
         let is_lately = |at: &Monotonic| now.since(*at) < timeouts.abdicate;
         let is_heard = |peer| running.heartbeats.heard().get(peer).is_some_and(is_lately);
-        transfer.is_in_vain()
+        transfer.is_exhausted()
             && self.engine.incoming(1).is_none_or(|(.., lacking)| {
-                let is_overdue = !lacking.is_empty() && now.since(transfer.came_at) >= timeouts.disk_patience;
+                let is_overdue =
+                    !lacking.is_empty() && now.since(transfer.last_chunk_at) >= timeouts.disk_patience;
                 is_overdue || !transfer.peers.all().iter().any(is_heard)
             })
     }
 
     fn end_transfer(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         running.transfer = None;
         let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
         let result = self.engine.forsake_incoming(out);
         self.emit_disk_ops(effects);
         if let Err(error) = result {
-            self.halt_over(error, effects);
+            self.halt_on_engine_error(error, effects);
         }
     }
 
     /// Starts a snapshot transfer, for `next` if it is given. Otherwise it continues the current
     /// round of turns, or prefers a transfer that a restart interrupted.
     fn begin_transfer(&mut self, next: Option<Wanted>, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let me = self.config.node;
         let coming = self.engine.incoming(0).map(|(group, name, _)| (group, name.op, None));
         let coming = coming.filter(|(group, op, _)| running.lacks(*group, *op));
@@ -220,16 +221,16 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         self.ask_for_snapshot(effects);
     }
 
-    fn ask_somebody_else(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+    fn ask_next_peer(&mut self, effects: &mut Effects) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(transfer) = &mut running.transfer else { return };
         self.marks.hit(Mark::TransferAskedAgain);
-        transfer.peers.give_up();
+        transfer.peers.advance();
         self.ask_for_snapshot(effects);
     }
 
     fn ask_for_snapshot(&mut self, effects: &mut Effects) {
-        let Life::Running(running) = &mut self.life else { return };
+        let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let Some(transfer) = &mut running.transfer else { return };
         let coming = self.engine.incoming(CHUNKS_AT_ONCE);
         let coming = coming.filter(|(group, ..)| *group == transfer.group);

@@ -17,7 +17,7 @@ pub(in crate::node) struct WritingSnapshot<A: ChrApplication> {
     pub group: GroupId,
     pub writer: SnapshotWriter<A>,
     pub body: SnapshotBody,
-    is_whole: bool,
+    is_complete: bool,
     due: Monotonic,
 }
 
@@ -29,7 +29,7 @@ impl<A: ChrApplication> WritingSnapshot<A> {
         writer: SnapshotWriter<A>,
         chunk_bytes: u32,
     ) -> Self {
-        Self { group, writer, body: SnapshotBody::new(chunk_bytes), is_whole: false, due: now }
+        Self { group, writer, body: SnapshotBody::new(chunk_bytes), is_complete: false, due: now }
     }
 
     /// Returns the time at which the next piece is due.
@@ -39,15 +39,15 @@ impl<A: ChrApplication> WritingSnapshot<A> {
 
     /// Serializes one more piece, no larger than a chunk. Returns true if the snapshot is complete.
     pub(in crate::node) fn go_on(&mut self, now: Monotonic, chunk_bytes: u32) -> bool {
-        if !self.is_whole {
+        if !self.is_complete {
             let most = usize_of(u64::from(chunk_bytes)).min(SNAPSHOT_PIECE_BYTES_MAX);
             // Leave spare capacity: a slice ends only after the row that reaches the limit.
             let mut piece = ByteWriter::with_capacity(most + most / 8);
-            self.is_whole = !self.writer.go_on(most, &mut piece);
+            self.is_complete = !self.writer.go_on(most, &mut piece);
             self.body.put(piece.as_slice());
             self.due = now.after(BETWEEN_PIECES);
         }
-        self.is_whole
+        self.is_complete
     }
 
     /// Delays the next attempt by `span`, because the snapshot cannot be saved yet.

@@ -8,7 +8,7 @@ use crate::types::{Op, SessionId};
 
 /// Returns three voters that committed the value "a". The listed nodes then have it silently
 /// replaced.
-fn spoilt(nodes: &[(usize, &str)]) -> (Cluster, SessionId) {
+fn diverged_cluster(nodes: &[(usize, &str)]) -> (Cluster, SessionId) {
     let holding = |value| {
         let mut cluster = Cluster::of("register", 3);
         cluster.run(1000);
@@ -41,10 +41,10 @@ fn differing(cluster: &Cluster) -> Vec<Option<Op>> {
 }
 
 #[test]
-fn a_node_that_the_majority_contradicts_stops_and_is_right_again_after_a_start() {
+fn a_diverged_node_halts_and_recovers_after_a_restart() {
     // One of the three is the primary.
     for index in 0..3 {
-        let (mut cluster, session) = spoilt(&[(index, "b")]);
+        let (mut cluster, session) = diverged_cluster(&[(index, "b")]);
         cluster.ask(command(7, session, 2, &read()));
         cluster.run(5000);
         let diverged = HaltReason::Diverged { group: GROUP, op: Op::new(3) };
@@ -57,8 +57,8 @@ fn a_node_that_the_majority_contradicts_stops_and_is_right_again_after_a_start()
 }
 
 #[test]
-fn it_is_found_out_in_a_group_that_never_rests() {
-    let (mut cluster, session) = spoilt(&[(2, "b")]);
+fn divergence_is_detected_under_constant_load() {
+    let (mut cluster, session) = diverged_cluster(&[(2, "b")]);
     assert_ne!(cluster.primary(), Some(2));
     for number in 2..100 {
         cluster.ask(command(7, session, number, &read()));
@@ -71,8 +71,8 @@ fn it_is_found_out_in_a_group_that_never_rests() {
 }
 
 #[test]
-fn where_no_majority_agrees_all_go_on_and_say_so() {
-    let (mut cluster, session) = spoilt(&[(0, "b"), (1, "c")]);
+fn without_a_majority_all_continue_and_report_divergence() {
+    let (mut cluster, session) = diverged_cluster(&[(0, "b"), (1, "c")]);
     cluster.ask(command(7, session, 2, &read()));
     cluster.run(5000);
     assert_eq!(cluster.halts, Some(Vec::new()));

@@ -13,7 +13,7 @@ use crate::consensus::VsrMessage;
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{ChunkPiece, DiskDone, DiskOp, EngineConfig, Identity, SnapshotChunk, Witnessed, format};
 use crate::node::{
-    ChunkGone, Digests, Effect, Heartbeat, Input, Life, Limits, Message, Node, NodeConfig, Phase,
+    ChunkGone, Digests, Effect, Heartbeat, Input, Lifecycle, Limits, Message, Node, NodeConfig, Phase,
     RequestChunk, RequestSnapshot, Timeouts,
 };
 use crate::types::{
@@ -70,15 +70,14 @@ impl Alone {
             alone.step(Input::Timeout);
             alone.settle();
         }
-        alone.introduce(NodeId::new(me % 3 + 1));
-        let takes_part =
-            |life: &Life<Builtin>| matches!(life, Life::Running(on) if !on.groups[0].is_arriving());
-        assert!(takes_part(&alone.node.life), "the node was introduced");
+        alone.continue_handshake(NodeId::new(me % 3 + 1));
+        let takes_part = |lifecycle: &Lifecycle<Builtin>| matches!(lifecycle, Lifecycle::Running(on) if !on.groups[0].awaits_handshake());
+        assert!(takes_part(&alone.node.lifecycle), "the node was introduced");
         alone
     }
 
     /// Completes the boot handshake on behalf of `peer`.
-    fn introduce(&mut self, peer: NodeId) {
+    fn continue_handshake(&mut self, peer: NodeId) {
         let boot = |nonce| BootId { incarnation: Incarnation::new(1), nonce };
         let mut beat = Heartbeat {
             boot: boot(1),
@@ -164,7 +163,7 @@ proptest! {
     /// Sends only one message: two could contradict each other about a committed entry, which halts
     /// a node.
     #[test]
-    fn a_node_goes_on_whatever_a_peer_says(me in 1..4_u64, from in 0..5_u64, message in messages()) {
+    fn no_single_message_halts_a_node(me in 1..4_u64, from in 0..5_u64, message in messages()) {
         let mut alone = Alone::new(me);
         alone.step(Input::Message { from: NodeId::new(from), message: addressed(message) });
         for _ in 0..20 {

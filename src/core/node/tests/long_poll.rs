@@ -13,24 +13,24 @@ use crate::events::{
     Mode, NewEvent, Start, TopicConfig,
 };
 use crate::kernel::{Command, EventPlace, Halt};
-use crate::node::{About, Answer, Freshness, Input, Life, Limits, Query, QueryAnswer, Route, Timeouts};
+use crate::node::{About, Answer, Freshness, Input, Lifecycle, Limits, Query, QueryAnswer, Route, Timeouts};
 use crate::types::{Blob, ClientId, Nanos, NoMarks, Op, RequestNumber, SessionId, usize_of};
 
 /// A single node, with a client session and its request counter.
-struct Asked {
+struct Fixture {
     cluster: Cluster,
     session: SessionId,
     requests: u64,
 }
 
-impl Asked {
+impl Fixture {
     /// Creates a topic and attaches one member of a consumer group.
     fn new() -> Self {
         let mut cluster = Cluster::of("events", 1);
         cluster.run(100);
         let session = cluster.register(1);
-        let mut asked = Self { cluster, session, requests: 0 };
-        asked.does(&EventsCommand::Open { topic: "t".to_string(), config: TopicConfig::default(), id: 1 });
+        let mut fixture = Self { cluster, session, requests: 0 };
+        fixture.does(&EventsCommand::Open { topic: "t".to_string(), config: TopicConfig::default(), id: 1 });
         let options = GroupOptions {
             mode: Mode::Shared,
             start: Start::Earliest,
@@ -40,7 +40,7 @@ impl Asked {
             rest_max: Nanos::default(),
             filter: Vec::new(),
         };
-        asked.does(&EventsCommand::Attach {
+        fixture.does(&EventsCommand::Attach {
             topic: "t".to_string(),
             group: "g".to_string(),
             options,
@@ -49,7 +49,7 @@ impl Asked {
             credits: 10,
             lease: Nanos::from_secs(600),
         });
-        asked
+        fixture
     }
 
     fn does(&mut self, command: &EventsCommand) {
@@ -86,19 +86,21 @@ impl Asked {
     }
 
     /// Takes the answers received since the last call, with their query numbers.
-    fn told(&mut self) -> Vec<(u64, Result<Deliveries, QueryAnswer>)> {
+    fn answers(&mut self) -> Vec<(u64, Result<Deliveries, QueryAnswer>)> {
         let answers = core::mem::take(&mut self.cluster.answers).into_iter();
         answers.map(|(number, answer)| (number, deliveries(answer))).collect()
     }
 
-    fn stands_still(&mut self) {
+    fn halt_group(&mut self) {
         let place = EventPlace { op: Op::new(9), index: 0 };
         let halt = Halt { place, skippable: true, what: "it broke".to_string() };
-        let Some(Life::Running(running)) = self.cluster.nodes[0].as_mut().map(|node| &mut node.life) else {
+        let Some(Lifecycle::Running(running)) =
+            self.cluster.nodes[0].as_mut().map(|node| &mut node.lifecycle)
+        else {
             panic!("the node runs");
         };
         let mut effects = Vec::new();
-        running.groups[0].stand_still(halt, &mut effects, &mut NoMarks);
+        running.groups[0].enter_halt(halt, &mut effects, &mut NoMarks);
         for effect in effects {
             if let crate::node::Effect::Answer { number, answer, .. } = effect {
                 self.cluster.answers.push((number, answer));
@@ -116,86 +118,86 @@ fn deliveries(answer: QueryAnswer) -> Result<Deliveries, QueryAnswer> {
 }
 
 /// Returns the number of deliveries in each answer.
-fn counts(told: &[(u64, Result<Deliveries, QueryAnswer>)]) -> Vec<(u64, usize)> {
+fn counts(answers: &[(u64, Result<Deliveries, QueryAnswer>)]) -> Vec<(u64, usize)> {
     let count = |(number, answer): &(u64, Result<Deliveries, QueryAnswer>)| {
-        let told = answer.as_ref().expect("deliveries");
-        (*number, told.deliveries.len())
+        let answers = answer.as_ref().expect("deliveries");
+        (*number, answers.deliveries.len())
     };
-    told.iter().map(count).collect()
+    answers.iter().map(count).collect()
 }
 
 const LONG: Nanos = Nanos::from_secs(30);
 
 #[test]
-fn who_waits_for_news_is_told_at_once_when_there_is_some() {
-    let mut asked = Asked::new();
-    asked.publishes("a", 0);
-    asked.awaits(1, GrantId::default(), LONG);
-    assert_eq!(counts(&asked.told()), [(1, 1)], "nothing has to happen first");
+fn a_ready_long_poll_is_answered_at_once() {
+    let mut fixture = Fixture::new();
+    fixture.publishes("a", 0);
+    fixture.awaits(1, GrantId::default(), LONG);
+    assert_eq!(counts(&fixture.answers()), [(1, 1)], "nothing has to happen first");
 }
 
 #[test]
-fn who_waits_for_news_is_told_when_it_comes_and_not_before() {
-    let mut asked = Asked::new();
-    asked.awaits(1, GrantId::default(), LONG);
-    asked.publishes("a", 2000);
-    asked.cluster.run(1000);
-    assert_eq!(counts(&asked.told()), [], "an event was accepted, and is none of its deliveries yet");
-    asked.cluster.run(1200);
-    let told = asked.told();
-    assert_eq!(counts(&told), [(1, 1)]);
-    let known = told[0].1.as_ref().map(|told| told.deliveries[0].grant).expect("a delivery");
-    asked.awaits(2, known, LONG);
-    assert_eq!(counts(&asked.told()), [], "it knows that one");
-    asked.publishes("b", 0);
-    assert_eq!(counts(&asked.told()), [(2, 1)]);
+fn a_long_poll_is_answered_when_ready_and_not_before() {
+    let mut fixture = Fixture::new();
+    fixture.awaits(1, GrantId::default(), LONG);
+    fixture.publishes("a", 2000);
+    fixture.cluster.run(1000);
+    assert_eq!(counts(&fixture.answers()), [], "an event was accepted, and is none of its deliveries yet");
+    fixture.cluster.run(1200);
+    let answers = fixture.answers();
+    assert_eq!(counts(&answers), [(1, 1)]);
+    let known = answers[0].1.as_ref().map(|answers| answers.deliveries[0].grant).expect("a delivery");
+    fixture.awaits(2, known, LONG);
+    assert_eq!(counts(&fixture.answers()), [], "it knows that one");
+    fixture.publishes("b", 0);
+    assert_eq!(counts(&fixture.answers()), [(2, 1)]);
 }
 
 #[test]
-fn who_waits_for_news_is_told_that_there_is_none_once_its_patience_is_over() {
-    let mut asked = Asked::new();
-    asked.awaits(1, GrantId::default(), Nanos::from_millis(500));
-    asked.awaits(2, GrantId::default(), LONG);
-    asked.cluster.run(490);
-    assert_eq!(counts(&asked.told()), []);
+fn a_long_poll_gets_an_empty_answer_at_its_timeout() {
+    let mut fixture = Fixture::new();
+    fixture.awaits(1, GrantId::default(), Nanos::from_millis(500));
+    fixture.awaits(2, GrantId::default(), LONG);
+    fixture.cluster.run(490);
+    assert_eq!(counts(&fixture.answers()), []);
     let beat = Timeouts::default().heartbeat.as_nanos() / 1_000_000;
-    asked.cluster.run(20 + beat);
-    assert_eq!(counts(&asked.told()), [(1, 0)], "and whoever has more goes on waiting");
+    fixture.cluster.run(20 + beat);
+    assert_eq!(counts(&fixture.answers()), [(1, 0)], "and whoever has more goes on waiting");
 }
 
 #[test]
-fn nobody_waits_for_more_than_a_minute() {
-    let mut asked = Asked::new();
-    asked.awaits(1, GrantId::default(), Nanos::from_secs(3600));
-    asked.cluster.run(59_900);
-    assert_eq!(counts(&asked.told()), []);
-    asked.cluster.run(1000);
-    assert_eq!(counts(&asked.told()), [(1, 0)]);
+fn a_long_poll_lasts_at_most_a_minute() {
+    let mut fixture = Fixture::new();
+    fixture.awaits(1, GrantId::default(), Nanos::from_secs(3600));
+    fixture.cluster.run(59_900);
+    assert_eq!(counts(&fixture.answers()), []);
+    fixture.cluster.run(1000);
+    assert_eq!(counts(&fixture.answers()), [(1, 0)]);
 }
 
 #[test]
-fn who_waits_for_news_hears_that_the_group_stands_still() {
-    let mut asked = Asked::new();
-    asked.awaits(1, GrantId::default(), LONG);
-    asked.stands_still();
-    asked.awaits(2, GrantId::default(), LONG);
-    let told = asked.told();
-    let halted = |told: &(u64, Result<Deliveries, QueryAnswer>)| match &told.1 {
-        Err(QueryAnswer::Halted(halt)) => (told.0, halt.what.clone()),
+fn a_long_poll_reports_a_halted_group() {
+    let mut fixture = Fixture::new();
+    fixture.awaits(1, GrantId::default(), LONG);
+    fixture.halt_group();
+    fixture.awaits(2, GrantId::default(), LONG);
+    let answers = fixture.answers();
+    let halted = |answers: &(u64, Result<Deliveries, QueryAnswer>)| match &answers.1 {
+        Err(QueryAnswer::Halted(halt)) => (answers.0, halt.what.clone()),
         other => panic!("told {other:?}"),
     };
     let broke = "it broke".to_string();
-    assert_eq!(told.iter().map(halted).collect::<Vec<_>>(), [(1, broke.clone()), (2, broke)]);
+    assert_eq!(answers.iter().map(halted).collect::<Vec<_>>(), [(1, broke.clone()), (2, broke)]);
 }
 
 #[test]
-fn who_waits_for_news_is_turned_away_when_too_many_wait() {
-    let mut asked = Asked::new();
+fn a_long_poll_is_rejected_when_too_many_wait() {
+    let mut fixture = Fixture::new();
     let most = u64::from(Limits::default().queue_requests_max);
-    (1..=most).for_each(|number| asked.awaits(number, GrantId::default(), LONG));
-    assert_eq!(asked.told().len(), 0, "all of them wait");
-    asked.awaits(most + 1, GrantId::default(), LONG);
-    assert_eq!(asked.told(), [(most + 1, Err(QueryAnswer::Busy))]);
-    asked.publishes("a", 0);
-    assert_eq!(asked.told().len(), usize_of(most), "the others are told of the first event");
+    (1..=most).for_each(|number| fixture.awaits(number, GrantId::default(), LONG));
+    assert_eq!(fixture.answers().len(), 0, "all of them wait");
+    fixture.awaits(most + 1, GrantId::default(), LONG);
+    assert_eq!(fixture.answers(), [(most + 1, Err(QueryAnswer::Busy))]);
+    fixture.publishes("a", 0);
+    assert_eq!(fixture.answers().len(), usize_of(most), "the others are told of the first event");
 }

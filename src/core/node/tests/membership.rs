@@ -91,7 +91,7 @@ fn is_done(answer: &Answer) -> bool {
 }
 
 #[test]
-fn a_node_learns_votes_and_takes_the_place_of_those_that_leave() {
+fn nodes_join_as_learners_and_replace_departing_voters() {
     let mut cluster = Cluster::with_joining("register", 1, 2);
     cluster.run(1_000);
     let session = cluster.register(9);
@@ -134,7 +134,7 @@ fn a_node_learns_votes_and_takes_the_place_of_those_that_leave() {
 }
 
 #[test]
-fn who_was_down_while_it_was_removed_hears_of_it_and_campaigns_no_more() {
+fn a_node_removed_while_down_learns_of_it_and_starts_no_view_change() {
     let mut cluster = Cluster::with_joining("register", 3, 0);
     cluster.run(1_000);
     let session = cluster.register(9);
@@ -153,7 +153,7 @@ fn who_was_down_while_it_was_removed_hears_of_it_and_campaigns_no_more() {
 }
 
 #[test]
-fn what_cannot_be_changed_is_declined() {
+fn invalid_membership_changes_are_declined() {
     let mut cluster = Cluster::with_joining("register", 1, 1);
     cluster.run(1_000);
     assert!(why_not(cluster.order(promote(2))).contains("node 2 is no learner"));
@@ -228,7 +228,7 @@ fn of_three_voters_none_goes_on_alone() {
 
 /// Returns a group that was bootstrapped on one node and has a snapshot there, and a client
 /// session.
-fn founded_alone() -> (Cluster, SessionId) {
+fn bootstrapped_alone() -> (Cluster, SessionId) {
     let mut cluster = Cluster::with_joining("register", 1, 1);
     cluster.run(1_000);
     let session = cluster.register(9);
@@ -237,14 +237,14 @@ fn founded_alone() -> (Cluster, SessionId) {
 }
 
 #[test]
-fn who_founded_a_group_alone_gets_a_snapshot_that_rotted_from_who_joined() {
-    let (mut cluster, session) = founded_alone();
+fn the_bootstrap_node_repairs_its_snapshot_from_a_later_member() {
+    let (mut cluster, session) = bootstrapped_alone();
     for change in [add(2), promote(2)] {
         assert!(is_done(&cluster.order(change)));
         cluster.run(1_000);
     }
     cluster.stop(0);
-    cluster.rot_snapshot(0);
+    cluster.corrupt_snapshot(0);
     cluster.start(0);
     cluster.run(10_000);
     cluster.put(session, 401);
@@ -254,10 +254,10 @@ fn who_founded_a_group_alone_gets_a_snapshot_that_rotted_from_who_joined() {
 
 #[test]
 #[should_panic(expected = "is not as it was written, and no other node is a member that could have one")]
-fn who_is_alone_says_that_its_snapshot_rotted() {
-    let (mut cluster, _) = founded_alone();
+fn a_sole_member_halts_on_a_corrupt_snapshot() {
+    let (mut cluster, _) = bootstrapped_alone();
     cluster.stop(0);
-    cluster.rot_snapshot(0);
+    cluster.corrupt_snapshot(0);
     cluster.start(0);
     cluster.run(1_000);
 }

@@ -26,8 +26,8 @@ use crate::kernel::{
     ApplyContext, Attempt, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
 use crate::node::{
-    Answer, Effect, HaltReason, Input, Life, Limits, Node, NodeConfig, QueryAnswer, Reply, Request, Role,
-    Route, Timeouts, WorkAnswer,
+    Answer, Effect, HaltReason, Input, Lifecycle, Limits, Node, NodeConfig, QueryAnswer, Reply, Request,
+    Role, Route, Timeouts, WorkAnswer,
 };
 use crate::types::{
     Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber, SessionId,
@@ -186,7 +186,7 @@ impl Cluster {
     }
 
     /// Flips a bit in the snapshot of a stopped node.
-    pub(super) fn rot_snapshot(&mut self, index: usize) {
+    pub(super) fn corrupt_snapshot(&mut self, index: usize) {
         let files = self.disks[index].0.iter_mut();
         // A freed snapshot is an empty file.
         let is_one = |(file, bytes): &(&FileId, &mut Vec<u8>)| {
@@ -269,7 +269,7 @@ fn a_group_that_keeps_too_much_of_the_journal_takes_nothing_new() {
     cluster.run(20);
     let session = cluster.register(9);
     let first = cluster.ask(command(9, session, 1, &write("a")));
-    let Some(Life::Running(running)) = cluster.nodes[0].as_mut().map(|node| &mut node.life) else {
+    let Some(Lifecycle::Running(running)) = cluster.nodes[0].as_mut().map(|node| &mut node.lifecycle) else {
         panic!("the node runs");
     };
     running.groups[0].keeps_too_much = true;
@@ -392,7 +392,7 @@ fn old_segments_are_freed_behind_snapshots_and_the_state_survives() {
 }
 
 #[test]
-fn a_request_that_is_on_its_way_is_not_queued_again() {
+fn a_request_in_flight_is_not_queued_again() {
     let mut cluster = Cluster::new(1);
     cluster.run(20);
     let request = Request { group: GROUP, command: Command::register(ClientId::new(1)) };

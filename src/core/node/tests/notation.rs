@@ -501,7 +501,7 @@ proptest! {
     }
 
     #[test]
-    fn everything_at_the_door_survives_the_notation(
+    fn inputs_and_effects_survive_the_notation(
         // Boxed, because together these strategies overflow the test thread's stack.
         input in inputs().boxed(),
         effect in effects().boxed(),

@@ -45,7 +45,7 @@ fn every_replica_answers_with_what_was_committed_before_it_was_asked() {
 }
 
 #[test]
-fn who_finds_no_quorum_answers_no_question_but_for_what_it_has() {
+fn without_a_quorum_only_stale_queries_are_answered() {
     let mut cluster = Cluster::new(3);
     cluster.run(1000);
     let primary = cluster.primary().expect("there is a primary");
@@ -59,7 +59,7 @@ fn who_finds_no_quorum_answers_no_question_but_for_what_it_has() {
 }
 
 #[test]
-fn what_is_no_question_is_refused() {
+fn malformed_queries_are_rejected() {
     let mut cluster = Cluster::new(1);
     cluster.step(0, query(1, b"k", Freshness::Linearizable));
     cluster.run(100);

@@ -120,7 +120,7 @@ fn dead(cluster: &mut Cluster) -> Vec<Vec<SideEffectId>> {
 }
 
 #[test]
-fn what_was_given_up_is_shown_by_all_nodes_and_tried_again_once_however_often_that_is_asked_for() {
+fn dead_letters_are_listed_everywhere_and_redrive_is_idempotent() {
     let (mut cluster, primary, attempt) = posted();
     refuse(&mut cluster, primary, &attempt);
     assert_eq!(dead(&mut cluster), [vec![attempt.id], vec![attempt.id], vec![attempt.id]]);
@@ -139,7 +139,7 @@ fn what_was_given_up_is_shown_by_all_nodes_and_tried_again_once_however_often_th
 }
 
 #[test]
-fn what_is_discarded_is_tried_no_more_and_what_is_unknown_cannot_be() {
+fn a_discarded_side_effect_cannot_be_redriven() {
     let (mut cluster, primary, attempt) = posted();
     let told = order(&mut cluster, AdminOp::Discard(attempt.id), 1);
     assert!(matches!(told[..], [Answer::Declined { .. }]), "it is not given up: {told:?}");
@@ -169,7 +169,7 @@ fn the_next_primary_tries_again_with_the_same_key_and_a_higher_token() {
 }
 
 #[test]
-fn a_primary_whose_disk_is_disowned_lets_go_of_its_side_effects_and_comes_to_rest() {
+fn a_primary_with_a_rolled_back_disk_abandons_its_side_effects() {
     let (mut cluster, primary, _) = posted();
     let boot = BootId { incarnation: Incarnation::new(99), nonce: 7 };
     let beat = Heartbeat {
@@ -222,7 +222,7 @@ fn finish(cluster: &mut Cluster, index: usize, attempt: &Attempt) -> Option<Work
 }
 
 #[test]
-fn what_is_for_workers_waits_until_one_claims_it_and_its_end_is_told_once_it_is_recorded() {
+fn worker_side_effects_wait_for_a_claim_and_results_are_confirmed_once_recorded() {
     let (mut cluster, primary, letter) = accepted("worker:press");
     cluster.run(40_000);
     assert_eq!(cluster.attempts, [], "nobody is pushed what workers pull");
@@ -243,7 +243,7 @@ fn what_is_for_workers_waits_until_one_claims_it_and_its_end_is_told_once_it_is_
 }
 
 #[test]
-fn a_lease_that_is_not_renewed_ends_as_a_failed_attempt_and_who_comes_late_is_told_so() {
+fn an_expired_lease_fails_the_attempt_and_a_late_result_is_stale() {
     let (mut cluster, primary, _) = accepted("worker:press");
     let first = claim(&mut cluster, primary).pop().expect("it is granted");
     for _ in 0..3 {

@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::peer_rotation::PeersInTurn;
+use super::peer_rotation::PeerRotation;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::BLOCK_BYTES;
 use crate::types::{GroupId, Monotonic, NodeId, u64_of};
@@ -52,7 +52,7 @@ pub(in crate::node) struct ChunkFetch {
     /// True if earlier chunks were skipped because the peers have dropped them.
     pub skips: bool,
     /// The group's other members.
-    pub peers: PeersInTurn,
+    pub peers: PeerRotation,
     /// Peers that have dropped the requested chunk, each with its oldest remaining chunk.
     pub gone: BTreeMap<NodeId, u64>,
     /// Length of the file, known once its header has arrived.
@@ -68,7 +68,7 @@ const ROUNDS_MAX: usize = 2;
 
 impl ChunkFetch {
     /// Starts fetching a chunk from one of `peers`.
-    pub(in crate::node) fn new((group, number): (GroupId, u64), repairs: bool, peers: PeersInTurn) -> Self {
+    pub(in crate::node) fn new((group, number): (GroupId, u64), repairs: bool, peers: PeerRotation) -> Self {
         Self {
             group,
             number,
@@ -83,7 +83,7 @@ impl ChunkFetch {
         }
     }
 
-    pub(in crate::node) fn is_whole(&self) -> bool {
+    pub(in crate::node) fn is_complete(&self) -> bool {
         self.length == Some(u64_of(self.file.len()))
     }
 
@@ -100,22 +100,22 @@ impl ChunkFetch {
         Some((to, RequestChunk { group, number, offset, bytes }))
     }
 
-    fn begin_anew(&mut self) {
+    fn reset(&mut self) {
         self.length = None;
         self.file.clear();
     }
 
     /// Appends the next bytes of the file.
-    pub(in crate::node) fn took(&mut self, bytes: &[u8]) {
-        self.peers.came();
+    pub(in crate::node) fn on_data(&mut self, bytes: &[u8]) {
+        self.peers.on_response();
         self.file.extend_from_slice(bytes);
     }
 
     /// Discards the received data as invalid, and moves to the next peer.
     pub(in crate::node) fn refuse(&mut self) {
         self.refusals += 1;
-        self.begin_anew();
-        self.give_up_on_peer();
+        self.reset();
+        self.try_next_peer();
     }
 
     /// Notes that `peer` has dropped the chunk, and that its oldest is now `first`.
@@ -124,14 +124,14 @@ impl ChunkFetch {
         // After one skip, do not wait for unresponsive peers again: the next chunk might be dropped
         // meanwhile.
         if !(self.skips && self.skip()) {
-            self.give_up_on_peer();
+            self.try_next_peer();
         }
     }
 
     /// Moves to the next peer after a missing or useless response.
-    pub(in crate::node) fn give_up_on_peer(&mut self) {
-        self.peers.give_up();
-        if !self.repairs && self.is_in_vain() {
+    pub(in crate::node) fn try_next_peer(&mut self) {
+        self.peers.advance();
+        if !self.repairs && self.is_exhausted() {
             self.skip();
         }
     }
@@ -142,15 +142,15 @@ impl ChunkFetch {
         let oldest = self.gone.iter().map(|(peer, first)| (*first, *peer)).min();
         let Some((first, peer)) = oldest.filter(|(first, _)| *first > self.number) else { return false };
         (self.number, self.skips, self.refusals) = (first, true, 0);
-        self.peers.came();
-        self.peers.turn_to(peer);
-        self.begin_anew();
+        self.peers.on_response();
+        self.peers.select(peer);
+        self.reset();
         true
     }
 
     /// Returns true if every peer was asked repeatedly without a useful response.
-    pub(in crate::node) fn is_in_vain(&self) -> bool {
-        self.peers.were_asked_in_vain(ROUNDS_MAX) || self.refusals >= ROUNDS_MAX * self.peers.all().len()
+    pub(in crate::node) fn is_exhausted(&self) -> bool {
+        self.peers.have_all_failed(ROUNDS_MAX) || self.refusals >= ROUNDS_MAX * self.peers.all().len()
     }
 }
 
@@ -158,25 +158,25 @@ impl ChunkFetch {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::{ChunkFetch, PeersInTurn};
+    use super::{ChunkFetch, PeerRotation};
     use crate::types::{GroupId, Monotonic, NodeId};
 
     const LIVING: NodeId = NodeId::new(2);
 
     fn fetch() -> ChunkFetch {
-        let peers = PeersInTurn::new(Vec::from([NodeId::new(1), LIVING]), None);
+        let peers = PeerRotation::new(Vec::from([NodeId::new(1), LIVING]), None);
         ChunkFetch::new((GroupId::new(0), 5), false, peers)
     }
 
     #[test]
-    fn a_chunk_that_comes_rotten_again_and_again_is_given_up() {
+    fn a_fetch_ends_after_repeated_corrupt_responses() {
         let mut fetch = fetch();
         for _ in 0..4 {
-            assert!(!fetch.is_in_vain());
-            fetch.took(b"rot");
+            assert!(!fetch.is_exhausted());
+            fetch.on_data(b"rot");
             fetch.refuse();
         }
-        assert!(fetch.is_in_vain());
+        assert!(fetch.is_exhausted());
     }
 
     #[test]
@@ -191,12 +191,12 @@ mod tests {
     }
 
     #[test]
-    fn who_skips_already_follows_an_archive_that_moves_on_without_waiting_for_the_silent() {
+    fn a_fetch_that_has_skipped_skips_again_without_waiting_for_silent_peers() {
         let mut fetch = fetch();
         let asked =
             |fetch: &mut ChunkFetch| fetch.ask(Monotonic::default(), 4096).map(|(to, ask)| (to, ask.number));
         for _ in 0..2 {
-            fetch.give_up_on_peer();
+            fetch.try_next_peer();
             assert_eq!(asked(&mut fetch), Some((LIVING, 5)));
             fetch.gone_at(LIVING, 9);
         }

@@ -7,21 +7,21 @@ use crate::types::{Monotonic, Nanos, NodeId};
 
 /// A round-robin rotation of peers.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct PeersInTurn {
+pub(in crate::node) struct PeerRotation {
     peers: Vec<NodeId>,
     /// The position in the rotation. Each failed request advances it.
     attempts: usize,
     /// Number of failed requests since the last useful response.
-    in_vain: usize,
+    failures: usize,
     /// Time of the last request.
     asked_at: Monotonic,
 }
 
-impl PeersInTurn {
+impl PeerRotation {
     /// Creates a rotation that starts with `first`, if that is one of `peers`.
     pub(in crate::node) fn new(peers: Vec<NodeId>, first: Option<NodeId>) -> Self {
         let attempts = peers.iter().position(|peer| Some(*peer) == first).unwrap_or_default();
-        Self { peers, attempts, in_vain: 0, asked_at: Monotonic::default() }
+        Self { peers, attempts, failures: 0, asked_at: Monotonic::default() }
     }
 
     pub(in crate::node) fn has(&self, peer: NodeId) -> bool {
@@ -33,7 +33,7 @@ impl PeersInTurn {
     }
 
     /// Directs the next request to `peer`.
-    pub(in crate::node) fn turn_to(&mut self, peer: NodeId) {
+    pub(in crate::node) fn select(&mut self, peer: NodeId) {
         self.attempts = self.peers.iter().position(|known| *known == peer).unwrap_or(self.attempts);
     }
 
@@ -50,18 +50,18 @@ impl PeersInTurn {
     }
 
     /// Records a useful response.
-    pub(in crate::node) fn came(&mut self) {
-        self.in_vain = 0;
+    pub(in crate::node) fn on_response(&mut self) {
+        self.failures = 0;
     }
 
     /// Records a failed request and moves to the next peer.
-    pub(in crate::node) fn give_up(&mut self) {
+    pub(in crate::node) fn advance(&mut self) {
         self.attempts = self.attempts.wrapping_add(1);
-        self.in_vain += 1;
+        self.failures += 1;
     }
 
     /// Returns true if every peer has failed `rounds` times since the last useful response.
-    pub(in crate::node) fn were_asked_in_vain(&self, rounds: usize) -> bool {
-        self.in_vain >= rounds * self.peers.len()
+    pub(in crate::node) fn have_all_failed(&self, rounds: usize) -> bool {
+        self.failures >= rounds * self.peers.len()
     }
 }

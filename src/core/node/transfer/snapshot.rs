@@ -11,7 +11,7 @@
 
 use alloc::vec::Vec;
 
-use super::peer_rotation::PeersInTurn;
+use super::peer_rotation::PeerRotation;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::SnapshotName;
 use crate::types::{GroupId, Monotonic, NodeId, Op};
@@ -43,11 +43,11 @@ pub(in crate::node) struct Transfer {
     pub group: GroupId,
     pub at_least: Op,
     /// The group's other members.
-    pub peers: PeersInTurn,
+    pub peers: PeerRotation,
     /// Number of chunks from the last request that have not arrived.
     awaited: usize,
     /// Arrival time of the last chunk, or the start time of the transfer.
-    pub came_at: Monotonic,
+    pub last_chunk_at: Monotonic,
 }
 
 impl Transfer {
@@ -59,7 +59,7 @@ impl Transfer {
         peers: Vec<NodeId>,
         first: Option<NodeId>,
     ) -> Self {
-        Self { group, at_least, peers: PeersInTurn::new(peers, first), awaited: 0, came_at: now }
+        Self { group, at_least, peers: PeerRotation::new(peers, first), awaited: 0, last_chunk_at: now }
     }
 
     /// Returns the peer to ask and the next request. `coming` names the partly received snapshot
@@ -77,19 +77,19 @@ impl Transfer {
 
     /// Returns true if no peer has supplied the partly received snapshot for a full round, so that
     /// another may replace it.
-    pub(in crate::node) fn takes_another(&self) -> bool {
-        self.peers.were_asked_in_vain(1)
+    pub(in crate::node) fn may_switch_snapshot(&self) -> bool {
+        self.peers.have_all_failed(1)
     }
 
     /// Returns true if every peer was asked repeatedly without a useful response.
-    pub(in crate::node) fn is_in_vain(&self) -> bool {
-        self.peers.were_asked_in_vain(ROUNDS_MAX)
+    pub(in crate::node) fn is_exhausted(&self) -> bool {
+        self.peers.have_all_failed(ROUNDS_MAX)
     }
 
     /// Records the arrival of a chunk. Returns true if it completes the last request.
-    pub(in crate::node) fn took(&mut self, now: Monotonic) -> bool {
-        self.came_at = now;
-        self.peers.came();
+    pub(in crate::node) fn on_data(&mut self, now: Monotonic) -> bool {
+        self.last_chunk_at = now;
+        self.peers.on_response();
         self.awaited = self.awaited.saturating_sub(1);
         self.awaited == 0
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Stage, follow, init, kinds, log_of, prepare};
+use super::{Harness, follow, init, kinds, log_of, prepare};
 use crate::codec;
 use crate::consensus::vsr::{Beat, NoHandOver, NoOutliving, NotNow, VsrNode};
 use crate::consensus::{Discard, DoViewChange, Limits, SuffixEntry, VsrMessage};
@@ -18,8 +18,8 @@ use crate::types::{
 
 /// Returns the primary of three voters, with one prepared entry and recent heartbeats from both
 /// backups, and a `PrepareOk` for that entry.
-fn primary() -> (Stage, VsrMessage) {
-    let mut primary = Stage::begun(1);
+fn primary() -> (Harness, VsrMessage) {
+    let mut primary = Harness::begun(1);
     let (op, messages) = primary.propose("x");
     primary.sync();
     let Some((_, VsrMessage::Prepare { entry, .. })) = messages.into_iter().next() else {
@@ -30,9 +30,9 @@ fn primary() -> (Stage, VsrMessage) {
     (primary, VsrMessage::PrepareOk { view: View::new(1), from: op, to: op, hash: entry.hash() })
 }
 
-impl Stage {
+impl Harness {
     fn hand_over(&mut self, to: u64) -> (Result<(), NoHandOver>, Vec<(u64, VsrMessage)>) {
-        self.turn(|replica, turn| replica.hand_over(turn, NodeId::new(to)))
+        self.step(|replica, ctx| replica.hand_over(ctx, NodeId::new(to)))
     }
 
     fn proposes(&self) -> bool {
@@ -56,15 +56,15 @@ fn a_group_is_handed_over_once_the_target_holds_the_whole_log_and_nothing_is_pre
 }
 
 #[test]
-fn who_is_told_of_the_view_that_follows_enters_it_and_an_old_word_changes_nothing() {
-    let mut backup = Stage::begun(2);
+fn hand_over_enters_the_named_view_and_a_stale_one_is_dropped() {
+    let mut backup = Harness::begun(2);
     let word = || VsrMessage::HandOver { view: View::new(3) };
     assert_eq!(backup.hear(1, word()).0, Ok(()));
     assert_eq!(kinds(&backup.sync()), [(3, "do-view-change")]);
     assert_eq!(backup.hear(1, word()).0, Err(Discard::OldView));
     assert_eq!(backup.hear(9, VsrMessage::HandOver { view: View::new(7) }).0, Err(Discard::Stranger));
 
-    let mut target = Stage::begun(3);
+    let mut target = Harness::begun(3);
     assert_eq!(target.hear(1, word()).0, Ok(()));
     target.sync();
     let genesis = SuffixEntry { header: init(3).genesis(), present: true, nack: false };
@@ -76,7 +76,7 @@ fn who_is_told_of_the_view_that_follows_enters_it_and_an_old_word_changes_nothin
 }
 
 #[test]
-fn a_target_that_does_not_come_to_hold_the_log_in_time_is_not_waited_for() {
+fn a_transfer_aborts_if_the_target_does_not_catch_up_in_time() {
     let (mut primary, ok) = primary();
     primary.hand_over(3).0.expect("it hears of node 3");
     primary.wait();
@@ -89,7 +89,7 @@ fn a_target_that_does_not_come_to_hold_the_log_in_time_is_not_waited_for() {
 
 #[test]
 fn an_acknowledgement_is_repeated_for_a_prepare_that_comes_again() {
-    let mut backup = Stage::begun(2);
+    let mut backup = Harness::begun(2);
     let entry = follow(&init(3).genesis(), 1);
     let (view, commit) = (View::new(1), CommitIndex::At(Op::new(1)));
     let prepare = || VsrMessage::Prepare { view, commit, entry: entry.clone() };
@@ -103,7 +103,7 @@ fn an_acknowledgement_is_repeated_for_a_prepare_that_comes_again() {
 }
 
 #[test]
-fn what_cannot_be_handed_over_is_named() {
+fn a_refused_transfer_gives_the_reason() {
     let (mut primary, _) = primary();
     assert_eq!(primary.hand_over(9).0, Err(NoHandOver::NoVoter));
     assert_eq!(primary.hand_over(1).0, Err(NoHandOver::Leads));
@@ -130,16 +130,16 @@ fn a_learner() -> Membership {
 }
 
 /// Returns a replica of a group of three voters that added learner 4 at op 1.
-fn with_a_learner(node: u64) -> Stage {
+fn with_a_learner(node: u64) -> Harness {
     let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
-    let mut stage = Stage::restored(node, (*entry.header(), a_learner()), &log, Ordinal::new(0));
-    stage.turn(|replica, turn| replica.begin(turn));
-    stage.sync();
-    stage
+    let mut harness = Harness::restored(node, (*entry.header(), a_learner()), &log, Ordinal::new(0));
+    harness.step(|replica, ctx| replica.begin(ctx));
+    harness.sync();
+    harness
 }
 
 #[test]
-fn what_a_learner_says_in_a_view_change_counts_for_nothing_and_harms_nobody() {
+fn view_change_messages_from_a_learner_are_ignored() {
     // Node 2 is the primary of the epoch's second view. It has DoViewChange slots for three voters,
     // and the learner's index is beyond them.
     let mut primary = with_a_learner(2);
@@ -148,8 +148,8 @@ fn what_a_learner_says_in_a_view_change_counts_for_nothing_and_harms_nobody() {
     primary.sync();
     let view = primary.replica.views().0;
     assert_eq!(primary.replica.primary(), NodeId::new(2));
-    for wish in [first, view, view.next(), view.next().next()] {
-        let (said, messages) = primary.hear(4, VsrMessage::StartViewChange { view: wish });
+    for request in [first, view, view.next(), view.next().next()] {
+        let (said, messages) = primary.hear(4, VsrMessage::StartViewChange { view: request });
         assert!(said.is_err() && messages.is_empty(), "{said:?} {messages:?}");
     }
     let header = *follow(&init(3).genesis(), 1).header();
@@ -167,7 +167,7 @@ fn what_a_learner_says_in_a_view_change_counts_for_nothing_and_harms_nobody() {
 }
 
 #[test]
-fn a_learner_goes_along_with_no_hand_over() {
+fn a_learner_takes_no_part_in_a_leadership_transfer() {
     let mut learner = with_a_learner(4);
     let first = learner.replica.views().0;
     assert_eq!(learner.hear(1, VsrMessage::HandOver { view: first.next() }).0, Err(Discard::OutOfPlace));
@@ -175,7 +175,7 @@ fn a_learner_goes_along_with_no_hand_over() {
 }
 
 #[test]
-fn a_new_voter_says_nothing_as_one_before_a_quorum_knows_its_start() {
+fn a_new_voter_is_silent_until_a_quorum_has_recorded_its_boot() {
     let mut learner = with_a_learner(4);
     let change = MembershipChange::Promote { node: NodeId::new(4) };
     let next = a_learner().changed(&change, Op::new(2), NodeId::new(1)).expect("a learner");
@@ -197,7 +197,7 @@ fn a_new_voter_says_nothing_as_one_before_a_quorum_knows_its_start() {
     );
     assert_eq!(learner.hear(2, VsrMessage::HandOver { view: first.next() }).0, Err(Discard::OutOfPlace));
 
-    let ((), messages) = learner.turn(|replica, turn| replica.take_part(turn));
+    let ((), messages) = learner.step(|replica, ctx| replica.take_part(ctx));
     assert_eq!(kinds(&messages), [(1, "prepare-ok")]);
     assert!(learner.replica.follows());
     learner.hear(1, prepare()).0.expect("it follows");
@@ -210,13 +210,13 @@ fn a_sole_voter_asks_learners_for_what_it_lacks() {
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let members = founding.changed(&change, Op::new(1), NodeId::new(1)).expect("there is room");
     let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
-    let mut voter = Stage::restored(1, (*entry.header(), members), &log, Ordinal::new(0));
+    let mut voter = Harness::restored(1, (*entry.header(), members), &log, Ordinal::new(0));
     let asked: Vec<NodeId> = (0..4).map(|_| voter.replica.next_peer()).collect();
     assert_eq!(asked, [NodeId::new(4); 4]);
 }
 
 #[test]
-fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
+fn the_membership_is_recovered_from_the_journal_without_a_snapshot() {
     let mut voter = with_a_learner(2);
     let view = voter.replica.views().0;
     let last = |log: &RecoveredLog| VsrNode::last_membership(&init(3), log);
@@ -226,7 +226,7 @@ fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
     let log = log_of(voter.journal.take(staged).collect());
     assert_eq!(last(&log), a_learner());
     // The journal's last entry counts too, although it may be uncommitted.
-    let mut primary = Stage::begun(1);
+    let mut primary = Harness::begun(1);
     let payload = Bytes::from(codec::encode(&a_learner()));
     let (genesis, view) = (init(3).genesis(), primary.replica.views().0);
     let entry = Entry::next(&genesis, EntryKind::Membership, view, genesis.timestamp().next(), payload);
@@ -236,7 +236,7 @@ fn who_the_members_are_is_known_of_a_group_whose_snapshot_is_lost() {
 }
 
 /// Delivers the committed entry that adds the learner.
-fn enter_epoch_of_a_learner(backup: &mut Stage) {
+fn enter_epoch_of_a_learner(backup: &mut Harness) {
     let genesis = init(3).genesis();
     let (kind, time) = (EntryKind::Membership, genesis.timestamp().next());
     let payload = Bytes::from(codec::encode(&a_learner()));
@@ -248,27 +248,27 @@ fn enter_epoch_of_a_learner(backup: &mut Stage) {
 }
 
 #[test]
-fn what_a_member_has_on_its_disk_is_known_though_it_said_so_in_a_later_epoch() {
-    let mut backup = Stage::begun(3);
+fn heartbeats_from_a_later_epoch_apply_once_it_is_entered() {
+    let mut backup = Harness::begun(3);
     let (view, head) = (a_learner().first_view, Op::new(1));
     let (commit, released) = (CommitIndex::At(head), Op::GENESIS);
     let beat = Beat { view, leads: false, commit, head, released, complete_to: head };
     for node in [2, 4] {
-        backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(node), beat));
+        backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(node), beat));
     }
     enter_epoch_of_a_learner(&mut backup);
     assert_eq!(backup.replica.complete, [Op::GENESIS, head, Op::GENESIS, head], "nobody says it again");
 }
 
 #[test]
-fn what_a_primary_said_of_a_later_epoch_outlives_a_wish_to_leave_its_view() {
-    let mut backup = Stage::begun(3);
+fn start_view_change_does_not_displace_a_later_primarys_heartbeat() {
+    let mut backup = Harness::begun(3);
     let (next, op) = (a_learner(), Op::new);
     let first = next.first_view;
     let (commit, head) = (CommitIndex::At(op(3)), op(3));
     let (released, complete_to) = (Op::GENESIS, Op::GENESIS);
     let beat = Beat { view: first, leads: true, commit, head, released, complete_to };
-    backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(1), beat));
+    backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
     backup.hear(2, VsrMessage::StartViewChange { view: first.next() }).0.expect("it is heard");
     enter_epoch_of_a_learner(&mut backup);
     let messages = backup.wait();
@@ -278,19 +278,19 @@ fn what_a_primary_said_of_a_later_epoch_outlives_a_wish_to_leave_its_view() {
 
 /// Returns node 2 of two voters, with an intact or corrupt entry at op 2 that is not known to be
 /// committed.
-fn one_of_two(is_rotten: bool) -> Stage {
+fn one_of_two(is_corrupt: bool) -> Harness {
     let change = MembershipChange::Remove { node: NodeId::new(3) };
     let two = Membership::founding(&init(3)).changed(&change, Op::new(1), NodeId::new(1)).expect("three");
     let first = follow(&init(3).genesis(), 1);
     let second = follow(first.header(), two.first_view.get());
     let header = *second.header();
-    let entry = if is_rotten { RecoveredEntry::Faulty(header) } else { RecoveredEntry::Whole(second) };
+    let entry = if is_corrupt { RecoveredEntry::Faulty(header) } else { RecoveredEntry::Whole(second) };
     let mut log = RecoveredLog::default();
     log.entries.insert(Op::new(2), (Ordinal::new(1), entry));
-    let mut stage = Stage::restored(2, (*first.header(), two), &log, Ordinal::new(1));
-    stage.turn(|replica, turn| replica.begin(turn));
-    stage.sync();
-    stage
+    let mut harness = Harness::restored(2, (*first.header(), two), &log, Ordinal::new(1));
+    harness.step(|replica, ctx| replica.begin(ctx));
+    harness.sync();
+    harness
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn the_survivor_of_two_commits_all_that_it_has() {
     let mut survivor = one_of_two(false);
     let lost = NodeId::new(1);
     assert_eq!(survivor.replica.check_outliving(lost, &mut NoMarks), Ok(()));
-    survivor.turn(|replica, turn| replica.outlive(turn, lost));
+    survivor.step(|replica, ctx| replica.outlive(ctx, lost));
     assert!(!survivor.replica.leads(), "its view is not durable yet");
     let end = CommitIndex::At(Op::new(3));
     let mut was_committed_before = false;
@@ -314,7 +314,7 @@ fn the_survivor_of_two_commits_all_that_it_has() {
 }
 
 #[test]
-fn the_survivor_of_two_stays_when_what_rotted_may_be_committed() {
+fn the_survivor_of_two_refuses_if_a_corrupt_entry_may_be_committed() {
     let survivor = one_of_two(true);
     let lost = NodeId::new(1);
     let why = NoOutliving::Lacks { op: Op::new(2), node: 1 };
@@ -322,8 +322,8 @@ fn the_survivor_of_two_stays_when_what_rotted_may_be_committed() {
 }
 
 /// Returns the primary of three voters after it has added learner 4.
-fn leader_of_a_learner() -> Stage {
-    let mut primary = Stage::begun(1);
+fn leader_of_a_learner() -> Harness {
+    let mut primary = Harness::begun(1);
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let (proposed, messages) = primary.changes(&change);
     let Some((_, VsrMessage::Prepare { entry, .. })) = messages.into_iter().next() else {
@@ -339,14 +339,14 @@ fn leader_of_a_learner() -> Stage {
     primary
 }
 
-impl Stage {
+impl Harness {
     fn changes(&mut self, change: &MembershipChange) -> (Result<Op, NotNow>, Vec<(u64, VsrMessage)>) {
         self.agree();
         let now = Monotonic::from_nanos(self.now);
         self.heard.extend(self.replica.membership().members().map(|node| (node, now)));
-        self.turn(|replica, turn| {
-            let timestamp = replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
-            replica.propose_change(turn, timestamp.expect("a majority of clocks agrees"), change)
+        self.step(|replica, ctx| {
+            let timestamp = replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
+            replica.propose_change(ctx, timestamp.expect("a majority of clocks agrees"), change)
         })
     }
 }
@@ -367,7 +367,7 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
     let mut asks_when_complete_to = |complete_to| {
         let (commit, released) = (CommitIndex::None, Op::GENESIS);
         let beat = Beat { view, leads: false, commit, head: op, released, complete_to };
-        primary.turn(|replica, turn| replica.on_beat(turn, learner, beat));
+        primary.step(|replica, ctx| replica.on_beat(ctx, learner, beat));
         primary.changes(&MembershipChange::Promote { node: learner }).0
     };
     // On the learner a snapshot replaced the last entry. Its archive may still need that entry from
@@ -378,7 +378,7 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
 
 #[test]
 fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
-    let mut primary = Stage::begun(1);
+    let mut primary = Harness::begun(1);
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let Some((_, VsrMessage::Prepare { entry, .. })) = primary.changes(&change).1.into_iter().next() else {
         panic!("no prepare")
@@ -386,7 +386,7 @@ fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
     primary.sync();
     let (next, to) = (a_learner(), entry.op());
     let installs =
-        |stage: &mut Stage| stage.turn(|replica, turn| replica.install(turn, *entry.header(), &next)).0;
+        |harness: &mut Harness| harness.step(|replica, ctx| replica.install(ctx, *entry.header(), &next)).0;
     assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Err(Discard::OutOfPlace));
     assert!(!installs(&mut primary));
 
@@ -399,8 +399,8 @@ fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
 }
 
 #[test]
-fn a_backup_takes_nothing_behind_the_end_of_its_epoch() {
-    let (mut backup, genesis) = (Stage::begun(2), init(3).genesis());
+fn a_backup_accepts_no_entry_after_the_end_of_its_epoch() {
+    let (mut backup, genesis) = (Harness::begun(2), init(3).genesis());
     let payload = Bytes::from(codec::encode(&a_learner()));
     let end = Entry::next(&genesis, EntryKind::Membership, View::new(1), genesis.timestamp().next(), payload);
     assert_eq!(backup.hear(1, prepare(1, &end)).0, Ok(()));

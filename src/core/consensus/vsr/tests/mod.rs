@@ -35,7 +35,7 @@ pub(super) fn init(voters: u64) -> GroupInit {
 }
 
 /// A replica with the resources that a node would lend it.
-pub(super) struct Stage {
+pub(super) struct Harness {
     pub(super) replica: VsrNode,
     pub(super) journal: LogWriter,
     prng: Prng,
@@ -48,7 +48,7 @@ pub(super) fn founding() -> Membership {
     Membership::founding(&init(3))
 }
 
-impl Stage {
+impl Harness {
     /// Creates one of three replicas with an empty journal. Node 1 leads the first view.
     pub(super) fn fresh(node: u64) -> Self {
         Self::recovered(node, &RecoveredLog::default(), Ordinal::new(0))
@@ -77,20 +77,20 @@ impl Stage {
 
     /// Creates and starts a replica, and makes its first hard state durable.
     pub(super) fn begun(node: u64) -> Self {
-        let mut stage = Self::fresh(node);
-        stage.turn(|replica, turn| replica.begin(turn));
-        stage.sync();
-        stage
+        let mut harness = Self::fresh(node);
+        harness.step(|replica, ctx| replica.begin(ctx));
+        harness.sync();
+        harness
     }
 
-    pub(super) fn turn<R>(
+    pub(super) fn step<R>(
         &mut self,
         act: impl FnOnce(&mut VsrNode, &mut StepContext<'_>) -> R,
     ) -> (R, Vec<(u64, VsrMessage)>) {
         let mut out = Vec::new();
         let (limits, timeouts) = (Limits::default(), Timeouts::default());
         let now = Now { monotonic: Monotonic::from_nanos(self.now), wall: Wall::from_nanos(self.now) };
-        let mut turn = StepContext {
+        let mut ctx = StepContext {
             now,
             journal: &mut self.journal,
             prng: &mut self.prng,
@@ -101,7 +101,7 @@ impl Stage {
             out: &mut out,
             marks: &mut NoMarks,
         };
-        let result = act(&mut self.replica, &mut turn);
+        let result = act(&mut self.replica, &mut ctx);
         (result, out.into_iter().map(|(to, message)| (to.get(), message)).collect())
     }
 
@@ -109,7 +109,7 @@ impl Stage {
     pub(super) fn sync(&mut self) -> Vec<(u64, VsrMessage)> {
         let last = self.journal.last();
         self.journal.mark_durable(last);
-        self.turn(|replica, turn| replica.on_durable(turn)).1
+        self.step(|replica, ctx| replica.on_durable(ctx)).1
     }
 
     pub(super) fn hear(
@@ -117,16 +117,16 @@ impl Stage {
         from: u64,
         message: VsrMessage,
     ) -> (Result<(), Discard>, Vec<(u64, VsrMessage)>) {
-        self.turn(|replica, turn| replica.on_message(turn, NodeId::new(from), message))
+        self.step(|replica, ctx| replica.on_message(ctx, NodeId::new(from), message))
     }
 
     /// Proposes an entry, with all voters' clocks in agreement.
     pub(super) fn propose(&mut self, payload: &'static str) -> (Op, Vec<(u64, VsrMessage)>) {
         self.agree();
-        self.turn(|replica, turn| {
-            let timestamp = replica.next_timestamp(turn.now, turn.clock, turn.timeouts);
+        self.step(|replica, ctx| {
+            let timestamp = replica.next_timestamp(ctx.now, ctx.clock, ctx.timeouts);
             let timestamp = timestamp.expect("a majority of clocks agrees");
-            replica.propose(turn, timestamp, EntryKind::Commands, Bytes::from_static(payload.as_bytes()))
+            replica.propose(ctx, timestamp, EntryKind::Commands, Bytes::from_static(payload.as_bytes()))
         })
     }
 
@@ -143,7 +143,7 @@ impl Stage {
     pub(super) fn wait(&mut self) -> Vec<(u64, VsrMessage)> {
         let deadline = self.replica.deadline().expect("something is waited for");
         self.now = deadline.as_nanos() + 1;
-        self.turn(|replica, turn| replica.on_timeout(turn)).1
+        self.step(|replica, ctx| replica.on_timeout(ctx)).1
     }
 }
 
@@ -176,9 +176,9 @@ pub(super) fn kinds(messages: &[(u64, VsrMessage)]) -> Vec<(u64, &'static str)> 
 }
 
 #[test]
-fn a_primary_does_not_propose_before_its_first_promise_is_durable() {
-    let mut primary = Stage::fresh(1);
-    primary.turn(|replica, turn| replica.begin(turn));
+fn a_primary_does_not_propose_before_its_first_hard_state_is_durable() {
+    let mut primary = Harness::fresh(1);
+    primary.step(|replica, ctx| replica.begin(ctx));
     assert!(!primary.replica.can_propose(&Limits::default()));
     primary.sync();
     assert!(primary.replica.can_propose(&Limits::default()));
@@ -186,7 +186,7 @@ fn a_primary_does_not_propose_before_its_first_promise_is_durable() {
 
 #[test]
 fn a_backup_acknowledges_what_is_durable_and_not_before() {
-    let mut backup = Stage::begun(2);
+    let mut backup = Harness::begun(2);
     let entry = follow(&init(3).genesis(), 1);
     let (taken, messages) = backup.hear(1, prepare(1, &entry));
     assert_eq!((taken, kinds(&messages)), (Ok(()), vec![]));
@@ -195,7 +195,7 @@ fn a_backup_acknowledges_what_is_durable_and_not_before() {
 
 #[test]
 fn a_quorum_of_durable_copies_commits() {
-    let mut primary = Stage::begun(1);
+    let mut primary = Harness::begun(1);
     let (op, messages) = primary.propose("x");
     assert_eq!(kinds(&messages), [(2, "prepare"), (3, "prepare")]);
     primary.sync();
@@ -210,7 +210,7 @@ fn a_quorum_of_durable_copies_commits() {
 
 #[test]
 fn an_acknowledgement_of_another_entry_counts_for_nothing() {
-    let mut primary = Stage::begun(1);
+    let mut primary = Harness::begun(1);
     let (op, _) = primary.propose("x");
     primary.sync();
     let other = follow(&init(3).genesis(), 9).hash();
@@ -221,7 +221,7 @@ fn an_acknowledgement_of_another_entry_counts_for_nothing() {
 
 #[test]
 fn prepares_that_overtake_each_other_are_taken_in_order() {
-    let mut backup = Stage::begun(2);
+    let mut backup = Harness::begun(2);
     let first = follow(&init(3).genesis(), 1);
     let second = follow(first.header(), 1);
     backup.hear(1, prepare(1, &second)).0.expect("it is kept");
@@ -235,15 +235,15 @@ fn prepares_that_overtake_each_other_are_taken_in_order() {
 }
 
 #[test]
-fn one_silent_primary_and_one_wish_do_not_make_a_view() {
-    let mut backup = Stage::begun(2);
+fn one_start_view_change_does_not_change_the_view() {
+    let mut backup = Harness::begun(2);
     assert_eq!(kinds(&backup.wait()), [(1, "start-view-change"), (3, "start-view-change")]);
     assert_eq!(backup.replica.views().0, View::new(1));
 }
 
 #[test]
-fn a_quorum_of_wishes_enters_the_view_and_the_log_goes_out_once_that_is_durable() {
-    let mut backup = Stage::begun(3);
+fn a_quorum_enters_the_view_and_do_view_change_waits_until_it_is_durable() {
+    let mut backup = Harness::begun(3);
     backup.wait();
     let (_, messages) = backup.hear(2, VsrMessage::StartViewChange { view: View::new(2) });
     assert_eq!(backup.replica.views(), (View::new(2), View::new(1)));
@@ -252,20 +252,24 @@ fn a_quorum_of_wishes_enters_the_view_and_the_log_goes_out_once_that_is_durable(
 }
 
 #[test]
-fn who_wishes_last_says_so_and_who_did_not_hear_it_is_told_again() {
-    let wish = || VsrMessage::StartViewChange { view: View::new(2) };
-    let mut primary = Stage::begun(2);
+fn the_start_view_change_that_completes_a_quorum_is_sent_and_repeated() {
+    let request = || VsrMessage::StartViewChange { view: View::new(2) };
+    let mut primary = Harness::begun(2);
     primary.now = primary.replica.deadline().expect("it waits for the primary").as_nanos();
-    assert_eq!(primary.hear(3, wish()).0, Ok(()));
+    assert_eq!(primary.hear(3, request()).0, Ok(()));
     let messages = primary.wait();
     assert_eq!(primary.replica.views().0, View::new(2));
     assert_eq!(kinds(&messages), [(1, "start-view-change"), (3, "start-view-change")]);
-    assert_eq!(primary.hear(3, wish()), (Err(Discard::OldView), Vec::new()), "it is not durably there yet");
+    assert_eq!(
+        primary.hear(3, request()),
+        (Err(Discard::OldView), Vec::new()),
+        "it is not durably there yet"
+    );
     primary.sync();
-    let (dropped, messages) = primary.hear(3, wish());
+    let (dropped, messages) = primary.hear(3, request());
     assert_eq!((dropped, kinds(&messages)), (Err(Discard::OldView), alloc::vec![(3, "start-view-change")]));
 
-    let mut other = Stage::begun(3);
+    let mut other = Harness::begun(3);
     other.wait();
     other.hear(2, messages[0].1.clone()).0.expect("it is a wish like others");
     assert_eq!(other.replica.views().0, View::new(2));
@@ -273,7 +277,7 @@ fn who_wishes_last_says_so_and_who_did_not_hear_it_is_told_again() {
 
 #[test]
 fn a_new_primary_starts_its_view_once_its_log_view_is_durable() {
-    let mut primary = Stage::begun(2);
+    let mut primary = Harness::begun(2);
     primary.wait();
     primary.hear(3, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
     primary.sync();
@@ -286,8 +290,8 @@ fn a_new_primary_starts_its_view_once_its_log_view_is_durable() {
 
 #[test]
 fn a_primary_that_restarts_never_leads_its_view_again() {
-    let mut primary = Stage::begun(1);
-    let promise = super::hard_state::HardState {
+    let mut primary = Harness::begun(1);
+    let hard_state = super::hard_state::HardState {
         view: View::new(1),
         log_view: View::new(1),
         commit: Op::new(0),
@@ -295,12 +299,12 @@ fn a_primary_that_restarts_never_leads_its_view_again() {
         membership: founding(),
     };
     let recovered =
-        RecoveredLog { hard_state: Some((Ordinal::new(1), promise.to_bytes())), ..Default::default() };
+        RecoveredLog { hard_state: Some((Ordinal::new(1), hard_state.to_bytes())), ..Default::default() };
     let genesis = init(3).genesis();
     primary.replica =
         VsrNode::recover(init(3), NodeId::new(1), (genesis, founding()), &recovered, &mut NoMarks)
             .expect("it is readable");
-    let (_, messages) = primary.turn(|replica, turn| replica.begin(turn));
+    let (_, messages) = primary.step(|replica, ctx| replica.begin(ctx));
     assert!(!primary.replica.leads());
     assert_eq!(kinds(&messages), [(2, "start-view-change"), (3, "start-view-change")]);
     let mine = VsrMessage::DoViewChange(vote(1, 1, &[init(3).genesis()], 0));
@@ -311,9 +315,9 @@ fn a_primary_that_restarts_never_leads_its_view_again() {
 
 #[test]
 fn a_message_of_an_older_view_is_dropped() {
-    let mut backup = Stage::begun(2);
+    let mut backup = Harness::begun(2);
     let entry = follow(&init(3).genesis(), 1);
-    backup.turn(|replica, turn| {
+    backup.step(|replica, ctx| {
         let beat = Beat {
             view: View::new(4),
             leads: true,
@@ -322,21 +326,21 @@ fn a_message_of_an_older_view_is_dropped() {
             released: Op::new(0),
             complete_to: Op::GENESIS,
         };
-        replica.on_beat(turn, NodeId::new(1), beat);
+        replica.on_beat(ctx, NodeId::new(1), beat);
     });
     assert_eq!(backup.replica.views().0, View::new(4));
     assert_eq!(backup.hear(1, prepare(1, &entry)).0, Err(Discard::OldView));
 }
 
 #[test]
-fn strangers_are_not_heard() {
-    let mut backup = Stage::begun(2);
+fn messages_from_non_members_are_dropped() {
+    let mut backup = Harness::begun(2);
     assert_eq!(backup.hear(9, VsrMessage::StartViewChange { view: View::new(2) }).0, Err(Discard::Stranger));
 }
 
 #[test]
 fn consensus_time_rises_although_the_wall_clock_falls() {
-    let mut primary = Stage::begun(1);
+    let mut primary = Harness::begun(1);
     primary.propose("x");
     primary.now = 500;
     let (_, messages) = primary.propose("y");
@@ -348,15 +352,15 @@ fn consensus_time_rises_although_the_wall_clock_falls() {
 
 #[test]
 fn without_a_majority_of_clocks_there_is_no_time_and_its_primary_gives_up_in_a_while() {
-    let mut primary = Stage::begun(1);
-    let no_time = |r: &mut VsrNode, turn: &mut StepContext<'_>| {
-        r.next_timestamp(turn.now, turn.clock, turn.timeouts).is_none()
+    let mut primary = Harness::begun(1);
+    let no_time = |r: &mut VsrNode, ctx: &mut StepContext<'_>| {
+        r.next_timestamp(ctx.now, ctx.clock, ctx.timeouts).is_none()
     };
-    assert!(primary.turn(no_time).0, "it has heard of no other clock");
+    assert!(primary.step(no_time).0, "it has heard of no other clock");
     let abdicate = Timeouts::default().abdicate.as_nanos();
     let mut judged = |after: u64, knows_time| {
         primary.now += after;
-        primary.turn(|r, turn| r.judge_own_use(turn, knows_time, None));
+        primary.step(|r, ctx| r.judge_own_use(ctx, knows_time, None));
         primary.replica.leads()
     };
     assert!(judged(0, false) && judged(abdicate - 1, false));
@@ -367,17 +371,17 @@ fn without_a_majority_of_clocks_there_is_no_time_and_its_primary_gives_up_in_a_w
 
 #[test]
 fn a_primary_whose_disk_completes_nothing_waits_for_it_and_then_gives_up() {
-    let mut primary = Stage::begun(1);
+    let mut primary = Harness::begun(1);
     let since = Monotonic::from_nanos(primary.now);
-    let patience = Timeouts::default().disk_patience.as_nanos();
-    primary.now += patience - 1;
-    primary.turn(|r, turn| r.judge_own_use(turn, true, Some(since)));
+    let timeout = Timeouts::default().disk_patience.as_nanos();
+    primary.now += timeout - 1;
+    primary.step(|r, ctx| r.judge_own_use(ctx, true, Some(since)));
     assert!(primary.replica.leads());
     primary.now += 1;
-    let (_, messages) = primary.turn(|r, turn| r.judge_own_use(turn, true, Some(since)));
+    let (_, messages) = primary.step(|r, ctx| r.judge_own_use(ctx, true, Some(since)));
     assert!(!primary.replica.leads());
-    let wish = VsrMessage::StartViewChange { view: View::new(2) };
-    assert_eq!(messages, [(2, wish.clone()), (3, wish)], "what is durable lets it say so");
+    let request = VsrMessage::StartViewChange { view: View::new(2) };
+    assert_eq!(messages, [(2, request.clone()), (3, request)], "what is durable lets it say so");
 }
 
 /// Builds a `DoViewChange` for `headers`, the first of which is committed. Bit i of `present` is
@@ -442,7 +446,7 @@ fn fewer_messages_than_a_quorum_choose_nothing() {
 
 #[test]
 fn a_view_change_message_that_does_not_chain_is_dropped() {
-    let mut primary = Stage::begun(2);
+    let mut primary = Harness::begun(2);
     let genesis = init(3).genesis();
     let one = follow(&genesis, 1);
     let two = follow(one.header(), 1);
@@ -451,10 +455,10 @@ fn a_view_change_message_that_does_not_chain_is_dropped() {
 }
 
 #[test]
-fn patience_has_jitter_within_its_bounds() {
+fn the_progress_timer_has_bounded_jitter() {
     let timeouts = Timeouts::default();
     for node in [2, 3] {
-        let backup = Stage::begun(node);
+        let backup = Harness::begun(node);
         let wait =
             backup.replica.deadline().expect("it waits for the primary").since(Monotonic::from_nanos(1_000));
         let (least, most) = (timeouts.primary_silence, timeouts.primary_silence.as_nanos() * 3 / 2);
@@ -485,7 +489,7 @@ fn after_crash(records: &[(Ordinal, Record)], through: Ordinal, node: u64) -> Vs
 fn a_new_primary_catches_up_to_the_commit_before_it_adopts_the_log() {
     let entries = first_entries(5);
     let headers: Vec<EntryHeader> = entries.iter().map(|entry| *entry.header()).collect();
-    let mut primary = Stage::begun(2);
+    let mut primary = Harness::begun(2);
     primary.hear(1, prepare(1, &entries[0])).0.expect("it is taken");
     primary.hear(1, prepare(1, &entries[1])).0.expect("it is taken");
     primary.sync();
@@ -512,7 +516,7 @@ fn a_new_primary_catches_up_to_the_commit_before_it_adopts_the_log() {
 fn a_write_that_was_overtaken_does_not_make_its_successor_durable() {
     let genesis = init(3).genesis();
     let x = follow(&genesis, 1);
-    let mut r = Stage::begun(3); // ordinal 1
+    let mut r = Harness::begun(3); // ordinal 1
     r.hear(1, prepare(1, &x)).0.unwrap(); // 2
     let start = |view: u64, headers: Vec<EntryHeader>| VsrMessage::StartView {
         view: View::new(view),
@@ -530,16 +534,16 @@ fn a_write_that_was_overtaken_does_not_make_its_successor_durable() {
     assert_eq!(r.journal.last(), Ordinal::new(8));
     let records: Vec<_> = r.journal.take(8).collect();
     r.journal.mark_durable(Ordinal::new(7));
-    let out = r.turn(|replica, turn| replica.on_durable(turn)).1;
+    let out = r.step(|replica, ctx| replica.on_durable(ctx)).1;
     let again = after_crash(&records, Ordinal::new(7), 3);
     assert!(again.log.is_missing(Op::new(1)), "a crash now would lose it");
     assert_eq!(kinds(&out), vec![], "op 1's record (ordinal 8) is not durable");
 }
 
 #[test]
-fn entries_of_a_view_not_heard_of_yet_are_let_be() {
+fn conflicting_entries_of_an_unknown_view_are_ignored() {
     let genesis = init(3).genesis();
-    let mut r = Stage::begun(3);
+    let mut r = Harness::begun(3);
     r.hear(1, prepare(1, &follow(&genesis, 1))).0.unwrap();
     r.sync();
     let committed = follow(&genesis, 2);
@@ -554,8 +558,8 @@ fn entries_of_a_view_not_heard_of_yet_are_let_be() {
 }
 
 #[test]
-fn a_wish_is_taken_back_when_the_primary_speaks_again() {
-    let mut r = Stage::begun(2);
+fn start_view_change_is_withdrawn_when_the_primary_is_heard_again() {
+    let mut r = Harness::begun(2);
     let beat = Beat {
         view: View::new(1),
         leads: true,
@@ -564,9 +568,9 @@ fn a_wish_is_taken_back_when_the_primary_speaks_again() {
         released: Op::new(0),
         complete_to: Op::GENESIS,
     };
-    r.turn(|x, t| x.on_beat(t, NodeId::new(1), beat));
+    r.step(|x, t| x.on_beat(t, NodeId::new(1), beat));
     // The primary is silent for a while.
-    while r.replica.wishes[1].view == View::default() {
+    while r.replica.view_change_requests[1].view == View::default() {
         r.wait();
     }
     // Heartbeats resume, with no update for this group.
@@ -574,17 +578,17 @@ fn a_wish_is_taken_back_when_the_primary_speaks_again() {
     while r.now < from + 60_000_000_000 {
         r.now = r.replica.deadline().unwrap().as_nanos() + 1;
         r.heard.insert(NodeId::new(1), Monotonic::from_nanos(r.now));
-        said += kinds(&r.turn(|x, t| x.on_timeout(t)).1).len();
+        said += kinds(&r.step(|x, t| x.on_timeout(t)).1).len();
     }
     assert_eq!(said, 0, "in a minute of a healthy primary it sent {said} wishes");
 }
 
 #[test]
-fn a_stale_wish_and_a_deaf_replica_do_not_depose_a_healthy_primary() {
-    let mut p = Stage::begun(1);
-    let wish = VsrMessage::StartViewChange { view: View::new(2) };
-    p.hear(2, wish.clone()).0.unwrap();
+fn an_expired_start_view_change_does_not_help_depose_a_healthy_primary() {
+    let mut p = Harness::begun(1);
+    let request = VsrMessage::StartViewChange { view: View::new(2) };
+    p.hear(2, request.clone()).0.unwrap();
     p.now += 3_600_000_000_000; // node 2 has not repeated its request for an hour
-    p.hear(3, wish).0.unwrap();
+    p.hear(3, request).0.unwrap();
     assert_eq!(p.replica.views().0, View::new(1));
 }

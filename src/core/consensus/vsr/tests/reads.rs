@@ -1,12 +1,12 @@
 //! Single-replica tests of the rounds that confirm a read index.
 
-use super::{Stage, kinds};
+use super::{Harness, kinds};
 use crate::consensus::VsrMessage;
 use crate::types::View;
 
 #[test]
-fn who_asks_during_a_round_is_answered_by_the_next_which_begins_unasked() {
-    let mut primary = Stage::begun(1);
+fn a_request_during_a_round_is_answered_by_the_next_round() {
+    let mut primary = Harness::begun(1);
     let mut hear = |from, message| kinds(&primary.hear(from, message).1);
     let confirmed = |round| VsrMessage::ViewConfirmed { view: View::new(1), round };
     assert_eq!(

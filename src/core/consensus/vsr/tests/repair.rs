@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Stage, first_entries, founding, init, kinds, log_of, prepare};
+use super::{Harness, first_entries, founding, init, kinds, log_of, prepare};
 use crate::codec;
 use crate::consensus::VsrMessage;
 use crate::consensus::vsr::{Beat, VsrNode};
@@ -20,9 +20,9 @@ fn lose(log: &mut RecoveredLog, op: u64) {
 }
 
 /// Returns a backup in view 1 that restarts with these entries, of which op 2 is corrupt.
-fn with_faulty_second(entries: &[Entry]) -> Stage {
-    let mut first = Stage::fresh(3);
-    first.turn(|replica, turn| replica.begin(turn));
+fn with_faulty_second(entries: &[Entry]) -> Harness {
+    let mut first = Harness::fresh(3);
+    first.step(|replica, ctx| replica.begin(ctx));
     for entry in entries {
         first.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
@@ -30,17 +30,17 @@ fn with_faulty_second(entries: &[Entry]) -> Stage {
     let staged = usize_of(last.get());
     let mut log = log_of(first.journal.take(staged).collect());
     lose(&mut log, 2);
-    let mut stage = Stage::recovered(3, &log, last);
-    stage.turn(|replica, turn| replica.begin(turn));
-    stage
+    let mut harness = Harness::recovered(3, &log, last);
+    harness.step(|replica, ctx| replica.begin(ctx));
+    harness
 }
 
 #[test]
 fn a_faulty_entry_is_neither_held_nor_nacked_and_is_repaired_from_a_peer() {
     let entries = first_entries(3);
     let mut backup = with_faulty_second(&entries);
-    let told = |stage: &Stage| -> Vec<(u64, bool, bool)> {
-        let message = stage.replica.view_change_message(Op::GENESIS, &stage.replica.suffix_headers());
+    let told = |harness: &Harness| -> Vec<(u64, bool, bool)> {
+        let message = harness.replica.view_change_message(Op::GENESIS, &harness.replica.suffix_headers());
         message.suffix.iter().skip(1).map(|slot| (slot.header.op().get(), slot.present, slot.nack)).collect()
     };
     assert_eq!(told(&backup), [(1, true, false), (2, false, false), (3, true, false)]);
@@ -57,14 +57,14 @@ fn a_faulty_entry_is_neither_held_nor_nacked_and_is_repaired_from_a_peer() {
 }
 
 #[test]
-fn who_sent_what_was_missing_is_asked_for_the_rest() {
+fn the_peer_that_sent_missing_entries_is_asked_for_the_rest() {
     let entries = first_entries(5);
-    let mut backup = Stage::begun(3);
+    let mut backup = Harness::begun(3);
     let head = Op::new(5);
     let commit = CommitIndex::At(head);
     let beat =
         Beat { view: View::new(1), leads: true, commit, head, released: Op::new(0), complete_to: head };
-    backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(1), beat));
+    backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
     assert_eq!(kinds(&backup.wait()), [(1, "request-entries")]);
     // Node 1 does not respond.
     assert_eq!(kinds(&backup.wait()), [(2, "request-entries")]);
@@ -80,41 +80,41 @@ fn a_faulty_entry_is_not_nacked_after_its_segment_is_gone() {
     let entries = first_entries(3);
     let mut backup = with_faulty_second(&entries);
     let written = backup.journal.last();
-    backup.turn(|replica, turn| replica.copy_forward(turn, Op::new(3), written));
+    backup.step(|replica, ctx| replica.copy_forward(ctx, Op::new(3), written));
     let last = backup.journal.last();
     // The freed segment held the records from before the restart: a hard state and the entries.
     let first_life = 1 + entries.len();
     let left = log_of(backup.journal.take(usize_of(last.get()) - first_life).collect());
     assert_eq!(left.entries[&Op::new(2)].1, RecoveredEntry::Faulty(*entries[1].header()));
-    let again = Stage::recovered(3, &left, last);
+    let again = Harness::recovered(3, &left, last);
     let message = again.replica.view_change_message(Op::GENESIS, &again.replica.suffix_headers());
     let told: Vec<_> = message.suffix.iter().skip(1).map(|slot| (slot.present, slot.nack)).collect();
     assert_eq!(told, [(true, false), (false, false), (true, false)]);
 }
 
 #[test]
-fn a_backup_that_takes_over_a_snapshot_commits_what_it_was_told_before() {
+fn installing_a_snapshot_applies_the_announced_commit() {
     let entries = first_entries(4);
     let mut backup = with_faulty_second(&entries);
     let commit = CommitIndex::At(Op::new(4));
     let (view, head) = (View::new(1), Op::new(4));
     let beat = Beat { view, leads: true, commit, head, released: Op::new(3), complete_to: head };
-    backup.turn(|replica, turn| replica.on_beat(turn, NodeId::new(1), beat));
+    backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
     assert_eq!(backup.replica.commit(), CommitIndex::At(Op::new(1)), "op 2 rotted");
     backup.hear(1, VsrMessage::Covered { to: Op::new(3) }).0.expect("it lacks op 2");
     assert_eq!(backup.replica.needs_snapshot(), Some((NodeId::new(1), Op::new(3))));
     let last = *entries[2].header();
-    assert!(backup.turn(|replica, turn| replica.install(turn, last, &founding())).0);
+    assert!(backup.step(|replica, ctx| replica.install(ctx, last, &founding())).0);
     assert_eq!(backup.replica.commit(), commit, "the beat was heard, and is not repeated");
     assert_eq!(backup.replica.next_to_apply(), Some(entries[3].clone()));
 }
 
 #[test]
-fn what_a_snapshot_covers_is_held_whatever_of_it_rotted() {
+fn entries_covered_by_a_snapshot_are_present_even_if_corrupt() {
     let genesis = init(3).genesis();
     let entries = first_entries(3);
-    let mut first = Stage::fresh(3);
-    first.turn(|replica, turn| replica.begin(turn));
+    let mut first = Harness::fresh(3);
+    first.step(|replica, ctx| replica.begin(ctx));
     for entry in &entries {
         first.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
@@ -138,13 +138,13 @@ fn what_a_snapshot_covers_is_held_whatever_of_it_rotted() {
 }
 
 #[test]
-fn a_log_that_a_snapshot_has_replaced_is_not_told_again_in_its_view() {
-    let mut backup = Stage::begun(3);
+fn do_view_change_is_not_resent_after_a_snapshot_replaces_the_log() {
+    let mut backup = Harness::begun(3);
     backup.wait();
     backup.hear(2, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
     assert_eq!(kinds(&backup.sync()), [(2, "do-view-change")]);
     let last = *first_entries(3)[2].header();
-    let (is_of_use, mut said) = backup.turn(|replica, turn| replica.install(turn, last, &founding()));
+    let (is_of_use, mut said) = backup.step(|replica, ctx| replica.install(ctx, last, &founding()));
     assert!(is_of_use);
     assert!(said.contains(&(2, VsrMessage::StartViewChange { view: View::new(3) })), "{said:?}");
     said.extend(backup.wait());
@@ -152,11 +152,11 @@ fn a_log_that_a_snapshot_has_replaced_is_not_told_again_in_its_view() {
 }
 
 #[test]
-fn who_sent_what_lies_below_the_log_is_asked_for_the_rest_at_once() {
+fn the_peer_that_sent_backfill_is_asked_for_the_rest_at_once() {
     let entries = first_entries(3);
-    let mut backup = Stage::begun(2);
-    assert!(backup.turn(|replica, turn| replica.install(turn, *entries[2].header(), &founding())).0);
-    backup.turn(|replica, turn| replica.ask_below(turn, Op::GENESIS));
+    let mut backup = Harness::begun(2);
+    assert!(backup.step(|replica, ctx| replica.install(ctx, *entries[2].header(), &founding())).0);
+    backup.step(|replica, ctx| replica.ask_below(ctx, Op::GENESIS));
     let (log_view, commit) = (View::new(1), CommitIndex::At(Op::new(3)));
     let mut hear = |entries: &[Entry]| {
         backup.hear(3, VsrMessage::Entries { log_view, commit, entries: entries.to_vec() }).1
@@ -168,10 +168,10 @@ fn who_sent_what_lies_below_the_log_is_asked_for_the_rest_at_once() {
 
 /// Restarts node 3 with ops 1 to 3 committed and op 2 corrupt, then moves it into an epoch whose
 /// first view `lead` leads. Returns the replica and the three entries.
-fn in_a_new_epoch_without_op_2(lead: u64) -> (Stage, Vec<Entry>) {
+fn in_a_new_epoch_without_op_2(lead: u64) -> (Harness, Vec<Entry>) {
     let entries = first_entries(3);
-    let mut before = Stage::fresh(3);
-    before.turn(|replica, turn| replica.begin(turn));
+    let mut before = Harness::fresh(3);
+    before.step(|replica, ctx| replica.begin(ctx));
     for entry in &entries {
         before.hear(1, prepare(1, entry)).0.expect("it is taken");
     }
@@ -179,17 +179,17 @@ fn in_a_new_epoch_without_op_2(lead: u64) -> (Stage, Vec<Entry>) {
     let mut log = log_of(before.journal.take(usize_of(last.get())).collect());
     log.commit = CommitIndex::At(Op::new(3));
     lose(&mut log, 2);
-    let mut stage = Stage::recovered(3, &log, last);
-    stage.turn(|replica, turn| replica.begin(turn));
+    let mut harness = Harness::recovered(3, &log, last);
+    harness.step(|replica, ctx| replica.begin(ctx));
 
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let next = founding().changed(&change, Op::new(4), NodeId::new(lead)).expect("there is room");
     let (head, payload) = (entries[2].header(), Bytes::from(codec::encode(&next)));
     let entry = Entry::next(head, EntryKind::Membership, View::new(1), head.timestamp().next(), payload);
-    stage.hear(1, committed(&entry)).0.expect("it ends the epoch");
-    assert_eq!(stage.replica.views().0, next.first_view);
-    assert_eq!(stage.replica.missing(), Some(Op::new(2)));
-    (stage, entries)
+    harness.hear(1, committed(&entry)).0.expect("it ends the epoch");
+    assert_eq!(harness.replica.views().0, next.first_view);
+    assert_eq!(harness.replica.missing(), Some(Op::new(2)));
+    (harness, entries)
 }
 
 /// A repair answer with one entry, from a peer that has committed op 4.
