@@ -1,20 +1,21 @@
-//! The whole Chronon node as pure state machines.
+//! A complete Chronon node as deterministic state machines that perform no I/O.
 //!
-//! Nothing here knows a clock, a thread, a socket, a file or ambient randomness: all of it enters through
-//! [`node::Node::step`] as an [`node::Input`] and leaves as an [`node::Effect`]. Two drivers exist: the production
-//! server and the simulator.
+//! This crate uses no clock, thread, socket, file or system randomness. Everything enters through [`node::Node::step`] as a [`node::Input`] and leaves as a [`node::Effect`]. Two drivers run it: the production server and the simulator. To write an application, start at [`kernel::ChrApplication`].
 //!
-//! A room imports only from floors below its own (`tests/layering.rs` holds the table):
+//! The modules form layers, and each imports only from lower layers. The test in `tests/layering/` enforces this.
 //!
 //! ```text
-//! 7  node  builtin       composition; the applications a binary ships
-//! 6  catalog             which topics there are
-//! 5  bank  events  post  register applications
-//! 4  kernel              ChrApplication, executor, sessions, outbox
-//! 3  consensus           vsr behind the contract
-//! 2  engine              journal and manifest: emits DiskOp, takes DiskDone
-//! 1  types               ids, units, entries, the one notation
-//! 0  codec               bytes <-> values; the one place that knows bincode
+//! 7  node         one node: composes storage, consensus and kernel for any application
+//!    builtin      the applications that the binaries ship
+//! 6  catalog      the registry of topics
+//! 5  events       the event store application
+//!    demos        example applications: bank, post, register
+//! 4  kernel       ChrApplication, executor, client sessions, side-effect outbox
+//! 3  consensus    Viewstamped Replication
+//! 2  engine       storage: journal, manifest, snapshots, archive; emits DiskOp, takes DiskDone
+//! 1  types        ids, units, log entries, the text notation
+//! 0  codec        serialisation and framing; the only user of bincode
+//!    collections  copy-on-write maps and sets
 //! ```
 #![no_std]
 

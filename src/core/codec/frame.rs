@@ -1,17 +1,16 @@
-//! A frame: a length, a kind and two checksums around a body.
+//! Message framing for byte streams: a length, a kind and two checksums in front of each body.
 //!
 //! ```text
 //! 0   magic "CHRN"        4 bytes
 //! 4   protocol version    u16
-//! 6   kind                u16, the sender's word for what the body is
+//! 6   kind                u16, the type of the body
 //! 8   body length         u32, at most BODY_BYTES_MAX
 //! 12  body checksum       u32, CRC32C
 //! 16  header checksum     u32, CRC32C of bytes 0..16
 //! 20  body
 //! ```
 //!
-//! The header is the same in all protocol versions. Its checksum is verified before the length is believed, so that a flipped bit
-//! cannot make a reader wait for bytes that never come.
+//! The header is the same in all protocol versions. A reader verifies its checksum before it trusts the length, so that a flipped bit cannot make it wait for bytes that never arrive.
 
 use alloc::vec::Vec;
 
@@ -19,39 +18,40 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::BODY_BYTES_MAX;
 
-/// Bytes of a frame before its body.
+/// Size of a frame's header, in bytes.
 pub const FRAME_HEADER_BYTES: usize = 20;
 
-/// The protocol versions that this build speaks: whose words the body of a frame is in.
+/// The protocol versions that this build supports. The version determines the encoding of a frame's
+/// body.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ProtocolVersion {
-    /// The first.
+    /// The initial version.
     V1,
-    /// A heartbeat says which schema its sender knows.
+    /// Heartbeats carry the newest schema that the sender supports.
     V2,
-    /// Nodes tell each other where they listen for requests.
+    /// Nodes exchange the addresses on which they serve clients.
     V3,
     /// Replicas compare their digests.
     V4,
 }
 
 impl ProtocolVersion {
-    /// All of them, oldest first.
+    /// All versions, oldest first.
     pub const ALL: [Self; 4] = [Self::V1, Self::V2, Self::V3, Self::V4];
-    /// What this build speaks to its like.
+    /// The newest version that this build supports.
     pub const LATEST: Self = Self::V4;
 
-    /// The one with this number, if this build speaks it.
+    /// Returns the version with this number, if this build supports it.
     pub fn of(number: u16) -> Option<Self> {
         Self::ALL.into_iter().find(|version| version.number() == number)
     }
 
-    /// What this build speaks to one whose latest version has this number.
+    /// Returns the newest version shared with a peer that supports versions up to `number`.
     pub fn shared(number: u16) -> Option<Self> {
         Self::ALL.into_iter().rfind(|version| version.number() <= number)
     }
 
-    /// As the header of a frame has it.
+    /// Returns the number used in frame headers.
     pub const fn number(self) -> u16 {
         match self {
             Self::V1 => 1,
@@ -64,28 +64,28 @@ impl ProtocolVersion {
 
 const MAGIC: [u8; 4] = *b"CHRN";
 
-/// Why a stream of bytes is not a stream of frames. The stream cannot be trusted any further: close it.
+/// A framing error. The rest of the stream cannot be trusted, so close it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum FrameError {
-    /// The stream is not ours at all.
+    /// The stream does not use Chronon's protocol.
     #[error("not a chronon frame: it begins with {found:02x?}, not with \"CHRN\"")]
     Magic {
         /// The four bytes found.
         found: [u8; 4],
     },
-    /// The other side speaks another version.
+    /// The peer uses an unsupported protocol version.
     #[error("frame of protocol version {found}; this build speaks {} to {}", ProtocolVersion::ALL[0].number(), ProtocolVersion::LATEST.number())]
     Version {
         /// The version found.
         found: u16,
     },
-    /// The header was damaged on its way.
+    /// The header was corrupted in transit.
     #[error("frame header checksum is wrong")]
     HeaderChecksum,
-    /// The body was damaged on its way.
+    /// The body was corrupted in transit.
     #[error("frame body checksum is wrong")]
     BodyChecksum,
-    /// The length is beyond the limit.
+    /// The body length exceeds the limit.
     #[error("frame body of {bytes} bytes; at most {BODY_BYTES_MAX} are allowed")]
     TooLong {
         /// The length the header claims.
@@ -93,21 +93,21 @@ pub enum FrameError {
     },
 }
 
-/// A frame cut from a stream.
+/// A frame read from a stream.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Frame {
-    /// Whose words the body is in.
+    /// The protocol version of the body.
     pub version: ProtocolVersion,
-    /// The sender's word for what the body is.
+    /// The type of the body, as defined by the layer above.
     pub kind: u16,
     /// The body, its checksum verified.
     pub body: Bytes,
 }
 
-/// Appends a frame around `body` to `out`.
+/// Appends a frame that contains `body` to `out`.
 ///
 /// # Panics
-/// When `body` is longer than [`BODY_BYTES_MAX`]: senders bound their bodies.
+/// If `body` is longer than [`BODY_BYTES_MAX`]. Senders must enforce that limit.
 pub fn write_frame(version: ProtocolVersion, kind: u16, body: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
@@ -115,10 +115,11 @@ pub fn write_frame(version: ProtocolVersion, kind: u16, body: &[u8], out: &mut V
     seal_frame(version, kind, &mut out[start..]);
 }
 
-/// Makes a frame of a body that lies behind room for its header, without copying it.
+/// Fills in a frame's header in place. `frame` must be [`FRAME_HEADER_BYTES`] reserved bytes
+/// followed by the body.
 ///
 /// # Panics
-/// As [`write_frame`], and when there is no such room.
+/// If the body is longer than [`BODY_BYTES_MAX`], or `frame` is shorter than a header.
 pub fn seal_frame(version: ProtocolVersion, kind: u16, frame: &mut [u8]) {
     let (header, body) = frame.split_at_mut(FRAME_HEADER_BYTES);
     assert!(body.len() <= BODY_BYTES_MAX, "a sender bounds its bodies");
@@ -132,19 +133,21 @@ pub fn seal_frame(version: ProtocolVersion, kind: u16, frame: &mut [u8]) {
     header[16..].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// Cuts the next frame from the front of `stream`; `None` until all of it has arrived.
+/// Removes the next frame from the front of `stream`. Returns `None` if the frame is incomplete.
 ///
 /// # Errors
-/// [`FrameError`]; nothing is taken from the stream then.
+/// [`FrameError`]. The stream is left unchanged.
 pub fn read_frame(stream: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     cut_frame(stream, ProtocolVersion::of)
 }
 
-/// The same for a frame whose body is alike in all versions, later ones included. Its version is the one to answer in: the latest that
-/// both sides speak.
+/// Reads a frame like [`read_frame`], but also accepts newer protocol versions.
+///
+/// Use it for bodies that have the same encoding in all versions, such as the handshake. The
+/// returned version is the newest that both sides support, and the one to reply in.
 ///
 /// # Errors
-/// [`FrameError`]; nothing is taken from the stream then.
+/// [`FrameError`]. The stream is left unchanged.
 pub fn read_timeless_frame(stream: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     cut_frame(stream, ProtocolVersion::shared)
 }
@@ -173,7 +176,7 @@ fn cut_frame(
     Ok(Some(Frame { version, kind, body: stream.split_to(length_usize).freeze() }))
 }
 
-/// Version, kind, body length and body checksum of a verified header.
+/// Verifies a header and returns its version, kind, body length and body checksum.
 fn parse_header(header: &[u8; FRAME_HEADER_BYTES]) -> Result<(u16, u16, u32, u32), FrameError> {
     let [m0, m1, m2, m3, v0, v1, k0, k1, l0, l1, l2, l3, b0, b1, b2, b3, h0, h1, h2, h3] = *header;
     let found = [m0, m1, m2, m3];

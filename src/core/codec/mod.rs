@@ -1,12 +1,14 @@
-//! Bytes to values and back: the one room that knows the serialisation library.
+//! Binary serialisation and framing. No other module depends on the serialisation library.
 //!
-//! * [`wire`] re-exports the derives; every message, request and stored body uses them through this module.
-//! * [`encode`] and [`decode`] are total: any bytes decode to a value or to a [`CodecError`], never to a panic, and
-//!   a value must use up all of its bytes.
-//! * [`frame`] puts a length, a kind and two checksums around a body, so that a stream of bytes can be cut again.
+//! * [`wire`] re-exports the derives. Every message, request and stored body uses them through this
+//!   module.
+//! * [`encode`] and [`decode`] never panic on input: any bytes decode to a value or a
+//!   [`CodecError`]. A value must consume all of its bytes.
+//! * [`frame`] wraps a body in a length, a kind and two checksums, so that a byte stream can be
+//!   split into messages.
 //!
-//! Integers are fixed-width and little-endian. A hash is always taken over the bytes received, never over a
-//! re-encoding.
+//! Integers are fixed-width and little-endian. Hashes are always computed over the bytes received,
+//! never over a re-encoding.
 
 pub mod frame;
 #[cfg(test)]
@@ -19,7 +21,7 @@ use alloc::vec::Vec;
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 pub use view::{ByteReader, ByteWriter, Truncated};
 
-/// The derives and traits of the serialisation library, under a name of ours.
+/// Re-exports of the serialisation library's derives and traits.
 pub mod wire {
     pub use bincode::de::read::Reader;
     pub use bincode::de::{BorrowDecode, BorrowDecoder, Decode, Decoder};
@@ -29,16 +31,16 @@ pub mod wire {
     pub use bincode::{de, enc, error, impl_borrow_decode};
 }
 
-/// No body that is decoded, from the network or from a disk, may be longer than this many bytes.
+/// Maximum size of a decoded body, from the network or from disk, in bytes.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// Why bytes are not a value.
+/// A decoding error.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum CodecError {
     /// The bytes end early, name an unknown variant, or hold a value out of range.
     #[error("malformed body: {0}")]
     Malformed(String),
-    /// The value ended before its bytes did.
+    /// Bytes remain after the value.
     #[error("{left} bytes left over after the value")]
     LeftOver {
         /// Bytes not used by the value.
@@ -55,10 +57,10 @@ pub enum CodecError {
 const CONFIG: Configuration<LittleEndian, Fixint, Limit<BODY_BYTES_MAX>> =
     bincode::config::standard().with_little_endian().with_fixed_int_encoding().with_limit();
 
-/// The bytes of `value`.
+/// Encodes `value`.
 ///
 /// # Panics
-/// Never for the types of this crate: their encoding is total, and this is asserted.
+/// If the type's encoder fails, which none in this crate does.
 pub fn encode<T: wire::Encode>(value: &T) -> Vec<u8> {
     match bincode::encode_to_vec(value, CONFIG) {
         Ok(bytes) => bytes,
@@ -66,10 +68,10 @@ pub fn encode<T: wire::Encode>(value: &T) -> Vec<u8> {
     }
 }
 
-/// Appends the bytes of `value` to `out`.
+/// Appends the encoding of `value` to `out`.
 ///
 /// # Panics
-/// As little as [`encode`].
+/// As [`encode`].
 pub fn encode_to<T: wire::Encode>(value: &T, out: &mut Vec<u8>) {
     if let Err(error) = bincode::encode_into_writer(value, Appender(out), CONFIG) {
         panic!("encoding is total for our types: {error}");
@@ -86,15 +88,15 @@ impl wire::Writer for Appender<'_> {
     }
 }
 
-/// The value whose encoding is exactly `bytes`.
+/// Decodes a value that occupies all of `bytes`.
 ///
 /// # Errors
-/// [`CodecError`] when the bytes are too long, malformed, or more than the value needs.
+/// [`CodecError`] if the input is too long, is malformed or has trailing bytes.
 pub fn decode<T: wire::Decode<()>>(bytes: &[u8]) -> Result<T, CodecError> {
     whole(bytes, |bytes| bincode::decode_from_slice(bytes, CONFIG))
 }
 
-/// The value whose encoding is exactly `bytes`, and whose text and bytes stay where they are.
+/// Decodes like [`decode`], but borrows strings and byte slices from the input.
 ///
 /// # Errors
 /// As [`decode`].
@@ -102,7 +104,7 @@ pub fn decode_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Re
     whole(bytes, |bytes| bincode::borrow_decode_from_slice(bytes, CONFIG))
 }
 
-/// The same of a value at the front of `bytes`, which are what follows it from then on.
+/// Decodes a borrowed value from the front of `bytes` and advances `bytes` past it.
 ///
 /// # Errors
 /// [`CodecError::Malformed`].

@@ -1,4 +1,4 @@
-//! Whatever bytes come in, a value or a typed error comes out: frames, bodies and fixed layouts.
+//! Tests that frames, bodies and fixed layouts decode to a value or a typed error for any input.
 
 use alloc::string::String;
 use alloc::vec;
@@ -22,7 +22,7 @@ fn read(bytes: &[u8]) -> Result<Option<Frame>, FrameError> {
     read_frame(&mut BytesMut::from(bytes))
 }
 
-/// A header whose own checksum is right, whatever it says.
+/// Builds a header with arbitrary fields and a valid header checksum.
 fn sealed_header(version: u16, length: u32, body_checksum: u32) -> Vec<u8> {
     let mut header = ByteWriter::default();
     header.put(b"CHRN").put(&version.to_le_bytes()).put(&7_u16.to_le_bytes()).u32(length).u32(body_checksum);
@@ -108,7 +108,7 @@ proptest! {
 
     #[test]
     fn any_bytes_decode_to_a_value_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
-        // A value uses all its bytes and is encoded by exactly them.
+        // A decoded value consumes all of the input and re-encodes to the same bytes.
         if let Ok(value) = decode::<Vec<(u32, Option<String>)>>(&bytes) {
             prop_assert_eq!(encode(&value), bytes.clone());
         }
@@ -158,7 +158,7 @@ fn who_greets_is_answered_in_the_latest_version_that_both_speak() {
 
 #[test]
 fn a_length_that_no_body_has_does_not_make_a_decoder_allocate() {
-    // A vector of 2^60 numbers, in eight bytes.
+    // A length prefix that claims 2^60 elements, with no data after it.
     let bytes = (1_u64 << 60).to_le_bytes();
     assert!(matches!(decode::<Vec<u64>>(&bytes), Err(CodecError::Malformed(_))));
     let too_long = vec![0; BODY_BYTES_MAX + 1];

@@ -1,10 +1,11 @@
-//! Fixed little-endian layouts, read and written by hand: headers of entries, flushes and frames.
+//! A reader and a writer for fixed little-endian layouts, such as the headers of entries, flushes
+//! and frames.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-/// The bytes ended before the field did.
+/// The error for input that ends in the middle of a field.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("bytes end before the field does")]
 pub struct Truncated;
@@ -16,64 +17,64 @@ pub struct ByteReader<'a> {
 }
 
 impl<'a> ByteReader<'a> {
-    /// A reader at the start of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// Bytes not read yet.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     ///
     /// # Errors
-    /// [`Truncated`] when fewer are left.
+    /// [`Truncated`] if fewer are left.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Truncated> {
         let (head, tail) = self.rest.split_at_checked(count).ok_or(Truncated)?;
         self.rest = tail;
         Ok(head)
     }
 
-    /// The next `N` bytes as an array.
+    /// Reads the next `N` bytes as an array.
     ///
     /// # Errors
-    /// [`Truncated`] when fewer are left.
+    /// [`Truncated`] if fewer are left.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Truncated> {
         let (head, tail) = self.rest.split_first_chunk::<N>().ok_or(Truncated)?;
         self.rest = tail;
         Ok(*head)
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
-    /// [`Truncated`] when none is left.
+    /// [`Truncated`] if none is left.
     pub fn u8(&mut self) -> Result<u8, Truncated> {
         Ok(u8::from_le_bytes(self.array()?))
     }
 
-    /// A little-endian u32.
+    /// Reads a little-endian u32.
     ///
     /// # Errors
-    /// [`Truncated`] when fewer than four bytes are left.
+    /// [`Truncated`] if fewer than four bytes are left.
     pub fn u32(&mut self) -> Result<u32, Truncated> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
-    /// A little-endian u64.
+    /// Reads a little-endian u64.
     ///
     /// # Errors
-    /// [`Truncated`] when fewer than eight bytes are left.
+    /// [`Truncated`] if fewer than eight bytes are left.
     pub fn u64(&mut self) -> Result<u64, Truncated> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    /// A little-endian u128.
+    /// Reads a little-endian u128.
     ///
     /// # Errors
-    /// [`Truncated`] when fewer than sixteen bytes are left.
+    /// [`Truncated`] if fewer than sixteen bytes are left.
     pub fn u128(&mut self) -> Result<u128, Truncated> {
         Ok(u128::from_le_bytes(self.array()?))
     }
@@ -83,23 +84,24 @@ impl<'a> ByteReader<'a> {
 #[derive(Debug, Default)]
 pub struct ByteWriter {
     bytes: Vec<u8>,
-    /// Where what was written begins.
+    /// Offset of the first written byte. Anything before it is alignment padding.
     start: usize,
 }
 
 impl ByteWriter {
-    /// A writer with room for `capacity` bytes.
+    /// Creates a writer with a capacity of `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         Self { bytes: Vec::with_capacity(capacity), start: 0 }
     }
 
-    /// A writer whose first byte lies at a multiple of `block` in memory, as long as no more than `capacity` bytes follow:
-    /// a device takes such memory without copying it.
+    /// Creates a writer whose data starts at a memory address that is a multiple of `block`, so
+    /// that direct I/O needs no copy. The alignment holds for up to `capacity` bytes.
     pub fn aligned(capacity: usize, block: usize) -> Self {
         Self::aligned_in(Vec::new(), capacity, block)
     }
 
-    /// The same in the memory of `bytes`, which is empty, if it has room for so much.
+    /// Creates a writer like [`Self::aligned`], reusing the empty vector `bytes` if it is large
+    /// enough.
     pub fn aligned_in(mut bytes: Vec<u8>, capacity: usize, block: usize) -> Self {
         bytes.reserve(capacity + block);
         let start = bytes.as_ptr().align_offset(block).min(block);
@@ -139,30 +141,30 @@ impl ByteWriter {
         self
     }
 
-    /// Bytes written so far.
+    /// Returns the bytes written so far.
     pub fn as_slice(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
 
-    /// The same, to be changed.
+    /// Returns the bytes written so far, mutably.
     pub fn as_mut_slice(&mut self) -> &mut [u8] {
         &mut self.bytes[self.start..]
     }
 
-    /// Zeros up to the next multiple of `block` bytes.
+    /// Pads with zeros to the next multiple of `block` bytes.
     pub fn pad_to(&mut self, block: usize) -> &mut Self {
         let end = self.start + self.as_slice().len().next_multiple_of(block);
         self.bytes.resize(end, 0);
         self
     }
 
-    /// The buffer.
+    /// Returns the written bytes.
     pub fn finish(mut self) -> Vec<u8> {
         self.bytes.drain(..self.start);
         self.bytes
     }
 
-    /// What was written, where it lies.
+    /// Returns the written bytes without moving them, which preserves their alignment.
     pub fn into_bytes(self) -> Bytes {
         Bytes::from(self.bytes).slice(self.start..)
     }

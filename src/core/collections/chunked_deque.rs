@@ -1,6 +1,9 @@
+//! A double-ended queue that allocates and frees memory in fixed-size chunks.
+
 use alloc::collections::VecDeque;
 
-/// A double-ended queue in pieces: growing moves nothing that is in it, and what has left it gives its memory back piece by piece.
+/// A double-ended queue stored in chunks. Growing never copies the entire queue, and shrinking
+/// frees memory chunk by chunk.
 ///
 /// Invariant: no chunk is empty, and all but the first and the last are full.
 #[derive(Clone, Debug)]
@@ -16,39 +19,39 @@ impl<T> Default for ChunkedDeque<T> {
 }
 
 impl<T> ChunkedDeque<T> {
-    /// Items.
+    /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns true if the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The item at this place, counted from the front.
+    /// Returns the item at `index`, counted from the front.
     pub fn get(&self, index: usize) -> Option<&T> {
         let (chunk, within) = self.place(index);
         self.chunks.get(chunk)?.get(within)
     }
 
-    /// The same, to be changed.
+    /// Returns the item at `index`, mutably.
     pub fn get_mut(&mut self, index: usize) -> Option<&mut T> {
         let (chunk, within) = self.place(index);
         self.chunks.get_mut(chunk)?.get_mut(within)
     }
 
-    /// The last item.
+    /// Returns the last item.
     pub fn back(&self) -> Option<&T> {
         self.chunks.back()?.back()
     }
 
-    /// The same, to be changed.
+    /// Returns the last item, mutably.
     pub fn back_mut(&mut self) -> Option<&mut T> {
         self.chunks.back_mut()?.back_mut()
     }
 
-    /// Adds an item behind the last one.
+    /// Appends an item.
     pub fn push_back(&mut self, item: T) {
         match self.chunks.back_mut().filter(|last| last.len() < CHUNK) {
             Some(last) => last.push_back(item),
@@ -61,7 +64,7 @@ impl<T> ChunkedDeque<T> {
         self.len += 1;
     }
 
-    /// Adds an item before the first one.
+    /// Prepends an item.
     pub fn push_front(&mut self, item: T) {
         match self.chunks.front_mut().filter(|first| first.len() < CHUNK) {
             Some(first) => first.push_front(item),
@@ -74,7 +77,7 @@ impl<T> ChunkedDeque<T> {
         self.len += 1;
     }
 
-    /// Lets go of the first `count` items, or of all.
+    /// Removes the first `count` items, or all if there are fewer.
     pub fn drop_front(&mut self, mut count: usize) {
         while count > 0
             && let Some(first) = self.chunks.front_mut()
@@ -103,14 +106,14 @@ impl<T> ChunkedDeque<T> {
         }
     }
 
-    /// All items from this place on.
+    /// Iterates over the items from `index` on.
     pub fn from(&self, index: usize) -> impl Iterator<Item = &T> {
         let (chunk, within) = self.place(index);
         let first = self.chunks.get(chunk).map(|first| first.iter().skip(within));
         first.into_iter().flatten().chain(self.chunks.iter().skip(chunk.saturating_add(1)).flatten())
     }
 
-    /// In which chunk an item lies, and where in it.
+    /// Maps an index to a chunk and an offset in that chunk.
     fn place(&self, index: usize) -> (usize, usize) {
         let first = self.chunks.front().map_or(0, VecDeque::len);
         match index.checked_sub(first) {
@@ -119,11 +122,11 @@ impl<T> ChunkedDeque<T> {
         }
     }
 
-    /// A short queue takes little memory.
+    /// Allocates a chunk. The first one grows on demand, so that a short queue stays small.
     fn new_chunk(&self) -> VecDeque<T> {
         if self.chunks.is_empty() { VecDeque::new() } else { VecDeque::with_capacity(CHUNK) }
     }
 }
 
-/// Items of a full chunk.
+/// Number of items in a full chunk.
 const CHUNK: usize = 256;

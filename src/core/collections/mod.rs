@@ -1,4 +1,5 @@
-//! Maps and sets for replicated states, whose clones are cheap and stay as they were, and a queue for logs.
+//! Collections for replicated state: copy-on-write maps and sets that are cheap to clone for
+//! snapshots, and a chunked queue for logs.
 
 mod chunked_deque;
 mod interval_set;

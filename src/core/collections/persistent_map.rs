@@ -1,18 +1,22 @@
-//! An ordered map whose clones share what they have in common (Driscoll, Sarnak, Sleator, Tarjan 1989, "Making data
-//! structures persistent": path copying): a B+-tree of counted nodes. While nobody shares a node it is changed in place; a
-//! shared one is copied first, and so is each above it.
+//! A copy-on-write ordered map: a B+-tree with reference-counted nodes.
+//!
+//! Clones share structure through path copying (Driscoll, Sarnak, Sleator, Tarjan 1989, "Making
+//! data structures persistent"). An unshared node is modified in place. A shared node is copied
+//! first, along with its ancestors.
 //!
 //! ```text
-//! branch   keys      k1     k2            children[i] holds the keys from keys[i - 1] up to, and without, keys[i]
+//! branch   keys      k1     k2            children[i] holds the keys in keys[i - 1]..keys[i]
 //!          children  c0  c1     c2
 //! leaf     keys      k  k  k ...          ascending
 //!          values    v  v  v ...
 //! ```
 //!
-//! All leaves are equally deep. No node is empty but the root of an empty map; a small one is joined with a neighbour where
-//! both fit one node. A leaf has room for what is in it and for a few entries more, not for as many as a full one: keys that come in any
-//! order leave leaves two thirds full, and memory is what ten million entries cost. Its keys lie together: in a map that no cache holds,
-//! a search costs as many misses as it touches lines.
+//! All leaves are at the same depth. Only the root of an empty map is empty. A small node is merged
+//! with a neighbour if both fit one node.
+//!
+//! A leaf allocates only a few spare slots, because random insertions leave leaves two thirds full
+//! and memory is the main cost at ten million entries. Keys are stored apart from values: in a map
+//! larger than the CPU caches, every cache line that a search touches is a miss.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -34,7 +38,7 @@ enum Node<K, V> {
     Branch { keys: Vec<K>, children: Vec<Arc<Node<K, V>>> },
 }
 
-/// What an insertion leaves for the node above: what stood there before, and the upper half of a node that was full.
+/// The result of an insertion: the replaced value, and the separator and upper half of a split.
 type Inserted<K, V> = (Option<V>, Option<(K, Arc<Node<K, V>>)>);
 
 impl<K, V> Default for PersistentMap<K, V> {
@@ -44,29 +48,29 @@ impl<K, V> Default for PersistentMap<K, V> {
 }
 
 impl<K, V> PersistentMap<K, V> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns true if the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Every entry, ascending.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> Iter<'_, K, V> {
         let mut iter = Iter { above: Vec::new(), leaf: [].iter().zip(&[]) };
         iter.descend(&self.root, |_| 0);
         iter
     }
 
-    /// Every value, by ascending key.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The entry with the highest key.
+    /// Returns the entry with the highest key.
     pub fn last(&self) -> Option<(&K, &V)> {
         let mut node = &*self.root;
         loop {
@@ -77,7 +81,7 @@ impl<K, V> PersistentMap<K, V> {
         }
     }
 
-    /// The entry with the lowest key.
+    /// Returns the entry with the lowest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         let mut node = &*self.root;
         loop {
@@ -90,7 +94,7 @@ impl<K, V> PersistentMap<K, V> {
 }
 
 impl<K: Ord, V> PersistentMap<K, V> {
-    /// The value at `key`.
+    /// Returns the value at `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
         let mut node = &*self.root;
         loop {
@@ -103,17 +107,17 @@ impl<K: Ord, V> PersistentMap<K, V> {
         }
     }
 
-    /// Whether there is an entry at `key`.
+    /// Returns true if the map contains `key`.
     pub fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 
-    /// The first entry from `from` on.
+    /// Returns the first entry whose key is at least `from`.
     pub fn ceiling(&self, from: &K) -> Option<(&K, &V)> {
         ceiling(&self.root, from)
     }
 
-    /// The entries from `from` on, ascending.
+    /// Iterates in key order, starting at the lower bound `from`.
     pub fn range(&self, from: Bound<&K>) -> Iter<'_, K, V> {
         let mut iter = Iter { above: Vec::new(), leaf: [].iter().zip(&[]) };
         iter.descend(&self.root, |node| match (node, from) {
@@ -129,7 +133,7 @@ impl<K: Ord, V> PersistentMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
-    /// Puts `value` at `key`; what stood there before.
+    /// Inserts `value` at `key` and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (before, upper) = insert(&mut self.root, key, value, true);
         if let Some((at, upper)) = upper {
@@ -140,7 +144,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         before
     }
 
-    /// Takes away what is at `key`.
+    /// Removes and returns the value at `key`.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         if self.is_empty() {
             return None;
@@ -158,13 +162,13 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         removed
     }
 
-    /// Takes away the entry with the lowest key.
+    /// Removes and returns the entry with the lowest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         let key = self.first()?.0.clone();
         self.remove(&key).map(|value| (key, value))
     }
 
-    /// The value at `key`, to be changed.
+    /// Returns the value at `key`, mutably.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut node = Arc::make_mut(&mut self.root);
         loop {
@@ -180,7 +184,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     }
 }
 
-/// The place of the child that would hold `key`.
+/// Returns the index of the child that would hold `key`.
 fn child_of<K: Ord>(keys: &[K], key: &K) -> usize {
     keys.partition_point(|at| at <= key)
 }
@@ -197,7 +201,7 @@ fn ceiling<'a, K: Ord, V>(node: &'a Node<K, V>, from: &K) -> Option<(&'a K, &'a 
     }
 }
 
-/// `is_last` tells that no keys of the map lie above those of `node`.
+/// Inserts into a subtree. `is_last` is true if `node` is the rightmost node of its level.
 fn insert<K: Ord + Clone, V: Clone>(
     node: &mut Arc<Node<K, V>>,
     key: K,
@@ -215,13 +219,13 @@ fn insert<K: Ord + Clone, V: Clone>(
                 (None, None)
             }
             Err(place) => {
-                // Keys that only rise leave full leaves behind them.
+                // Split at the end when appending, so that ascending keys leave full leaves.
                 let half = if place == NODE_MAX { NODE_MAX } else { NODE_MAX / 2 };
                 let (mut upper_keys, mut upper_values) = (keys.split_off(half), values.split_off(half));
                 keys.shrink_to_fit();
                 values.shrink_to_fit();
                 if is_last && place == NODE_MAX {
-                    // And so the next one will be full: it is not copied again and again while it grows.
+                    // The new leaf will probably fill too, so allocate it once.
                     upper_keys.reserve_exact(NODE_MAX);
                     upper_values.reserve_exact(NODE_MAX);
                 }
@@ -249,14 +253,14 @@ fn insert<K: Ord + Clone, V: Clone>(
             let half = half_behind(place + 1, children.len());
             let upper = children.split_off(half);
             let mut upper_keys = keys.split_off(half - 1);
-            // What parts the two halves goes up.
+            // The separator moves up to the parent.
             let at = upper_keys.remove(0);
             (before, Some((at, Arc::new(Node::Branch { keys: upper_keys, children: upper }))))
         }
     }
 }
 
-/// Puts an entry into a leaf, which has room for a few to come.
+/// Inserts into a leaf's vector, growing it by a few slots at a time.
 fn put<T>(entries: &mut Vec<T>, place: usize, entry: T) {
     if entries.len() == entries.capacity() {
         entries.reserve_exact(ROOM_STEP - entries.len() % ROOM_STEP);
@@ -264,14 +268,15 @@ fn put<T>(entries: &mut Vec<T>, place: usize, entry: T) {
     entries.insert(place, entry);
 }
 
-/// Has a leaf that was twice as large give room back.
+/// Shrinks a leaf's vector once it is less than half full.
 fn give_room_back<T>(entries: &mut Vec<T>) {
     if entries.capacity() > 2 * entries.len() {
         entries.shrink_to(entries.len().next_multiple_of(ROOM_STEP));
     }
 }
 
-/// Where a branch of `len` splits after something was put at `place`: in the middle, but at the end of one that grows at its end.
+/// Returns the split point of a branch with `len` children after an insertion at `place`: the end
+/// after an append, otherwise the middle.
 fn half_behind(place: usize, len: usize) -> usize {
     if place + 1 == len { len - 1 } else { len / 2 }
 }
@@ -282,7 +287,8 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Arc<Node<K, V>>, key: &K) -> Opti
             let place = keys.binary_search(key).ok()?;
             keys.remove(place);
             let value = values.remove(place);
-            // A leaf that is taken from the front, as of a queue, will be gone soon.
+            // Do not shrink a leaf that is consumed from the front like a queue. It will be freed
+            // soon.
             if place > 0 {
                 give_room_back(keys);
                 give_room_back(values);
@@ -306,7 +312,7 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Arc<Node<K, V>>, key: &K) -> Opti
     }
 }
 
-/// Joins the small child at `place` with a neighbour, if both fit one node.
+/// Merges the small child at `place` with a neighbour, if both fit one node.
 fn join<K: Clone, V: Clone>(keys: &mut Vec<K>, children: &mut Vec<Arc<Node<K, V>>>, place: usize) {
     let fits = |lower: usize| children[lower].len() + children[lower + 1].len() <= NODE_MAX;
     let with_next = place + 1 < children.len() && fits(place);
@@ -342,15 +348,15 @@ impl<K, V> Node<K, V> {
     }
 }
 
-/// Entries, ascending.
+/// An iterator over a map's entries in key order.
 pub struct Iter<'a, K, V> {
-    /// The children that are still to come, of each branch above the leaf.
+    /// The unvisited children of each ancestor of the current leaf.
     above: Vec<core::slice::Iter<'a, Arc<Node<K, V>>>>,
     leaf: core::iter::Zip<core::slice::Iter<'a, K>, core::slice::Iter<'a, V>>,
 }
 
 impl<'a, K, V> Iter<'a, K, V> {
-    /// Goes down from `node` to a leaf, to the place in each that `place` gives.
+    /// Descends from `node` to a leaf, starting in each node at the index that `place` returns.
     fn descend(&mut self, mut node: &'a Node<K, V>, place: impl Fn(&Node<K, V>) -> usize) {
         loop {
             let from = place(node);
@@ -398,10 +404,11 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for PersistentMap<K, V> {
     }
 }
 
-/// A node has at most so many entries or children: a copy of one is short, and a path to a leaf of a million has four.
+/// Maximum number of entries or children in a node. Copying a node stays cheap, and a million
+/// entries need only four levels.
 const NODE_MAX: usize = 32;
-/// One with fewer is joined with a neighbour, where it can be.
+/// Size below which a node is merged with a neighbour, if possible.
 const NODE_SMALL: usize = NODE_MAX / 4;
-/// A leaf has room for a multiple of so many entries: where an allocator has four sizes from one power of two to the next, none of it
-/// is wasted, and a leaf is seldom copied to grow.
+/// Step by which a leaf's capacity grows. It keeps reallocations rare, and wastes nothing with an
+/// allocator that has four size classes per power of two.
 const ROOM_STEP: usize = 4;

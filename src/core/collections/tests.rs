@@ -1,3 +1,5 @@
+//! Property tests that compare each collection with its counterpart in the standard library.
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -13,7 +15,7 @@ enum Act {
     Remove(u16),
     Change(u16, u32),
     PopFirst,
-    /// What is there now is to stay as it is.
+    /// Takes a clone, which later actions must not change.
     Keep,
 }
 
@@ -33,9 +35,9 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
 enum Move {
     Append(u16),
     Prepend(u16),
-    /// So many from the front.
+    /// Removes this many items from the front.
     Drop(u16),
-    /// The first items of so many 255ths.
+    /// Truncates to this many 255ths of the length.
     Keep(u8),
     Change(u16),
 }
@@ -51,7 +53,8 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
     prop::collection::vec(one, 0..40)
 }
 
-/// Has a map and its model do the same, by keys that `key` makes; whatever both are asked they answer alike, and clones stay as they were.
+/// Applies the same actions to a map and to a `BTreeMap`, with keys built by `key`. Checks that all
+/// results match and that earlier clones are unchanged.
 macro_rules! follow_the_model {
     ($map:expr, $acts:expr, $key:expr, $last:expr) => {{
         let (mut map, mut model) = ($map, BTreeMap::new());
@@ -89,7 +92,7 @@ macro_rules! follow_the_model {
     }};
 }
 
-/// Keys that differ in high digits or in low ones, from the lowest number to the highest.
+/// A key that varies in both high and low digits and covers the entire `u128` range.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 struct Spread(u128);
 
@@ -110,7 +113,7 @@ impl Numbered for Spread {
     }
 }
 
-/// Keys that lie together somewhere, at even distances, and come rising, falling or scattered.
+/// Generates a cluster of evenly spaced keys in ascending, descending or scattered order.
 fn run() -> impl Strategy<Value = Vec<Spread>> {
     let shift = || prop::sample::select(&[0_u32, 3, 7, 12, 20, 64, 118][..]);
     let stride = prop::sample::select(&[1_u128, 1023, 389][..]);
@@ -146,7 +149,8 @@ proptest! {
             }
             let middle = &run[run.len() / 2];
             prop_assert!(map.behind(Some(middle)).eq(model.range((Bound::Excluded(middle), Bound::Unbounded))));
-            // Little is left of an earlier run: leaves are joined, and later runs come into these.
+            // Remove most of an earlier run, so that leaves merge and later runs insert into merged
+            // leaves.
             for key in runs[value / 2].chunks(20).flat_map(|keys| &keys[1..]) {
                 prop_assert_eq!(map.remove(key), model.remove(key));
                 prop_assert_eq!(map.first(), model.first_key_value());
@@ -187,7 +191,7 @@ proptest! {
     ) {
         let (mut set, mut model) = (IntervalSet::default(), BTreeSet::new());
         for (act, number) in acts {
-            // The highest numbers are as good as any.
+            // Also cover the numbers up to `u64::MAX`.
             let number = if number > 55 { u64::MAX - 59 + number } else { number };
             match act {
                 0..=2 => prop_assert_eq!(set.insert(number), model.insert(number)),

@@ -1,9 +1,9 @@
-//! What walks through trees have in common.
+//! Tree traversal shared by the iterators of both maps.
 
 use alloc::vec::Vec;
 use core::slice;
 
-/// Where a walk through a tree goes on: at the next child of the lowest branch that has one left.
+/// Returns the next unvisited child of the deepest ancestor that has one.
 pub(super) fn next_child<'a, N>(above: &mut Vec<slice::Iter<'a, N>>) -> Option<&'a N> {
     loop {
         match above.last_mut()?.next() {

@@ -1,11 +1,12 @@
-//! Starts of a data directory, and how an older or another copy of it is told.
+//! The boot history of a data directory, used to detect a wiped, rolled-back or copied disk.
 //!
-//! A disk that was wiped, or put back as it was, has forgotten what its node promised, and does not know it. But peers have
-//! taken note, durably, of the node's last start and of how far its journal went. A directory whose own starts do not
-//! lead there is not the one that they know.
+//! Such a disk has lost the node's hard state and cannot tell by itself. Peers therefore durably
+//! record the node's last boot and its last durable flush. A directory whose history does not
+//! include that boot and flush is not the one that the peers know.
 //!
-//! A start is announced once some peer was heard that knows nothing against it, and only then has anybody to take note of
-//! it. So a disk that nobody hears may start as often as it likes: it grows into none that somebody knows.
+//! A node announces a boot only after hearing from a peer that has no evidence against it, and
+//! peers record only announced boots. An isolated disk can therefore restart any number of times
+//! without coming to match a history that the peers know.
 
 use alloc::format;
 use alloc::string::String;
@@ -14,54 +15,56 @@ use alloc::vec::Vec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{BootId, NodeId, u64_of};
 
-/// One start of this directory.
+/// One boot of this directory.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::engine) struct Boot {
     pub id: BootId,
-    /// The number of the last flush that was found by the first start behind the last one announced: by this one, or by one that
-    /// was silent.
+    /// The last flush found by the first boot after the previous announced one. That is this boot,
+    /// or an unannounced one that it replaced.
     pub found: u64,
-    /// Peers may know of it.
+    /// True if peers may know of this boot.
     pub is_announced: bool,
 }
 
-/// The starts of this directory that were announced, ascending: the first one, and the last few; and the one that goes on.
+/// The boot history in ascending order: the first announced boot, the most recent ones, and the
+/// current boot.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::engine) struct Boots {
     kept: Vec<Boot>,
-    /// Some are kept no more, of those between the first two.
+    /// True if boots between the first two entries were dropped.
     has_dropped: bool,
 }
 
-/// Starts that are kept.
+/// Number of boots retained.
 const KEPT: usize = 16;
 
-/// What one node knows of another's disk: a start of it, and the last flush of which it heard that it was durable.
+/// One node's knowledge of a peer's disk: its last known boot and durable flush.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Witnessed {
-    /// The start.
+    /// The boot.
     pub boot: BootId,
-    /// The flush.
+    /// The number of the flush.
     pub flush: u64,
 }
 
 notation_struct!("witnessed" => Witnessed { boot, flush });
 
-/// A disk is not what a peer knows that it was: it has forgotten what its node promised.
+/// Evidence of a disk rollback: the disk is older than a peer knows it to have been, so it may have
+/// lost hard state.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Amnesia {
-    /// The peer that knows better.
+    /// The peer that detected the rollback.
     pub by: NodeId,
-    /// What it knows, as an operator reads it.
+    /// A description of the evidence for the operator.
     pub what: String,
 }
 
 impl Boots {
-    /// As many starts as are ever kept.
+    /// Returns a history of the maximum size.
     pub(in crate::engine) fn fullest() -> Self {
         let mut boots = Self::default();
         for nonce in 0..=u64_of(KEPT) {
@@ -71,12 +74,13 @@ impl Boots {
         boots
     }
 
-    /// The start that the process runs in, or the last one before it reads the disk.
+    /// Returns the latest boot: the previous one until recovery has recorded the current one.
     pub(in crate::engine) fn last(&self) -> BootId {
         self.kept.last().map_or(BootId::default(), |boot| boot.id)
     }
 
-    /// Another start, which found this flush as the last one. One that was never announced gives way to it.
+    /// Records a new boot that found `found` as the last flush. It replaces an unannounced previous
+    /// boot.
     pub(in crate::engine) fn begin(&mut self, nonce: u64, found: u64) {
         let id = BootId { incarnation: self.last().incarnation.next(), nonce };
         let silent = self.kept.pop_if(|last| !last.is_announced);
@@ -92,18 +96,19 @@ impl Boots {
         self.kept.last().is_some_and(|last| last.is_announced)
     }
 
-    /// The last start may be told to peers once this is durable.
+    /// Marks the latest boot as announced. Peers may be told of it once this change is durable.
     pub(in crate::engine) fn announce(&mut self) {
         if let Some(last) = self.kept.last_mut() {
             last.is_announced = true;
         }
     }
 
-    /// Holds what a peer knows of this node against the starts of this directory, of which the last has written flushes up to
-    /// `reached`.
+    /// Checks a peer's knowledge of this node against the boot history. `reached` is the current
+    /// boot's last durable flush.
     ///
     /// # Errors
-    /// A sentence for the operator when this is not the disk that the peer knows, or not as it was then.
+    /// A message for the operator if this disk is a copy or an older version of the one that the
+    /// peer knows.
     pub(in crate::engine) fn judge(&self, known: Witnessed, reached: u64) -> Result<(), String> {
         let Witnessed { boot, flush } = known;
         let start = boot.incarnation;
@@ -126,7 +131,8 @@ impl Boots {
         if boot.is_known() && !is_own && !was_dropped {
             return Err(format!("the start {start} that it has heard was made on another copy of the disk"));
         }
-        // One that is kept no more is believed by what the next one found.
+        // A dropped boot cannot be compared, so only the flush that the next retained boot found is
+        // checked.
         match self.kept.iter().find(|own| own.id.incarnation > start) {
             Some(next) if next.found < flush => Err(format!(
                 "it has heard that flush {flush} was durable in start {start}, and start {} found none above {}",
@@ -145,7 +151,7 @@ mod tests {
     use super::{Boots, KEPT, Witnessed};
     use crate::types::{BootId, Incarnation};
 
-    /// A directory that started so often, and found ten flushes more each time.
+    /// Returns a history of `times` boots, each of which found ten more flushes.
     fn started(times: u64) -> Boots {
         let mut boots = Boots::default();
         for start in 0..times {
@@ -155,7 +161,7 @@ mod tests {
         boots
     }
 
-    /// Of a process that has written a thousand flushes.
+    /// Checks `known` in a boot that has reached flush 1000.
     fn judge(boots: &Boots, known: Witnessed) -> Result<(), String> {
         boots.judge(known, 1_000)
     }

@@ -5,34 +5,40 @@ use crate::engine::identity::FormatError;
 use crate::engine::snapshot::file::CHUNK_BYTES_MAX;
 use crate::types::{Nanos, u64_of, usize_of};
 
-/// Bounds and paces of the engine.
+/// The storage engine's limits and intervals.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct EngineConfig {
-    /// Bytes of a journal segment; a multiple of the block, at least twice the largest flush.
+    /// Size of a journal segment. Must be a multiple of the block size and at least twice the
+    /// largest flush.
     pub segment_bytes: u64,
-    /// A journal that fills a segment sooner than this gets segments that are four times as long.
+    /// A segment that fills in less than this time turns on large-segment mode, in which segments
+    /// are four times as large.
     pub segment_hurried_within: Nanos,
-    /// One that takes longer than this for a segment gets usual ones again.
+    /// A segment that takes longer than this to fill turns large-segment mode off.
     pub segment_calm_after: Nanos,
-    /// Bytes of a flush at most.
+    /// Maximum size of a flush, in bytes.
     pub flush_bytes_max: u32,
-    /// Flushes that may be on their way to the disk at once, unless the next one is long.
+    /// Maximum number of flushes in flight. A large flush may exceed it.
     pub flushes_in_flight_max: u32,
-    /// Bytes of records from which on a flush is long: it gains nothing by waiting for more, and is laid out while the disk is busy.
+    /// Size of staged records at which a flush counts as large. It gains nothing from more
+    /// batching, so it starts even while the disk is busy.
     pub long_flush_bytes: u32,
-    /// Sealed segments of the usual length to keep, or as many as the snapshots take, if these are more; beyond that, snapshots are taken so that the
-    /// oldest can be freed.
+    /// Target number of sealed segments of normal size, raised to the total size of the snapshots
+    /// if that is larger. Beyond it, the node takes snapshots so that it can free the oldest
+    /// segment.
     pub sealed_segments_target: u32,
-    /// Sealed segments to keep at most, or twice as many as the snapshots take: beyond that, voters that lag behind do not keep
-    /// the oldest from being freed. They get a snapshot instead.
+    /// Maximum number of sealed segments, raised to twice the total size of the snapshots if that
+    /// is larger. Beyond it, lagging voters no longer pin the oldest segment and receive a snapshot
+    /// instead.
     pub sealed_segments_max: u32,
-    /// Bytes of a chunk of a snapshot; a multiple of the block.
+    /// Size of a snapshot chunk. Must be a multiple of the block size.
     pub snapshot_chunk_bytes: u32,
-    /// How long the journal must have been idle before a barrier mark is written.
+    /// Idle time after which the journal writes a barrier mark: an empty flush that records that
+    /// the earlier ones are durable.
     pub idle_mark_after: Nanos,
-    /// How often the scrub reads everything, so that what rots is found while others still have it.
+    /// Interval between scrub passes. The scrub finds corruption while intact copies still exist.
     pub scrub_every: Nanos,
-    /// Bytes that it reads in a second at most.
+    /// Maximum read rate of the scrub.
     pub scrub_bytes_per_second: u64,
 }
 
@@ -56,10 +62,11 @@ impl Default for EngineConfig {
 }
 
 impl EngineConfig {
-    /// Checks the bounds against each other, on a node with `groups` groups.
+    /// Checks that the limits are consistent for a node with `groups` groups.
     ///
     /// # Errors
-    /// [`FormatError::Segment`] when the largest flush would not fit a segment; [`FormatError::SnapshotChunk`].
+    /// [`FormatError::Segment`] if the largest flush would not fit a segment, or
+    /// [`FormatError::SnapshotChunk`] for an invalid chunk size.
     pub fn validate(&self, groups: usize) -> Result<(), FormatError> {
         let least = self.segment_bytes_least(groups);
         if self.segment_bytes < least || !self.segment_bytes.is_multiple_of(u64_of(BLOCK_BYTES)) {
@@ -74,12 +81,14 @@ impl EngineConfig {
         Ok(())
     }
 
-    /// From this length on a payload is not copied into its flush. A flush has few such, so that one system call takes all its pieces;
-    /// and the zeros before one are less than half of it.
+    /// Returns the size from which a payload is written without being copied into its flush.
+    ///
+    /// A flush holds few such payloads, so one system call can take all of its buffers. The
+    /// alignment padding before one is less than half of its size.
     pub(in crate::engine) fn long_payload_bytes(&self) -> usize {
         (usize_of(u64::from(self.flush_bytes_max)) / LONG_PAYLOADS_MAX).max(2 * BLOCK_BYTES)
     }
 }
 
-/// So many long payloads fill a flush.
+/// Maximum number of zero-copy payloads in a flush.
 const LONG_PAYLOADS_MAX: usize = 64;

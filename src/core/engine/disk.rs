@@ -1,4 +1,4 @@
-//! What the engine asks of a disk, and what it hears back.
+//! The engine's interface to a disk: asynchronous operations and their completions.
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -9,7 +9,7 @@ use crate::engine::gather::Gather;
 use crate::types::notation::{Notation, NotationError, Scanner};
 use crate::types::{Blob, GroupId, Marks};
 
-/// The unit of alignment: every write begins and ends on a multiple of this many bytes.
+/// The block size. Every write starts and ends at a multiple of it.
 pub const BLOCK_BYTES: usize = 4096;
 
 /// A file of a node's data directory.
@@ -17,7 +17,8 @@ pub const BLOCK_BYTES: usize = 4096;
 pub enum FileId {
     /// The manifest: two areas of four copies.
     Manifest,
-    /// A journal segment, by slot. Slots are recycled; the generation inside tells one use from the next.
+    /// A journal segment, by slot. Slots are recycled, and a generation number in the file
+    /// distinguishes each use.
     Segment(u32),
     /// A snapshot file, by slot.
     Snapshot(u32),
@@ -25,16 +26,16 @@ pub enum FileId {
     Archive {
         /// The group.
         group: GroupId,
-        /// From 1.
+        /// The chunk number, from 1.
         number: u64,
     },
-    /// Zeros that are given back when no space is left.
+    /// Preallocated space that the engine releases when the disk is full.
     Reserve,
 }
 
 impl FileId {
-    /// The files that are not what they were once this one is allocated with so many bytes: a chunk that is removed takes all
-    /// older ones of its group with it.
+    /// Returns the files that allocating this one with `bytes` bytes replaces. Removing an archive
+    /// chunk also removes all older chunks of its group.
     pub fn replaced_with(self, bytes: u64) -> RangeInclusive<Self> {
         match self {
             Self::Archive { group, .. } if bytes == 0 => Self::Archive { group, number: 0 }..=self,
@@ -51,7 +52,7 @@ notation_enum!(FileId {
     "reserve" => Reserve,
 });
 
-/// Ties a completion to its operation. Never used twice between two starts of a node.
+/// The id that matches a completion to its operation. It is unique within one boot.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct DiskOpId(pub u64);
 
@@ -67,10 +68,12 @@ impl Notation for DiskOpId {
 /// An operation for the disk. Operations may complete in any order; only a barrier orders them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DiskOp {
-    /// Make `file` exist with `bytes` zeros, written out and not merely reserved (what the file held before is
-    /// gone). Completes once that is durable, the file's name included. Without bytes a chunk of an
-    /// archive is removed, with all older ones of its group, none of which is made again; and of another file no more is
-    /// said than that it takes no space. A disk may hold removed chunks for reuse; removing the last one again releases them.
+    /// Creates or replaces `file` with `bytes` zeros, physically written rather than only reserved.
+    /// Completes once the content and the directory entry are durable.
+    ///
+    /// With `bytes` of 0, an archive chunk is removed along with all older chunks of its group, and
+    /// none of them is created again. For any other file, 0 guarantees only that it takes no space.
+    /// A disk may keep removed chunks for reuse; removing the last one again releases them.
     Allocate {
         /// Ties the completion to this operation.
         id: DiskOpId,
@@ -79,42 +82,44 @@ pub enum DiskOp {
         /// Its length, a multiple of [`BLOCK_BYTES`].
         bytes: u64,
     },
-    /// Make `file` hold `data` and nothing else. What it held before is there until that is durable, and the operation completes
-    /// then, the file's name included: no barrier has to follow it, and none waits for it.
+    /// Replaces the content of `file` with `data`. The old content remains until the new is
+    /// durable. Completes once the content and the directory entry are durable. It needs no
+    /// barrier, and no barrier waits for it.
     Put {
         /// Ties the completion to this operation.
         id: DiskOpId,
         /// The file.
         file: FileId,
-        /// All of it, a multiple of [`BLOCK_BYTES`] long.
+        /// The entire content. Its length is a multiple of [`BLOCK_BYTES`].
         data: Blob,
     },
-    /// Write `data` at `offset`. Speculative until a later barrier completes: a crash may keep any subset of its
-    /// atomic units. Never reaches past the end of the file.
+    /// Writes `data` at `offset`, never past the end of the file. The write is not durable until a
+    /// later barrier completes: a crash may keep any subset of its atomic units.
     Write {
         /// Ties the completion to this operation.
         id: DiskOpId,
         /// The file.
         file: FileId,
-        /// Bytes from its start, a multiple of [`BLOCK_BYTES`].
+        /// The file offset, a multiple of [`BLOCK_BYTES`].
         offset: u64,
-        /// What to write; each piece is a multiple of [`BLOCK_BYTES`] long.
+        /// The data. Each buffer's length is a multiple of [`BLOCK_BYTES`].
         data: Gather,
     },
-    /// Completes once every write submitted before it, to any file, is durable.
+    /// An fsync barrier. Completes once every write submitted before it, to any file, is durable.
     Barrier {
         /// Ties the completion to this operation.
         id: DiskOpId,
     },
-    /// Read `bytes` at `offset`, from the disk itself and not from a cache that a crash would have emptied.
+    /// Reads `bytes` at `offset` from the device itself, bypassing any cache that a crash would
+    /// lose.
     Read {
         /// Ties the completion to this operation.
         id: DiskOpId,
         /// The file.
         file: FileId,
-        /// Bytes from its start, a multiple of [`BLOCK_BYTES`].
+        /// The file offset, a multiple of [`BLOCK_BYTES`].
         offset: u64,
-        /// How many, a multiple of [`BLOCK_BYTES`].
+        /// The length, a multiple of [`BLOCK_BYTES`].
         bytes: u32,
     },
 }
@@ -128,7 +133,7 @@ notation_enum!(DiskOp {
 });
 
 impl DiskOp {
-    /// What ties the completion to this operation.
+    /// Returns the operation's id.
     pub fn id(&self) -> DiskOpId {
         match self {
             Self::Allocate { id, .. }
@@ -140,12 +145,12 @@ impl DiskOp {
     }
 }
 
-/// Where the operations of a step go, with the marks of the paths that led to them.
+/// The output of an engine call: disk operations and coverage marks.
 #[derive(Debug)]
 pub struct DiskOut<'a> {
     /// Operations, in the order in which they are to be submitted.
     pub ops: &'a mut Vec<DiskOp>,
-    /// Takes note of the paths taken.
+    /// The recorder for coverage marks.
     pub marks: &'a mut dyn Marks,
 }
 
@@ -155,23 +160,23 @@ impl DiskOut<'_> {
     }
 }
 
-/// A completion.
+/// The completion of a disk operation.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DiskDone {
     /// The operation that completed.
     pub id: DiskOpId,
-    /// How.
+    /// The result.
     pub outcome: DiskOutcome,
 }
 
 notation_struct!("done" => DiskDone { id, outcome });
 
-/// How an operation ended.
+/// The result of a disk operation.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DiskOutcome {
-    /// As asked. For a barrier: what went before it is durable.
+    /// Success. For a barrier, all earlier writes are durable.
     Done,
-    /// As asked: these bytes.
+    /// A successful read, with its data.
     Read(Blob),
     /// The file does not exist.
     Missing,
@@ -189,27 +194,27 @@ notation_enum!(DiskOutcome {
     "failed" => Failed,
 });
 
-/// A disk as a driver provides it: operations are submitted, completions are polled.
+/// An asynchronous disk, implemented by the driver.
 ///
-/// Writes are speculative until a barrier that was submitted after them completes. A barrier completes only when
-/// every write submitted before it, to any file, is durable.
+/// A write is not durable until a barrier submitted after it completes. A barrier completes only
+/// when every write submitted before it, to any file, is durable.
 pub trait VirtualDisk {
     /// Starts `op`. Its completion comes from [`VirtualDisk::poll`], never from here.
     fn submit(&mut self, op: DiskOp);
 
-    /// Sends what was submitted on its way, for a disk that sends operations together: a driver calls it when it has no
-    /// more of them. Other disks have nothing to do.
+    /// Starts the submitted operations on a disk that batches them. The driver calls it after its
+    /// last `submit`. The default does nothing.
     fn kick(&mut self) {}
 
     /// Moves completions that have arrived to `done`.
     fn poll(&mut self, done: &mut Vec<DiskDone>);
 }
 
-/// A file of a data directory.
+/// The content of a file in a data directory.
 #[derive(Clone, Debug, Default)]
 pub struct ReadFile {
-    /// What is in it, with zeros for blocks that cannot be read.
+    /// The bytes, with zeros in place of unreadable blocks.
     pub bytes: Bytes,
-    /// Where these begin.
+    /// The offsets of the unreadable blocks.
     pub unreadable: Vec<usize>,
 }

@@ -1,4 +1,4 @@
-//! How a data directory's first bytes come to be.
+//! Initialises a new data directory by writing its first manifest.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -8,10 +8,11 @@ use crate::engine::identity::{FormatError, Identity};
 use crate::engine::manifest::{FILE_BYTES, Manifest};
 use crate::types::u64_of;
 
-/// The operations that make an empty directory the first data directory of `identity`, to be done one by one.
+/// Returns the operations that format an empty directory for `identity`. Run them one at a time, in
+/// order.
 ///
 /// # Errors
-/// [`FormatError`] naming what is wrong with the identity.
+/// [`FormatError`] if the identity is invalid or has too many groups.
 pub fn format(identity: &Identity) -> Result<Vec<DiskOp>, FormatError> {
     identity.validate()?;
     let too_large = |what| FormatError::TooLarge { groups: identity.groups.len(), what };

@@ -1,4 +1,4 @@
-//! The gather list of a write: bytes that are to lie together on a disk, and need not in memory.
+//! A gather list for vectored writes: bytes that are contiguous on disk but not in memory.
 
 use alloc::vec::Vec;
 use core::{fmt, iter};
@@ -8,38 +8,39 @@ use bytes::Bytes;
 use crate::types::Blob;
 use crate::types::notation::{Notation, NotationError, Scanner};
 
-/// Pieces that follow each other, as `pwritev` takes them. Where one ends means nothing: lists of the same bytes are equal.
+/// A sequence of buffers, as `pwritev` takes them. Two lists are equal if their concatenated bytes
+/// are.
 #[derive(Clone, Debug, Default)]
 pub struct Gather {
-    /// Most writes have no other, and allocate nothing for their list.
+    /// The first buffer. Most writes have only one, so their list needs no allocation.
     first: Bytes,
     rest: Vec<Bytes>,
 }
 
 impl Gather {
-    /// In their order.
+    /// Iterates over the buffers in order.
     pub fn pieces(&self) -> impl Iterator<Item = &Bytes> {
         iter::once(&self.first).chain(&self.rest)
     }
 
-    /// The length of all pieces together.
+    /// Returns the total length.
     pub fn bytes(&self) -> usize {
         self.pieces().map(Bytes::len).sum()
     }
 
-    /// All of it, if it is one piece.
+    /// Returns the data if it is a single buffer.
     pub fn whole(&self) -> Option<&Bytes> {
         self.rest.is_empty().then_some(&self.first)
     }
 
-    /// All of it in one piece: a copy, if there are several.
+    /// Returns the data as one buffer, copying if there are several.
     pub fn joined(&self) -> Bytes {
         let copy = || self.pieces().map(|piece| &piece[..]).collect::<Vec<_>>().concat().into();
         self.whole().cloned().unwrap_or_else(copy)
     }
 }
 
-/// Empty pieces are left out.
+/// Skips empty buffers.
 impl FromIterator<Bytes> for Gather {
     fn from_iter<I: IntoIterator<Item = Bytes>>(pieces: I) -> Self {
         let mut pieces = pieces.into_iter().filter(|piece| !piece.is_empty());

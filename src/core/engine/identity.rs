@@ -1,4 +1,5 @@
-//! Whose data directory this is, and how its first bytes come to be.
+//! The identity of a data directory (its cluster, node and groups), and the errors of formatting
+//! one.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,61 +9,61 @@ use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::snapshot::file::CHUNK_BYTES_MAX;
 use crate::types::{ClusterId, GroupInit, GroupInitError, NodeId};
 
-/// Whose data directory this is.
+/// The cluster, node and groups that a data directory belongs to.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Identity {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The node. A wiped disk comes back under another one.
+    /// The node. A node with a wiped disk must rejoin under a new id.
     pub node: NodeId,
-    /// The founding facts of every group the node holds a replica of, ascending by group.
+    /// The bootstrap configuration of each group that the node replicates, sorted by group.
     pub groups: Vec<GroupInit>,
 }
 
-/// Why a data directory cannot be formatted, or an engine not be configured so.
+/// An invalid identity or engine configuration.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum FormatError {
-    /// A group cannot be founded.
+    /// A group's bootstrap configuration is invalid.
     #[error(transparent)]
     Group(#[from] GroupInitError),
     /// The list of groups is not strictly ascending.
     #[error("groups must be listed once each, in ascending order")]
     GroupOrder,
-    /// A group is founded for another cluster.
+    /// A group's configuration has another cluster id.
     #[error("group {group} is founded for another cluster")]
     OtherCluster {
         /// The group.
         group: u32,
     },
-    /// The manifest could not hold all that may come to be in it.
+    /// The manifest could outgrow its fixed size.
     #[error("{groups} groups are too many for one node: with all that may come to be in it, {what}")]
     TooLarge {
-        /// How many there are.
+        /// The number of groups.
         groups: usize,
-        /// How long the manifest would be.
+        /// A message with the size that the manifest could reach.
         what: String,
     },
     /// Segments are too small for the largest flush.
     #[error("segment_bytes is {segment_bytes}; it must be a multiple of {BLOCK_BYTES} and at least {least}")]
     Segment {
-        /// What was asked for.
+        /// The configured size.
         segment_bytes: u64,
-        /// The least that works.
+        /// The minimum size.
         least: u64,
     },
-    /// Chunks of snapshots are not blocks, or too long for a message.
+    /// The snapshot chunk size is not a multiple of the block size, or is too large for a message.
     #[error(
         "snapshot_chunk_bytes is {bytes}; it must be a multiple of {BLOCK_BYTES} and at most {CHUNK_BYTES_MAX}"
     )]
     SnapshotChunk {
-        /// What was asked for.
+        /// The configured size.
         bytes: u32,
     },
 }
 
 impl Identity {
-    /// Checks the founding facts of all groups.
+    /// Validates the bootstrap configuration of all groups.
     pub(in crate::engine) fn validate(&self) -> Result<(), FormatError> {
         if !self.groups.is_sorted_by(|a, b| a.group < b.group) {
             return Err(FormatError::GroupOrder);

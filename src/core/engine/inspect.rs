@@ -1,4 +1,4 @@
-//! What a data directory holds, read as a start would read it, and changed in nothing.
+//! Offline, read-only inspection of a data directory, using the same logic as recovery.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -18,74 +18,74 @@ use crate::engine::recovery::recovered_log::RecoveredLog;
 use crate::engine::recovery::segment_reads::Span;
 use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, usize_of};
 
-/// A data directory from outside.
+/// A report on the contents of a data directory.
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// Whose it is.
+    /// The directory's owner.
     pub identity: Identity,
-    /// The last start on it.
+    /// The last boot.
     pub boot: BootId,
-    /// What it says of the disks of other nodes.
+    /// The recorded state of each peer's disk.
     pub witnessed: BTreeMap<NodeId, Witnessed>,
-    /// Offsets in the manifest's file of copies that are torn or rotten.
+    /// File offsets of the manifest copies that are torn or corrupt.
     pub damaged_copies: Vec<u64>,
-    /// The snapshots that the manifest names.
+    /// The snapshots that the manifest lists.
     pub snapshots: Vec<InspectedSnapshot>,
-    /// The chunks that archives are to have, by group, newest first.
+    /// The chunks that the archives should contain, by group, newest first.
     pub chunks: Vec<InspectedChunk>,
     /// The journal's segments, oldest first.
     pub segments: Vec<InspectedSegment>,
-    /// The flushes with a whole head, in their order.
+    /// The flushes with an intact head, in order.
     pub flushes: Vec<InspectedFlush>,
-    /// What is not as it was written.
+    /// The torn and corrupt flushes.
     pub findings: Vec<Finding>,
-    /// What a start would find of each group, or why it would refuse.
+    /// The log that recovery would find for each group, or the reason that it would fail.
     pub logs: Result<BTreeMap<GroupId, RecoveredLog>, String>,
 }
 
-/// A snapshot that the manifest names.
+/// A snapshot that the manifest lists.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct InspectedSnapshot {
-    /// The file.
+    /// The slot of its file.
     pub slot: u32,
-    /// Whose state it holds.
+    /// The snapshot's group.
     pub group: GroupId,
-    /// Applied up to here.
+    /// The last op that it includes.
     pub op: Op,
-    /// Whether its bytes are those that the manifest names.
+    /// True if its content matches the hash in the manifest.
     pub is_whole: bool,
 }
 
-/// A segment that the manifest names.
+/// A journal segment that the manifest lists.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct InspectedSegment {
-    /// The file.
+    /// The slot of its file.
     pub slot: u32,
-    /// Which use of the file this is.
+    /// The generation, which distinguishes this use of the file from earlier ones.
     pub generation: u64,
     /// The file's length.
     pub bytes: u64,
-    /// Where it begins in the file.
+    /// The segment's start offset in the file.
     pub from: u64,
-    /// Where the last start found its end; `None` while it may grow.
+    /// The end offset that recovery recorded, or `None` if none is recorded yet.
     pub end: Option<u64>,
-    /// Whether the file is there, as long as it should be.
+    /// True if the file exists and has the expected length.
     pub is_there: bool,
 }
 
-/// Who a data directory belongs to, as its manifest says.
+/// Returns the owner of a data directory, read from its manifest.
 ///
 /// # Errors
-/// A sentence when there is no manifest that can be used.
+/// A message for the operator if there is no usable manifest.
 pub fn identity_of(manifest: Option<ReadFile>) -> Result<Identity, String> {
     let manifest = manifest.ok_or("there is no manifest")?;
     Ok(Manifest::open(&places(&manifest.bytes), &mut NoMarks)?.body.identity)
 }
 
-/// Reads a data directory whose files `read` gives, `None` for one that is not there.
+/// Inspects a data directory. `read` returns a file's content, or `None` if the file is missing.
 ///
 /// # Errors
-/// A sentence when there is no manifest that can be used.
+/// A message for the operator if there is no usable manifest.
 pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspection, String> {
     let manifest = read(FileId::Manifest).ok_or("there is no manifest")?;
     let body = Manifest::open(&places(&manifest.bytes), &mut NoMarks)?.body;

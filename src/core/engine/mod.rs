@@ -1,17 +1,22 @@
-//! The durable engine: one short journal a node, and a manifest. Emits [`DiskOp`], takes [`DiskDone`].
+//! The storage engine: a node's write-ahead journal, manifest, snapshots and log archives.
+//!
+//! The engine performs no I/O itself. It emits [`DiskOp`]s and consumes [`DiskDone`]s.
 //!
 //! ```text
-//! start   barrier -> manifest -> segments, oldest first -> fresh segment -> new manifest -> Opened
-//! then    records staged with the LogWriter -> flush: one write, one barrier -> Durable
-//!         snapshots written beside the journal -> manifest names them -> segments they cover are freed
+//! startup  barrier -> manifest -> snapshots -> segments -> fresh segment -> new manifest -> Opened
+//! running  records staged in the LogWriter -> flush: one write, one barrier -> Durable
+//!          snapshot written -> listed in the manifest -> the segments that it covers are freed
 //! ```
 //!
-//! * Nothing that was acknowledged is ever voted away by this room: what recovery cannot read and may have been
-//!   acknowledged stops the node, by name.
-//! * Before the node says its first word, the manifest records where the old tail ended; nothing behind it is read
-//!   again. The node goes on in a fresh segment.
-//! * One flush carries whatever all groups have staged. A failed write or barrier stops the node: what is durable is
-//!   unknown from there on, and it is never retried.
+//! * The engine never silently discards acknowledged data. Recovery reports unreadable entries as
+//!   faulty, and stops the node if it cannot identify data that may have been acknowledged.
+//! * Before the node sends any message, the manifest records the end of the recovered journal.
+//!   Nothing beyond that end is read again, and writing resumes in a fresh segment.
+//! * One flush carries the staged records of all groups.
+//! * A failed write or barrier stops the node and is never retried, because the durable state is
+//!   unknown afterwards.
+//!
+//! See `docs/internals/storage.md`.
 
 mod archive;
 mod archiving;
@@ -72,7 +77,7 @@ pub use self::LogLookup as Sought;
 /// The former name of [`LookupResult`].
 pub use self::LookupResult as Found;
 
-/// The engine of a node.
+/// A node's storage engine.
 #[derive(Clone, Debug)]
 pub struct Engine {
     ids: u64,
@@ -86,91 +91,92 @@ enum EnginePhase {
     Halted,
 }
 
-/// What a completion led to.
+/// The result of a disk completion.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum EngineEvent {
-    /// The disk was read; from here on records can be staged.
+    /// Recovery has finished, and records can now be staged.
     Opened(Opened),
-    /// Part of a flush is over, and nothing follows from it.
+    /// Part of a flush completed, but no more records are durable yet.
     Written,
     /// Every record up to this ordinal is durable.
     Durable(Ordinal),
-    /// What a peer asked for with [`Engine::read_chunk`].
+    /// The result of [`Engine::read_chunk`].
     ChunkRead {
         /// The peer.
         to: NodeId,
-        /// As it lies on this disk.
+        /// The chunk, as stored on disk.
         chunk: SnapshotChunk,
     },
-    /// A snapshot that came from a peer is in force.
+    /// A snapshot received from a peer is now the group's current one.
     Received {
-        /// Whose state it holds.
+        /// The snapshot's group.
         group: GroupId,
-        /// All of it.
+        /// The entire snapshot.
         body: Bytes,
     },
-    /// What a peer asked for with [`Engine::read_piece`].
+    /// The result of [`Engine::read_piece`].
     PieceRead {
         /// The peer.
         to: NodeId,
-        /// As it lies on this disk.
+        /// The piece, as stored on disk.
         piece: ChunkPiece,
     },
-    /// What [`Engine::look_up`] asked for.
+    /// The result of [`Engine::look_up`].
     Found {
-        /// The caller's word for it.
+        /// The token that the caller passed.
         token: u64,
-        /// What became of it.
+        /// The result.
         found: LookupResult,
     },
-    /// Records rotted on the disk while the node runs: whoever holds them in memory writes them again.
+    /// The scrub found corrupt journal records. Their owners should rewrite them from memory.
     Rotten {
-        /// These.
+        /// The corrupt records that could be identified.
         records: Vec<RecordName>,
-        /// And whatever was recorded under an ordinal above the first of these, up to the second: nothing names it any more.
+        /// Ordinal ranges (exclusive start, inclusive end) of corrupt records that could not be
+        /// identified.
         nameless: Vec<(Ordinal, Ordinal)>,
     },
 }
 
-/// A piece of a snapshot, on its way between two nodes.
+/// A chunk of a snapshot, sent between nodes.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct SnapshotChunk {
-    /// Whose state the snapshot holds.
+    /// The snapshot's group.
     pub group: GroupId,
-    /// Which snapshot.
+    /// The snapshot's identity.
     pub name: SnapshotName,
-    /// Which chunk, from 0.
+    /// The chunk's index, from 0.
     pub index: u32,
-    /// The chunk as it lies on a disk; it is verified by itself.
+    /// The chunk as stored on disk. It can be verified on its own.
     pub bytes: Blob,
 }
 
 notation_struct!("chunk" => SnapshotChunk { group, name, index, bytes });
 
-/// What the disk held.
+/// The state that recovery found on disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Opened {
-    /// Whose it is.
+    /// The directory's owner.
     pub identity: Identity,
-    /// Which start this is.
+    /// The id of this boot.
     pub boot: BootId,
-    /// What this node has taken note of, of its peers.
+    /// The recorded state of each peer's disk.
     pub witnessed: BTreeMap<NodeId, Witnessed>,
-    /// The disk was disowned by a peer before.
+    /// Set if a peer detected a rollback of this disk during an earlier boot.
     pub amnesia: Option<Amnesia>,
-    /// The snapshot in force of each group that has one.
+    /// The current snapshot of each group that has one.
     pub snapshots: BTreeMap<GroupId, Bytes>,
-    /// Groups whose snapshot in force is not as it was written, and up to where it covered them. What they have acknowledged
-    /// goes at least so far.
+    /// The groups whose current snapshot is corrupt, each with the snapshot's op. The replica has
+    /// acknowledged at least that op.
     pub lost: BTreeMap<GroupId, Op>,
-    /// A snapshot that was coming from a peer.
+    /// A snapshot whose transfer from a peer was interrupted.
     pub incoming: Option<(GroupId, SnapshotName)>,
-    /// What the journal held, for each group that it held anything of.
+    /// The recovered log of each group that has records in the journal.
     pub logs: BTreeMap<GroupId, RecoveredLog>,
 }
 
-/// Why the engine cannot go on.
+/// A fatal storage error.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum EngineError {
     /// A write or a barrier failed.
@@ -182,19 +188,20 @@ pub enum EngineError {
 }
 
 impl Engine {
-    /// An engine that has not read anything yet.
+    /// Creates an engine. Call [`Engine::start`] next.
     pub fn new(config: EngineConfig) -> Self {
         Self { ids: 0, phase: EnginePhase::Opening(Box::new(Opening::new(config))) }
     }
 
-    /// Begins to read the disk, which must hold the data of this node. `nonce` is to be drawn anew at each start.
+    /// Starts recovery. The directory must belong to `cluster` and `node`. `nonce` must be a new
+    /// random value on each boot.
     pub fn start(&mut self, cluster: ClusterId, node: NodeId, nonce: u64, out: &mut DiskOut<'_>) {
         if let EnginePhase::Opening(opening) = &mut self.phase {
             opening.start(cluster, node, nonce, || next_id(&mut self.ids), out);
         }
     }
 
-    /// Where records are staged; `None` until the disk was read.
+    /// Returns the queue for staging records, or `None` during recovery and after a fatal error.
     pub fn writer(&mut self) -> Option<&mut LogWriter> {
         match &mut self.phase {
             EnginePhase::Running(running) => Some(&mut running.writer),
@@ -202,52 +209,54 @@ impl Engine {
         }
     }
 
-    /// Whether a flush could start at once.
+    /// Returns true if a flush can start now.
     pub fn wants_flush(&self) -> bool {
         self.running().is_some_and(|running| running.journal.wants_flush(&running.writer))
     }
 
-    /// How many bytes of records it takes for a flush to start at once: none while the disk has nothing to do; `None` when no flush can.
+    /// Returns the number of staged bytes needed to start a flush now: 0 while the disk is idle,
+    /// and `None` if no flush can start.
     pub fn flush_threshold(&self) -> Option<usize> {
         self.running().and_then(|running| running.journal.threshold())
     }
 
-    /// Since when the disk has owed the oldest flush, or room for the next one; a full disk owes nothing.
+    /// Returns the start time of the oldest flush in flight, or of the wait for a spare segment.
+    /// Returns `None` while the disk is full.
     pub fn owed_since(&self) -> Option<Monotonic> {
         self.running().filter(|running| !running.is_full()).and_then(|running| running.journal.owed_since())
     }
 
-    /// When the engine wants [`Engine::flush`] although nothing is staged.
+    /// Returns the time at which to call [`Engine::flush`] even if nothing is staged.
     pub fn deadline(&self) -> Option<Monotonic> {
         self.running().and_then(|running| running.journal.mark_due())
     }
 
-    /// Sends to the disk what is staged, as much as one flush takes: the disk is to have it before the next one is laid out.
-    /// [`Engine::wants_flush`] tells whether another may follow at once.
+    /// Starts at most one flush, so that the disk can work on it while the next one is built.
+    /// [`Engine::wants_flush`] reports if another can follow immediately.
     pub fn flush(&mut self, now: Monotonic, out: &mut DiskOut<'_>) {
         if let EnginePhase::Running(running) = &mut self.phase {
             running.journal.flush(now, &mut running.writer, || next_id(&mut self.ids), out);
         }
     }
 
-    /// Starts to save a snapshot of `group`, of all that was applied up to `op`. While another one is on its way it
-    /// does nothing: ask again later.
+    /// Starts to save a snapshot of `group` at `op`. Does nothing unless
+    /// [`Engine::can_save_snapshot`] is true; try again later.
     pub fn save_snapshot(&mut self, group: GroupId, op: Op, body: SnapshotBody, out: &mut DiskOut<'_>) {
         if let EnginePhase::Running(running) = &mut self.phase {
             running.save_snapshot(group, op, body, || next_id(&mut self.ids), out);
         }
     }
 
-    /// Whether [`Engine::save_snapshot`] would start.
+    /// Returns true if [`Engine::save_snapshot`] would start.
     pub fn can_save_snapshot(&self) -> bool {
         self.running().is_some_and(|running| running.can_save())
     }
 
-    /// Takes note that nobody needs what the journal has of these groups up to their floors, no higher than a snapshot in
-    /// force covers them, and lets go of segments that nothing needs any more.
+    /// Sets the op up to which each group no longer needs the journal, and frees the segments that
+    /// this releases. A floor must not exceed the group's current snapshot.
     ///
     /// # Errors
-    /// [`EngineError`]; the engine has stopped for good then.
+    /// [`EngineError`]. The engine has then stopped permanently.
     pub fn set_floors(
         &mut self,
         floors: impl Iterator<Item = (GroupId, Op)>,
@@ -258,45 +267,49 @@ impl Engine {
         self.keep_house(out)
     }
 
-    /// What keeps the journal longer than it should be; `None` when it is not.
+    /// Returns the groups that keep the journal above its target length or need a new snapshot, or
+    /// `None` if there are none.
     pub fn pins(&self) -> Option<Pins> {
         self.running().and_then(|running| running.pins())
     }
 
-    /// Lets the scrub read on; called now and then.
+    /// Advances the scrub. Call it periodically.
     pub fn scrub(&mut self, now: Monotonic, out: &mut DiskOut<'_>) {
         if let EnginePhase::Running(running) = &mut self.phase {
             running.scrub(now, &mut || next_id(&mut self.ids), out);
         }
     }
 
-    /// Sees to the reserve, and tries again when no space was left; called now and then.
+    /// Maintains the reserve file, and retries allocations after the disk was full. Call it
+    /// periodically.
     ///
     /// # Errors
-    /// [`EngineError`]; the engine has stopped for good then.
+    /// [`EngineError`]. The engine has then stopped permanently.
     pub fn keep_space(&mut self, now: Monotonic, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         let result = running.keep_space(now, &mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
     }
 
-    /// Whether no space is left: nothing that would need more is to be begun.
+    /// Returns true if the disk is full. Callers must then start nothing that needs more space.
     pub fn is_full(&self) -> bool {
         self.running().is_some_and(|running| running.is_full())
     }
 
-    /// The snapshot in force of `group`, as far as it can be read.
+    /// Returns the current snapshot of `group`, unless it is known to be corrupt.
     pub fn snapshot(&self, group: GroupId) -> Option<SnapshotName> {
         self.running().and_then(|running| running.snapshot(group))
     }
 
-    /// Whether chunks of this snapshot can be read.
+    /// Returns true if chunks of this snapshot can be read.
     pub fn has_snapshot(&self, group: GroupId, name: &SnapshotName) -> bool {
         self.running().is_some_and(|running| running.has_snapshot(group, name))
     }
 
-    /// Reads a chunk of a snapshot for a peer; it comes as [`EngineEvent::ChunkRead`], unless the snapshot is gone, cannot be
-    /// read, or too much is being read already.
+    /// Reads a snapshot chunk for a peer.
+    ///
+    /// The result arrives as [`EngineEvent::ChunkRead`]. There is no event if the snapshot is
+    /// deleted or unreadable, or if too many reads are in flight.
     pub fn read_chunk(
         &mut self,
         now: Monotonic,
@@ -309,26 +322,28 @@ impl Engine {
         }
     }
 
-    /// The snapshot that is coming from a peer, with the first of its chunks that are not here, `most` at most.
+    /// Returns the snapshot being received, with the indexes of up to `most` missing chunks.
     pub fn incoming(&self, most: usize) -> Option<(GroupId, SnapshotName, Vec<u32>)> {
         self.running().and_then(|running| running.incoming(most))
     }
 
-    /// Takes a chunk that came from a peer; whether it was news. While no snapshot is coming, its first chunk begins one.
-    /// Once all of it is in force it is given out as [`EngineEvent::Received`].
+    /// Accepts a snapshot chunk from a peer and returns true if it was new.
+    ///
+    /// If no transfer is in progress, the chunk starts one. [`EngineEvent::Received`] follows once
+    /// the snapshot is complete and current.
     ///
     /// # Errors
-    /// [`EngineError`]; the engine has stopped for good then.
+    /// [`EngineError`]. The engine has then stopped permanently.
     pub fn take_chunk(&mut self, chunk: SnapshotChunk, out: &mut DiskOut<'_>) -> Result<bool, EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(false) };
         let is_news = running.take_chunk(chunk);
         self.keep_house(out).map(|()| is_news)
     }
 
-    /// Gives up the snapshot that is coming from a peer.
+    /// Abandons the incoming snapshot transfer.
     ///
     /// # Errors
-    /// [`EngineError`]; the engine has stopped for good then.
+    /// [`EngineError`]. The engine has then stopped permanently.
     pub fn forsake_incoming(&mut self, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         running.forsake_incoming();
@@ -348,7 +363,7 @@ impl Engine {
         }
     }
 
-    /// An engine that failed has stopped for good.
+    /// Stops the engine permanently if `result` is an error.
     fn stopping_at<T>(&mut self, result: Result<T, EngineError>) -> Result<T, EngineError> {
         if result.is_err() {
             self.phase = EnginePhase::Halted;
@@ -356,25 +371,28 @@ impl Engine {
         result
     }
 
-    /// Lets peers know of this start once [`Engine::is_announced`], and that is durable.
+    /// Records in the manifest that this boot is announced. Peers may be told of it once
+    /// [`Engine::is_announced`] returns true.
     ///
     /// # Errors
-    /// [`EngineError::Storage`] when the manifest has no room for it.
+    /// [`EngineError::Storage`] if the manifest is too large.
     pub fn announce(&mut self, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         let result = running.announce(&mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
     }
 
-    /// Whether peers may know of this start: that is in the manifest in force.
+    /// Returns true if the current manifest marks this boot as announced, so peers may be told of
+    /// it.
     pub fn is_announced(&self) -> bool {
         self.running().is_some_and(|running| running.manifest.body().boots.is_announced())
     }
 
-    /// Takes note of what `peer` says of its disk. It is in force once [`Engine::witnessed`] gives it.
+    /// Records the boot and flush that `peer` reports for its disk. The record is durable once
+    /// [`Engine::witnessed`] returns it.
     ///
     /// # Errors
-    /// [`EngineError::Storage`] when the manifest has no room for it.
+    /// [`EngineError::Storage`] if the manifest is too large.
     pub fn witness(
         &mut self,
         now: Monotonic,
@@ -387,89 +405,96 @@ impl Engine {
         self.stopping_at(result)
     }
 
-    /// What the manifest in force says of the disk of `peer`.
+    /// Returns the current manifest's record of the disk of `peer`.
     pub fn witnessed(&self, peer: NodeId) -> Witnessed {
         self.running().map_or(Witnessed::default(), |running| running.manifest.body().witnessed(peer))
     }
 
-    /// Other peers share no group with this node any more: what is known of their disks may go with the next manifest.
+    /// Drops the records of peers that fail `is_kept` from the next manifest. Use it for peers that
+    /// no longer share a group with this node.
     pub fn keep_witnessed(&mut self, is_kept: impl Fn(NodeId) -> bool) {
         if let EnginePhase::Running(running) = &mut self.phase {
             running.keep_witnessed(is_kept);
         }
     }
 
-    /// Writes down that a peer has disowned this disk.
+    /// Records in the manifest that a peer has detected a rollback of this disk.
     ///
     /// # Errors
-    /// [`EngineError::Storage`] when the manifest has no room for it.
+    /// [`EngineError::Storage`] if the manifest is too large.
     pub fn disown(&mut self, amnesia: Amnesia, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         let result = running.disown(amnesia, &mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
     }
 
-    /// Holds what a peer knows of this node's disk against what is on it.
+    /// Checks a peer's record of this node's disk against the disk's own history.
     ///
     /// # Errors
-    /// A sentence for the operator when this is an older or another copy of the disk that the peer knows.
+    /// A message for the operator if this disk is a copy or an older version of the one that the
+    /// peer knows.
     pub fn judge(&self, known: Witnessed) -> Result<(), String> {
         let judge = |running: &Running| running.manifest.body().boots.judge(known, running.journal.barrier());
         self.running().map_or(Ok(()), judge)
     }
 
-    /// The number of the last durable flush that holds records.
+    /// Returns the number of the last durable flush that holds records.
     pub fn durable_flush(&self) -> u64 {
         self.running().map_or(0, |running| running.journal.durable())
     }
 
-    /// Whether the journal is longer than it may be: voters that lag behind do not count then.
+    /// Returns true if the journal exceeds its limit or the disk is full. Lagging voters then no
+    /// longer pin segments.
     pub fn is_too_long(&self) -> bool {
         self.running().is_some_and(|running| running.is_too_long())
     }
 
-    /// Bytes of a journal that is as long as it may be.
+    /// Returns the journal's size limit, in bytes.
     pub fn journal_bytes_max(&self) -> u64 {
         self.running().map_or(0, |running| running.journal_bytes_max())
     }
 
-    /// Bytes of all sealed segments.
+    /// Returns the total size of the sealed segments, in bytes.
     pub fn sealed_bytes(&self) -> u64 {
         self.running().map_or(0, |running| running.sealed_bytes())
     }
 
-    /// The highest op of each group of which the oldest segment has entries that are needed, when that is to go; and the
-    /// ordinal of the last record in it.
+    /// Returns the entries that still pin the oldest segment, if the journal is over its limit or
+    /// has corruption. The result is the highest needed op of each group, and the segment's last
+    /// ordinal.
     pub fn oldest_entries(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         self.running()?.oldest_entries()
     }
 
-    /// Whether what the oldest segment holds may be written again: that is not on its way yet, and there is space.
+    /// Returns true if the oldest segment's live entries may be copied to the journal's end: no
+    /// copy is in progress, and there is space.
     pub fn may_copy_forward(&self) -> bool {
         self.running().is_some_and(|running| running.may_copy_forward())
     }
 
-    /// Takes note that what is needed of the oldest segment's entries was staged again: once that is durable it may go.
+    /// Records that the oldest segment's live entries were staged again. The segment can be freed
+    /// once they are durable.
     pub fn note_copied_forward(&mut self) {
         if let EnginePhase::Running(running) = &mut self.phase {
             running.note_copied_forward();
         }
     }
 
-    /// Whether the snapshot in force of `group` rotted, and another one is wanted although nothing is new.
+    /// Returns true if the current snapshot of `group` is corrupt, so a new one is needed even if
+    /// the state has not changed.
     pub fn is_snapshot_rotten(&self, group: GroupId) -> bool {
         self.running().is_some_and(|running| running.is_snapshot_rotten(group))
     }
 
-    /// The op up to which a snapshot in force covers `group`.
+    /// Returns the op of the current snapshot of `group`.
     pub fn saved(&self, group: GroupId) -> Op {
         self.running().map_or(Op::GENESIS, |running| running.saved(group))
     }
 
-    /// Takes a completion.
+    /// Handles a disk completion.
     ///
     /// # Errors
-    /// [`EngineError`]; the engine has stopped for good then.
+    /// [`EngineError`]. The engine has then stopped permanently.
     pub fn on_done(
         &mut self,
         now: Monotonic,

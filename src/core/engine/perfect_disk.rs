@@ -1,4 +1,4 @@
-//! A disk for tests that does at once what it is asked and forgets nothing.
+//! An in-memory disk for tests that completes every operation immediately and never loses data.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::engine::disk::{DiskDone, DiskOp, DiskOutcome, FileId};
 use crate::types::{Blob, usize_of};
 
-/// The files, by name. Tests tear and flip their bytes.
+/// The contents of each file. Tests modify them to simulate torn writes and corruption.
 #[derive(Clone, Default)]
 pub(crate) struct PerfectDisk(pub BTreeMap<FileId, Vec<u8>>);
 

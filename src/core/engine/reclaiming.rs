@@ -1,4 +1,4 @@
-//! The node's interface for returning disk space. See docs/disk-space.md.
+//! The engine's methods for reclaiming disk space. See docs/disk-space.md.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,18 +21,18 @@ impl Engine {
         }
     }
 
-    /// Lists prefixes of the archive of `group` that only references keep, shortest first.
+    /// Lists the archive's prefixes that are retained only because of references, shortest first.
     pub(crate) fn archive_cuts(&self, group: GroupId, needed: Op) -> Vec<Overlong> {
         self.running().map(|running| running.archive_cuts(group, needed)).unwrap_or_default()
     }
 
-    /// Lists groups whose next snapshot is likely to be much shorter than the one in force.
+    /// Lists the groups whose next snapshot is likely to be much smaller than the current one.
     pub(crate) fn outdated_snapshots(&self) -> Vec<GroupId> {
         self.running().into_iter().flat_map(Running::outdated_snapshots).collect()
     }
 
-    /// As [`Engine::oldest_entries`], for a journal that is within its limit and should shrink all
-    /// the same: the disk is short of space, or the node is calm.
+    /// Like [`Engine::oldest_entries`], but for a journal that is within its limit and should still
+    /// shrink, because space is scarce or the node is nearly idle.
     pub(crate) fn entries_to_compact(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         self.running()?.entries_to_compact()
     }

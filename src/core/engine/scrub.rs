@@ -1,9 +1,12 @@
-//! The scrub: reads everything again and again at a bounded rate, so that what rots is found while others still have it.
+//! The background scrub: re-reads all stored data at a limited rate, to find corruption while
+//! intact copies still exist.
 //!
-//! A pass reads the manifest in force, the snapshots in force, the archives, newest chunk first, for each names the ones before
-//! it, and the journal, oldest segment first. What is not as it was
-//! written is read a second time before it is believed to be rotten, for reads may lie. The scrub only finds: who owns what
-//! rotted writes it again, for while the node runs it has everything in memory.
+//! A pass reads the current manifest, the current snapshots, the archives (newest chunk first,
+//! following the links) and the journal (oldest segment first). Data that fails verification is
+//! read again before it is reported, because a read may return bad data.
+//!
+//! The scrub only detects. The owner of the data repairs it: from memory, or from a peer for an
+//! archive chunk.
 
 use alloc::vec::Vec;
 
@@ -20,54 +23,55 @@ use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES};
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::{GroupId, Mark, Monotonic, Nanos, Ordinal, u64_of, usize_of};
 
-/// Where the scrub is, and what it may read.
+/// The scrub's position and read budget.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct Scrub {
     every: Nanos,
     bytes_per_second: u64,
-    /// Bytes that may be read by now.
+    /// The read budget, in bytes.
     allowance: u64,
-    /// Bytes that were read beyond what was allowed, and are to be earned first.
+    /// Bytes read beyond the budget, which are repaid first.
     owed: u64,
     allowed_at: Option<Monotonic>,
     next: Place,
     reading: Option<Reading>,
-    /// Flushes without their heads, by generation and place among the segment's.
+    /// Flushes with a corrupt head, by generation and index in the segment.
     unnamed: Vec<(u64, usize)>,
-    /// Up to here flushes are read one by one: something among them cannot be read.
+    /// The position up to which flushes are read one at a time, to isolate an unreadable block.
     alone_to: Option<Place>,
-    /// Chunks that are to be read next of the archive that is being read, descending.
+    /// The next chunks to read in the current archive, newest first.
     chunks: Vec<ChunkName>,
-    /// When this pass began.
+    /// The start time of this pass.
     began: Option<Monotonic>,
     is_over: bool,
 }
 
-/// What there is to be read now.
+/// The live data that the scrub may read.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct Live<'a> {
     manifest: &'a Manifest,
-    /// Its next version is being written over it.
+    /// True while the next manifest is overwriting this one.
     is_superseded: bool,
     journal: &'a Journal,
 }
 
-/// What the scrub found not to be as it was written.
+/// A corrupt item that the scrub found.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::engine) enum Rotten {
-    /// A copy of the manifest in force.
+    /// A copy of the current manifest.
     Manifest,
-    /// The snapshot in force of a group.
+    /// A group's current snapshot.
     Snapshot(GroupId),
     /// A chunk of the archive of a group.
     Chunk(GroupId, ChunkName),
-    /// A flush of the segment of this generation, from this offset, and what of it is lost.
+    /// The flush at offset `from` in the segment of this generation, and its lost records.
     Flush { generation: u64, from: u64, lost: Vec<RecordName> },
-    /// One of which nothing says what it held: records with ordinals above the first of these, up to the second.
+    /// A flush whose records cannot be identified, and their ordinal range (exclusive start,
+    /// inclusive end).
     Nameless { generation: u64, from: u64, ordinals: (Ordinal, Ordinal) },
 }
 
-/// A place in the order of a pass.
+/// A position within a pass.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Place {
     target: Target,
@@ -79,32 +83,32 @@ enum Target {
     Manifest,
     Snapshot(GroupId),
     Archive(GroupId),
-    /// By its generation.
+    /// A segment, by generation.
     Segment(u64),
 }
 
 const START: Place = Place { target: Target::Manifest, at: 0 };
 
-/// What is read at once and judged by itself.
+/// A range that is read and verified as a unit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Unit {
     place: Place,
     file: FileId,
     offset: u64,
     bytes: u64,
-    /// Which version of the file.
+    /// The expected content.
     version: Version,
-    /// Where the next unit begins.
+    /// The position of the next unit.
     next: Place,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Version {
     Manifest(u64),
-    /// And which chunk of it.
+    /// A snapshot and a chunk index.
     Snapshot(SnapshotMeta, u32),
     Chunk(ChunkName),
-    /// These flushes of the segment, from one place among them to before another.
+    /// A half-open range of flush indexes in a segment.
     Segment(usize, usize),
 }
 
@@ -116,19 +120,20 @@ struct Reading {
 
 #[derive(Clone, Copy, Debug)]
 enum Sought {
-    /// Whether it is as it was written.
+    /// The first verification of a unit.
     Whole(Unit),
-    /// The same: it was read before, and was not.
+    /// The second verification, after the first failed.
     WholeAfterAll(Unit),
-    /// What the flush behind the one at this place says of it; whether it was read before, and said nothing.
+    /// Reading the flush after `index` to identify that flush's records. `again` marks a retry.
     Names { generation: u64, index: usize, again: bool },
 }
 
-/// Bytes that are read at once, unless a flush is larger.
+/// Size of a journal read, unless a single flush is larger.
 const UNIT_BYTES: u64 = 256 << 10;
 
 impl Scrub {
-    /// A scrub of which a pass begins every so often, and that reads no more than that many bytes in a second.
+    /// Creates a scrub that starts a pass at the interval `every` and reads at most
+    /// `bytes_per_second`.
     pub(in crate::engine) fn new(every: Nanos, bytes_per_second: u64) -> Self {
         Self {
             every,
@@ -146,7 +151,7 @@ impl Scrub {
         }
     }
 
-    /// Reads on, as far as the rate allows. Called now and then.
+    /// Refills the budget and continues reading. Call it periodically.
     pub(in crate::engine) fn go_on(
         &mut self,
         now: Monotonic,
@@ -169,7 +174,8 @@ impl Scrub {
         self.read_on(live, ids, out);
     }
 
-    /// Takes a completion: `None` when it is somebody else's, else what it shows to be rotten.
+    /// Handles a completion. Returns `None` if it is not the scrub's, otherwise the corruption
+    /// found.
     pub(in crate::engine) fn on_done(
         &mut self,
         done: &DiskDone,
@@ -194,7 +200,7 @@ impl Scrub {
                 Ok(rotten) => rotten.into_iter().collect(),
             },
             Sought::Whole(unit) | Sought::WholeAfterAll(unit) if !live.still_has(&unit) => {
-                // Of an archive the older chunks are gone with this one.
+                // If a chunk was dropped, all older chunks of its archive were too.
                 self.chunks.clear();
                 let is_chunk = matches!(unit.version, Version::Chunk(_));
                 self.next = if is_chunk { unit.next } else { Place { at: 0, ..unit.place } };
@@ -248,7 +254,7 @@ impl Scrub {
             self.next = START;
             return;
         };
-        // A flush may be longer than what is ever saved up.
+        // A flush may be larger than the budget can ever grow.
         if self.allowance >= unit.bytes.min(UNIT_BYTES) {
             self.owed += unit.bytes.saturating_sub(self.allowance);
             self.allowance = self.allowance.saturating_sub(unit.bytes);
@@ -257,7 +263,8 @@ impl Scrub {
         }
     }
 
-    /// A chunk was read: where it is whole it names the next one, else the one above has.
+    /// Selects the next chunk from this chunk's links, or from a newer chunk's links if this one is
+    /// corrupt.
     fn note_chunk(&mut self, unit: &Unit, bytes: &Bytes, is_whole: bool) {
         let Version::Chunk(name) = unit.version else { return };
         match ChunkHead::read(bytes).filter(|_| is_whole) {
@@ -267,7 +274,7 @@ impl Scrub {
         }
     }
 
-    /// Asks what the flush behind the one at this place says of it.
+    /// Reads the flush after `index`, which repeats that flush's directory.
     fn name(
         &mut self,
         generation: u64,
@@ -288,7 +295,7 @@ impl Scrub {
         self.reading = Some(Reading { id, what });
     }
 
-    /// What of a unit is not as it was written; `bytes` are none when it could not be read.
+    /// Verifies a unit and returns the corrupt items. `bytes` is empty if the read failed.
     fn judge(&mut self, unit: &Unit, bytes: &Bytes, live: Live<'_>) -> Vec<Rotten> {
         match (unit.version, unit.place.target) {
             (Version::Manifest(_), _) if live.is_superseded => Vec::new(),
@@ -329,20 +336,22 @@ impl Scrub {
 }
 
 impl Unit {
-    /// Whether a part of it could be read by itself.
+    /// Returns true if the unit spans several flushes.
     fn is_several(&self) -> bool {
         matches!(self.version, Version::Segment(first, behind) if behind > first + 1)
     }
 }
 
 impl<'a> Live<'a> {
-    /// The manifest in force, and the journal.
+    /// Borrows the current manifest and the journal.
     pub(in crate::engine) fn of(store: &'a ManifestStore, journal: &'a Journal) -> Self {
         Self { manifest: store.current(), is_superseded: store.is_writing(), journal }
     }
 
-    /// What is read first from `place` on, of flushes no more than `flushes_max`, of an archive its newest chunk or, in the middle
-    /// of it, `chunk`; none when nothing is left.
+    /// Returns the first unit at or after `place`, or `None` at the end of the pass.
+    ///
+    /// A journal unit has at most `flushes_max` flushes. An archive starts at its newest chunk and
+    /// continues with `chunk`.
     fn unit_from(&self, place: Place, flushes_max: u64, chunk: Option<&ChunkName>) -> Option<Unit> {
         let at = |target: Target| if target == place.target { place.at } else { 0 };
         if place.target == Target::Manifest
@@ -373,7 +382,7 @@ impl<'a> Live<'a> {
         snapshot.or_else(chunk).or_else(|| self.journal.segments().filter(later).find_map(run))
     }
 
-    /// Whether what was asked for is still in force.
+    /// Returns true if the unit is still live.
     fn still_has(&self, unit: &Unit) -> bool {
         match (unit.version, unit.place.target) {
             (Version::Manifest(sequence), _) => self.manifest.sequence == sequence,
@@ -390,7 +399,7 @@ impl<'a> Live<'a> {
         self.journal.segments().find(|contents| Target::Segment(contents.meta.generation) == target)
     }
 
-    /// The flush behind the one at this place of a segment.
+    /// Returns the flush after `index` in a segment.
     fn behind(&self, generation: u64, index: usize) -> Option<Unit> {
         let target = Target::Segment(generation);
         let contents = self.segment(target)?;
@@ -405,8 +414,8 @@ impl<'a> Live<'a> {
         })
     }
 
-    /// What the flush behind the one at this place of a segment, of which these are the bytes, says of it; nothing when
-    /// the segment is gone.
+    /// Identifies the records of the flush at `index` from `bytes`, which hold the next flush.
+    /// Returns `None` if the segment was freed.
     fn names(&self, generation: u64, index: usize, bytes: &Bytes) -> Result<Option<Rotten>, NoHead> {
         let Some(contents) = self.segment(Target::Segment(generation)) else { return Ok(None) };
         let Some(FlushPlace { from, .. }) = contents.flushes.get(index).copied() else { return Ok(None) };
@@ -416,14 +425,14 @@ impl<'a> Live<'a> {
         Ok(Some(Rotten::Flush { generation, from, lost }))
     }
 
-    /// The flush at this place of a segment, of which nobody says what it held.
+    /// Reports the flush at `index` as corrupt with unidentified records.
     fn nameless(&self, generation: u64, index: usize) -> Option<Rotten> {
         let contents = self.segment(Target::Segment(generation))?;
         let from = contents.flushes.get(index)?.from;
         Some(Rotten::Nameless { generation, from, ordinals: contents.ordinals_of(index) })
     }
 
-    /// A copy of the manifest in force.
+    /// Returns the unit for one copy of the current manifest.
     fn copy(&self, copy: u64) -> Option<Unit> {
         let (target, bytes) = (Target::Manifest, u64_of(COPY_BYTES));
         (copy < u64_of(PLACES)).then(|| Unit {
@@ -436,7 +445,8 @@ impl<'a> Live<'a> {
         })
     }
 
-    /// The next flushes of a segment from `at` on, of those that a durable one follows, which names them.
+    /// Returns a segment's next flushes from offset `at`. Includes only those with a durable
+    /// successor, which can identify their records.
     fn flushes(&self, contents: &SegmentContents, at: u64, most: u64) -> Option<Unit> {
         let target = Target::Segment(contents.meta.generation);
         let flushes = &contents.flushes;
@@ -463,7 +473,7 @@ impl<'a> Live<'a> {
     }
 }
 
-/// A chunk of a snapshot; none behind its end.
+/// Returns the unit for a snapshot chunk, or `None` past the end.
 fn piece_of(meta: &SnapshotMeta, at: u64) -> Option<Unit> {
     let target = Target::Snapshot(meta.group);
     let index = u32::try_from(at).ok().filter(|index| *index < meta.name.chunks())?;
@@ -477,7 +487,7 @@ fn piece_of(meta: &SnapshotMeta, at: u64) -> Option<Unit> {
     })
 }
 
-/// A chunk of the archive of a group, the one at this place from its newest on.
+/// Returns the unit for an archive chunk. `at` counts from the newest chunk.
 fn chunk_of(group: GroupId, name: &ChunkName, at: u64) -> Unit {
     let target = Target::Archive(group);
     Unit {
@@ -490,7 +500,7 @@ fn chunk_of(group: GroupId, name: &ChunkName, at: u64) -> Unit {
     }
 }
 
-/// What a flush of a segment has lost; none when it is as it was written, an error when its head is not there to say.
+/// Returns a flush's lost records, `None` if it is intact, or an error if its head is corrupt.
 fn lost_of(
     contents: &SegmentContents,
     index: usize,

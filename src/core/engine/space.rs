@@ -1,87 +1,88 @@
-//! When no space is left: what is refused is what would need more, and what is there already goes on.
+//! Handles a full disk: tracks the state, manages the reserve file, and truncates unused files.
 //!
 //! ```text
-//! an allocation finds no space  -> full: new commands are refused; the reserve is given back, and serves snapshots, so that
-//!                                  segments can go, and their files serve the journal
-//! the reserve can be made again -> not full any more
+//! an allocation fails         -> full: new commands are refused, and the reserve is released
+//!                                for snapshots, which free segments for the journal to reuse
+//! the reserve is reallocated  -> no longer full
 //! ```
 //!
-//! A file that is there never needs space to be written to. So a full disk changes nothing of what is durable, and stops
-//! neither the journal nor a start.
+//! Files are preallocated, so writing to one never needs space. A full disk therefore endangers no
+//! durable data, and stops neither the journal nor a restart.
 
 use alloc::vec::Vec;
 
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::types::{Mark, Marks, Monotonic, Nanos};
 
-/// What the engine does about space.
+/// The engine's disk-space state.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct Space {
     is_full: bool,
-    /// Something has found no space since the start.
+    /// True if any allocation has run out of space since boot.
     is_scarce: bool,
-    /// Nothing is allocated until the next try.
+    /// True if allocations are paused until the next retry.
     waits: bool,
-    /// Nothing is cut until the next try either: not even that found space.
+    /// True if truncations are paused too, because even one of those ran out of space.
     cuts_wait: bool,
     tried_at: Option<Monotonic>,
-    /// The current try has not allocated the reserve yet.
+    /// True if the current retry has not allocated the reserve yet.
     reserve_is_due: bool,
     on_its_way: Option<(DiskOpId, Sizing)>,
-    /// Files that hold nothing any more, and are to take no space.
+    /// Unused files that wait to be truncated.
     unused: Vec<FileId>,
 }
 
-/// A file of which the length changes.
+/// A file resize in flight.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Sizing {
-    /// The reserve gets this long.
+    /// Allocating the reserve with this size.
     Reserve(u64),
-    /// A file is cut to nothing.
+    /// Truncating a file to zero length.
     Nothing(FileId),
 }
 
-/// What a completion meant to the space there is.
+/// The effect of a disk completion on the space state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::engine) enum SpaceEvent {
-    /// It was somebody else's.
+    /// The completion belongs to another component.
     NotMine,
-    /// It was a step on the way.
+    /// The completion was handled, and the caller has nothing to record.
     Step,
-    /// The reserve is there, this long.
+    /// The reserve was allocated with this size.
     ReserveMade(u64),
 }
 
-/// Between two tries to find space.
+/// Interval between retries to allocate space.
 const RETRY_AFTER: Nanos = Nanos::from_millis(1_000);
 
 impl Space {
-    /// Whether the last allocation that failed has not been made up for.
+    /// Returns true if an allocation has failed and the reserve has not been reallocated since.
     pub(in crate::engine) fn is_full(&self) -> bool {
         self.is_full
     }
 
-    /// Whether anything has found no space since the start: no more is taken then than is needed.
+    /// Returns true if any allocation has run out of space since boot. The engine then uses no more
+    /// space than it needs.
     pub(in crate::engine) fn is_scarce(&self) -> bool {
         self.is_scarce
     }
 
-    /// An allocation found no space, for which a shorter one would do.
+    /// Records that an allocation failed where a smaller one would do.
     pub(in crate::engine) fn found_too_little(&mut self) {
         self.is_scarce = true;
     }
 
-    /// Whether a file may be allocated now.
+    /// Returns true if a file may be allocated now.
     pub(in crate::engine) fn may_allocate(&self) -> bool {
         !self.waits && self.on_its_way.is_none()
     }
 
-    /// Returns true if no file is being resized or waits to be cut.
+    /// Returns true if no resize is in flight or waiting.
     pub(in crate::engine) fn is_idle(&self) -> bool {
         self.on_its_way.is_none() && self.unused.is_empty()
     }
 
-    /// An allocation found no space.
+    /// Records that an allocation ran out of space.
     pub(in crate::engine) fn found_none(&mut self, marks: &mut dyn Marks) {
         marks.hit(Mark::DiskFull);
         self.is_full = true;
@@ -89,7 +90,7 @@ impl Space {
         self.waits = true;
     }
 
-    /// The reserve is in force: it can be made again, so there is space.
+    /// Clears the full state, because the reserve was reallocated and is in the manifest.
     pub(in crate::engine) fn found(&mut self, marks: &mut dyn Marks) {
         if self.is_full {
             marks.hit(Mark::DiskFullNoMore);
@@ -97,7 +98,7 @@ impl Space {
         self.is_full = false;
     }
 
-    /// Whether it is time to try again.
+    /// Starts a retry and returns true if one is due.
     pub(in crate::engine) fn tries(&mut self, now: Monotonic) -> bool {
         if self.tried_at.is_some_and(|at| now.since(at) < RETRY_AFTER) {
             return false;
@@ -109,34 +110,34 @@ impl Space {
         true
     }
 
-    /// Returns true if the disk is full and the current try has not allocated the reserve yet.
+    /// Returns true if the disk is full and the current retry has not allocated the reserve yet.
     pub(in crate::engine) fn owes_reserve(&self) -> bool {
         self.is_full && self.reserve_is_due
     }
 
-    /// The reserve is being given back. Its space serves other files until the next try.
+    /// Leaves the released reserve's space to other files until the next retry.
     pub(in crate::engine) fn postpone_reserve(&mut self) {
         self.reserve_is_due = false;
     }
 
-    /// Returns true if `file` waits to be cut.
+    /// Returns true if `file` waits to be truncated.
     pub(in crate::engine) fn will_cut(&self, file: FileId) -> bool {
         self.unused.contains(&file)
     }
 
-    /// `file` holds nothing any more.
+    /// Queues an unused file for truncation.
     pub(in crate::engine) fn let_go(&mut self, file: FileId) {
         if !self.unused.contains(&file) {
             self.unused.push(file);
         }
     }
 
-    /// `file` is to be used again; whether it had been let go.
+    /// Cancels the truncation of a file that is reused. Returns true if it was queued.
     pub(in crate::engine) fn keep(&mut self, file: FileId) -> bool {
         self.unused.extract_if(.., |other| *other == file).count() > 0
     }
 
-    /// Cuts the next file that holds nothing.
+    /// Truncates the next unused file.
     pub(in crate::engine) fn shrink(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         if self.on_its_way.is_none()
             && !self.cuts_wait
@@ -146,7 +147,7 @@ impl Space {
         }
     }
 
-    /// Makes the reserve, this long.
+    /// Allocates the reserve with this size.
     pub(in crate::engine) fn make_reserve(
         &mut self,
         bytes: u64,
@@ -157,7 +158,7 @@ impl Space {
         self.size(FileId::Reserve, bytes, Sizing::Reserve(bytes), ids(), out);
     }
 
-    /// Takes a completion.
+    /// Handles a completion.
     pub(in crate::engine) fn on_done(&mut self, done: &DiskDone, marks: &mut dyn Marks) -> SpaceEvent {
         let done_with =
             self.on_its_way.take_if(|(id, _)| *id == done.id && done.outcome != DiskOutcome::Failed);
@@ -169,7 +170,7 @@ impl Space {
                 SpaceEvent::Step
             }
             (Some((_, Sizing::Reserve(_))), DiskOutcome::Full) => {
-                // Whoever needs space more may still find some.
+                // Do not pause allocations, because a more urgent one may still succeed.
                 let waits = self.waits;
                 self.found_none(marks);
                 self.waits = waits;

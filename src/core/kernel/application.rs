@@ -1,4 +1,4 @@
-//! The contract of an application on the kernel.
+//! The interface that a replicated application implements: [`ChrApplication`] and its contexts.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -10,13 +10,14 @@ use crate::codec::{self, wire};
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
 use crate::types::{GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, Timestamp};
 
-/// The version of an application's behaviour. Behaviour changes only after a logged activation.
+/// A version of an application's behaviour. A group changes it only through an activation entry in
+/// its log, so all replicas switch at the same op.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Schema(pub u32);
 
 impl Schema {
-    /// What every group begins with.
+    /// The schema of a newly created group.
     pub const FIRST: Self = Self(1);
 }
 
@@ -35,42 +36,48 @@ impl Notation for Schema {
     }
 }
 
-/// What an application is asked to apply, one at a time, in op order.
+/// An input to [`ChrApplication::apply`]. Events arrive one at a time, in log order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Event<'a> {
-    /// A client's command.
+    /// A client's command, in an encoding that the application chooses.
     Command(&'a [u8]),
-    /// Consensus time reached what [`ChrApplication::next_wakeup`] asked for. It comes again at once while that is not later than
-    /// [`ApplyContext::timestamp`]: whatever was due must be done with, or left for the next entry because it is too much for one.
+    /// A timer: consensus time has reached [`ChrApplication::next_wakeup`].
+    ///
+    /// The event repeats immediately while `next_wakeup` is not later than
+    /// [`ApplyContext::timestamp`]. Handle everything that is due, or leave a remainder on purpose
+    /// if it is too much for one entry.
     Wakeup,
-    /// A side effect that the application emitted has ended. One that was given up may be tried again later, when an operator says
-    /// so: the application then hears of its end once more.
+    /// The final outcome of a side effect that the application emitted.
+    ///
+    /// An operator can redrive a dead-lettered side effect. The application then receives another
+    /// outcome for the same id.
     SideEffect {
-        /// Which.
+        /// The id that [`ApplyContext::emit`] returned.
         id: SideEffectId,
-        /// How.
+        /// The outcome.
         outcome: &'a SideEffectOutcome,
     },
 }
 
-/// Where a snapshot in slices goes on. Opaque to all but the application, which puts into it what it likes: the last key
-/// that it wrote, as a rule.
+/// The position at which [`ChrApplication::snapshot`] resumes. It is opaque to the kernel. An
+/// application usually stores the last key that it wrote.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Cursor(Bytes);
 
 impl Cursor {
-    /// The first slice.
+    /// The position of the first slice.
     pub const START: Self = Self(Bytes::new());
 
-    /// Goes on behind `last`.
+    /// Returns a cursor that resumes after `last`.
     pub fn after(last: &impl wire::Encode) -> Self {
         Self(Bytes::from(codec::encode(last)))
     }
 
-    /// What [`Cursor::after`] was given; none at the start.
+    /// Returns the value passed to [`Cursor::after`], or `None` for [`Cursor::START`].
     ///
     /// # Panics
-    /// When it was given something else: a cursor comes back to the application that made it, and to no other.
+    /// If the value does not decode as `T`. The kernel passes a cursor only to the application that
+    /// created it.
     pub fn get<T: wire::Decode<()>>(&self) -> Option<T> {
         if *self == Self::START {
             return None;
@@ -82,39 +89,86 @@ impl Cursor {
     }
 }
 
-/// A slice of a snapshot being written.
+/// The buffer for one slice of a snapshot.
 pub type Chunk = alloc::vec::Vec<u8>;
 
-/// A deterministic state machine, replicated by the kernel.
+/// A deterministic state machine that Chronon replicates.
 ///
-/// `apply` is a pure function of state, event and context: the same on every replica, in debug and in release.
+/// The implementing type holds only code and fixed settings. All mutable data belongs in
+/// [`State`](Self::State). The kernel orders commands, deduplicates client retries, stores
+/// snapshots, fires timers and delivers side effects.
 ///
-/// A panic in `apply` or `migrate` halts the group's replica and no more, and one in `query` or `is_query_ready` fails that question. The other methods must not
-/// panic, whatever they are given: they belong to no event that could be skipped, so a panic there ends the node.
+/// # Life cycle
+///
+/// 1. [`genesis`](Self::genesis) creates the initial state.
+/// 2. [`apply`](Self::apply) runs on every replica for each committed [`Event`], in log order.
+/// 3. [`query`](Self::query) reads the state on one replica, without a log entry.
+/// 4. [`snapshot`](Self::snapshot) serialises the state from time to time. A restarted or lagging
+///    replica calls `genesis`, passes a snapshot to [`restore`](Self::restore), and applies the
+///    rest of the log.
+///
+/// All other methods have defaults. Implement [`next_wakeup`](Self::next_wakeup) for timers and
+/// [`migrate`](Self::migrate) for upgrades. [`crate::demos`] has complete applications.
+///
+/// # Determinism
+///
+/// `apply` must be a pure function of the state, the event and the context. It must give the same
+/// result on every replica, in debug and release builds, and when the log is replayed.
+///
+/// | Instead of | Use |
+/// |---|---|
+/// | the system clock | [`ApplyContext::timestamp`] |
+/// | a random number generator | [`ApplyContext::random`] |
+/// | network or file I/O | [`ApplyContext::emit`] |
+/// | sleeping or timer threads | [`next_wakeup`](Self::next_wakeup) |
+/// | iterating over a `HashMap` | an ordered map from [`crate::collections`] |
+///
+/// # Panics
+///
+/// | A panic in | Effect |
+/// |---|---|
+/// | `apply`, `migrate` | Halts this replica of the group. The node's other groups keep running. |
+/// | `query`, `is_query_ready` | Fails that query. |
+/// | any other method | Stops the node, because there is no event that an operator could skip. These methods must not panic on any input. |
 pub trait ChrApplication: Clone {
-    /// The latest behaviour that this build knows; it knows all before it as well. A group begins with [`Schema::FIRST`], and goes
-    /// on to a later one when an operator activates it: all replicas at the same op.
+    /// The newest schema that this build supports. The build must also support all earlier ones.
+    ///
+    /// A group starts at [`Schema::FIRST`]. It moves to a later schema when an operator activates
+    /// it, on all replicas at the same op. Gate each change of behaviour on
+    /// [`ApplyContext::schema`], so that old and new builds agree during a rolling upgrade.
     const SCHEMA: Schema;
-    /// The replicated state. A clone is taken for each snapshot, which is written while the state goes on: it should be
-    /// cheap, as one of [`crate::collections`] is.
+    /// The replicated state.
+    ///
+    /// The kernel clones it for each snapshot and serialises the clone while the original keeps
+    /// changing. Cloning should therefore be cheap, as it is for the maps and sets in
+    /// [`crate::collections`].
     type State: Clone;
-    /// What [`ChrApplication::query`] is asked.
+    /// The argument of [`ChrApplication::query`].
     type QueryRequest: wire::Decode<()> + Clone;
-    /// What it answers.
+    /// The result of [`ChrApplication::query`].
     type QueryResponse: wire::Encode;
-    /// A deterministic refusal; the state is then as it was.
+    /// A deterministic rejection of an event or of a snapshot slice. The client of a rejected
+    /// command receives it encoded, in [`Outcome::Refused`](super::Outcome::Refused).
     type Error: wire::Encode;
 
-    /// The state of a group that has applied nothing: one of [`Schema::FIRST`].
+    /// Returns the initial state of a group, in [`Schema::FIRST`].
     fn genesis(&self, group: &GroupInit) -> Self::State;
 
-    /// Applies `event`. The answer goes to the client and is kept for its retries.
+    /// Applies a committed event and returns the reply.
+    ///
+    /// The reply to a command goes to the client. The kernel also caches it, so a retried command
+    /// gets the same reply and is not applied twice. Replies to other events are discarded. A reply
+    /// or an encoded error larger than [`ANSWER_BYTES_MAX`](super::ANSWER_BYTES_MAX) halts the
+    /// replica.
     ///
     /// # Errors
-    /// The application's refusal. The state must be as it was.
+    /// Return an error to reject the event. The state must then be unchanged: the kernel does not
+    /// roll it back, so validate before you mutate. The kernel does discard any emitted side
+    /// effects.
     ///
     /// # Panics
-    /// It should not. When it does, the group stands still at the event, until the log skips it.
+    /// Implementations should not panic. A panic halts the replica at this event. An operator can
+    /// then have the log skip the event.
     fn apply(
         &self,
         state: &mut Self::State,
@@ -122,7 +176,7 @@ pub trait ChrApplication: Clone {
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, Self::Error>;
 
-    /// Answers a question about the state without changing it.
+    /// Answers a read-only query from the current state.
     fn query(
         &self,
         state: &Self::State,
@@ -130,29 +184,42 @@ pub trait ChrApplication: Clone {
         ctx: &mut QueryContext,
     ) -> Self::QueryResponse;
 
-    /// Appends the slice at `from` to `out`; the cursor of the next slice, `None` after the last. Equal states give
-    /// equal bytes. The node stands still for as long as one slice takes: 64 KiB are a good length.
+    /// Appends the snapshot slice that starts at `from` to `out`. Returns the cursor of the next
+    /// slice, or `None` after the last one.
+    ///
+    /// The first call gets [`Cursor::START`], and all calls for one snapshot see the same state.
+    /// Equal states must produce equal bytes. Each call blocks the node, so aim for about 64 KiB
+    /// per slice. [`write_rows`](super::write_rows) does this for a state made of rows.
     fn snapshot(&self, state: &Self::State, from: Cursor, out: &mut Chunk) -> Option<Cursor>;
 
-    /// Adds one slice to a state that began as the genesis. Slices come in order. What the state knows beside them, as an index of
-    /// what is due, must be there again as well: the simulator reports what is not as `RestoreKeepsState`.
+    /// Loads one snapshot slice, written under schema `from`, into `state`.
+    ///
+    /// The state starts as the result of [`genesis`](Self::genesis), and slices arrive in the order
+    /// in which they were written. Also rebuild derived data that the slices omit, such as an index
+    /// of due times. The simulator reports a restored state that differs as `RestoreKeepsState`.
     ///
     /// # Errors
-    /// When the slice is not one that `from` could have written.
+    /// If `chunk` is not a valid slice of schema `from`.
     fn restore(&self, state: &mut Self::State, from: Schema, chunk: &[u8]) -> Result<(), Self::Error>;
 
-    /// Turns a state of schema `from` into one of `to`, which is no later than [`ChrApplication::SCHEMA`]; as pure as `apply`.
+    /// Converts the state from schema `from` to the later schema `to` when an operator activates
+    /// `to`.
+    ///
+    /// `to` is at most [`ChrApplication::SCHEMA`] and may be several versions ahead of `from`. This
+    /// method must be deterministic, like `apply`. The default does nothing.
     fn migrate(&self, _state: &mut Self::State, _from: Schema, _to: Schema) {}
 
-    /// Returns true if the archive keeps its configured number of chunks even when the state refers
-    /// to none of them. With false, a node drops the chunks below [`ChrApplication::oldest_referenced_op`]
-    /// within seconds. The answer must not change during the life of a group.
+    /// Returns true (the default) if the log archive retains its configured number of chunks even
+    /// when the state refers to none of them.
+    ///
+    /// With false, a node deletes the chunks below [`ChrApplication::oldest_referenced_op`] within
+    /// seconds. The result must not change during the life of a group.
     fn keeps_history(&self, _state: &Self::State) -> bool {
         true
     }
 
-    /// Returns true if a long-polled query ([`crate::node`]'s `Freshness::Awaited`) has a result. The
-    /// node holds the query until then.
+    /// Returns true if a long-polled query ([`crate::node`]'s `Freshness::Awaited`) has a result.
+    /// The node holds the query until then. By default every query is ready.
     fn is_query_ready(&self, state: &Self::State, request: &Self::QueryRequest) -> bool {
         #[expect(deprecated, reason = "applications may still implement the former name")]
         self.has_news(state, request)
@@ -164,8 +231,11 @@ pub trait ChrApplication: Clone {
         true
     }
 
-    /// Returns the oldest op that the state refers to. The archive keeps every entry from that op on,
-    /// whatever its length limit. `None` means that the state refers to no entry.
+    /// Returns the oldest op whose log entry the state still refers to, or `None` (the default) if
+    /// there is none.
+    ///
+    /// Implement this if the state stores log positions instead of copies of payloads. The archive
+    /// retains every entry from that op on, even beyond its length limit.
     fn oldest_referenced_op(&self, state: &Self::State) -> Option<Op> {
         #[expect(deprecated, reason = "applications may still implement the former name")]
         self.refers_from(state)
@@ -178,7 +248,7 @@ pub trait ChrApplication: Clone {
     }
 
     /// Returns true if the command is accepted while a quorum's disks are full. Allow only small
-    /// commands that free space or let consumers progress.
+    /// commands that free space or let consumers progress. The default allows none.
     fn allowed_when_disk_full(&self, state: &Self::State, command: &[u8]) -> bool {
         #[expect(deprecated, reason = "applications may still implement the former name")]
         self.relieves(state, command)
@@ -190,17 +260,20 @@ pub trait ChrApplication: Clone {
         false
     }
 
-    /// When the application wants [`Event::Wakeup`], in consensus time.
+    /// Returns the consensus time at which the application wants an [`Event::Wakeup`], or `None`
+    /// (the default) for no timer.
     ///
-    /// Once a wake-up has been applied this must be later than its [`ApplyContext::timestamp`], or `None`, unless there was more to do
-    /// than one entry should. A wake-up that changes nothing, as one that `apply` refuses, comes again for ever: an entry each time.
-    /// The simulator reports it as `WakeupMovesOn`.
+    /// After a wake-up, the result must be `None` or later than that wake-up's
+    /// [`ApplyContext::timestamp`], unless `apply` left work over for another entry. A wake-up that
+    /// changes nothing, such as one that `apply` rejects, repeats forever and appends a log entry
+    /// each time. The simulator reports this as `WakeupMovesOn`.
     fn next_wakeup(&self, _state: &Self::State) -> Option<Timestamp> {
         None
     }
 }
 
-/// What `apply` may know beside state and event.
+/// The context of [`ChrApplication::apply`]: deterministic time and randomness, the event's log
+/// position, and a way to emit side effects.
 #[derive(Debug)]
 pub struct ApplyContext<'a> {
     pub(in crate::kernel) group: &'a GroupInit,
@@ -211,18 +284,21 @@ pub struct ApplyContext<'a> {
     pub(in crate::kernel) emitted: Emitted,
 }
 
-/// What one event emits.
+/// The side effects that one event emits.
 #[derive(Debug)]
 pub(in crate::kernel) struct Emitted {
-    /// How many the op had emitted before.
+    /// Number of side effects that earlier events of the same op emitted.
     pub first: u32,
     pub side_effects: Vec<SideEffect>,
 }
 
 impl ApplyContext<'_> {
-    /// Has something done outside of the cluster, once this op is committed: again and again under the id that comes back, until
-    /// an executor says that it took effect, or it is given up. Either way the application hears of it, as an
-    /// [`Event::SideEffect`]. Nothing is done when `apply` then fails.
+    /// Schedules an action outside the cluster and returns its id.
+    ///
+    /// The primary attempts the side effect until an executor reports success or it is
+    /// dead-lettered. Either way the application receives an [`Event::SideEffect`]. Attempts can
+    /// repeat, so the receiver should use the id as an idempotency key. If `apply` returns an
+    /// error, the side effect is discarded.
     pub fn emit(&mut self, side_effect: SideEffect) -> SideEffectId {
         let count = u32::try_from(self.emitted.side_effects.len()).unwrap_or(u32::MAX);
         let place = Place { op: self.op, index: self.emitted.first.saturating_add(count) };
@@ -230,44 +306,47 @@ impl ApplyContext<'_> {
         SideEffectId::of(self.group, place)
     }
 
-    /// The same context, in which nothing was emitted yet: to apply the event once more, to another copy of the state.
+    /// Returns a copy of this context without the emitted side effects. Use it to apply the same
+    /// event to another copy of the state.
     pub fn afresh(&self) -> Self {
         let Self { group, op, index, timestamp, schema, .. } = *self;
         let emitted = Emitted { first: self.emitted.first, side_effects: Vec::new() };
         Self { group, op, index, timestamp, schema, emitted }
     }
 
-    /// What was emitted so far, in order.
+    /// Returns the side effects emitted so far, in order.
     pub fn emitted(&self) -> &[SideEffect] {
         &self.emitted.side_effects
     }
 
-    /// The group's founding facts.
+    /// Returns the group's bootstrap configuration.
     pub fn group(&self) -> &GroupInit {
         self.group
     }
 
-    /// The entry being applied.
+    /// Returns the op (log position) of the entry being applied.
     pub fn op(&self) -> Op {
         self.op
     }
 
-    /// The command's place in its entry, from 0.
+    /// Returns the zero-based index of the event within its entry.
     pub fn index(&self) -> u32 {
         self.index
     }
 
-    /// Consensus time of the entry: strictly increasing by op.
+    /// Returns the entry's consensus time. It is the same on every replica and increases strictly
+    /// with the op.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
     }
 
-    /// The behaviour in force.
+    /// Returns the active schema.
     pub fn schema(&self) -> Schema {
         self.schema
     }
 
-    /// A random stream that is the same on every replica, keyed by (cluster, group, op, index).
+    /// Returns a random number generator that is identical on every replica. Its seed is (cluster,
+    /// group, op, index), so two calls during one event return the same stream.
     pub fn random(&self) -> Prng {
         let group: GroupId = self.group.group;
         let key = Hash::of_pieces(&[
@@ -281,9 +360,9 @@ impl ApplyContext<'_> {
     }
 }
 
-/// What `query` may know beside state and question.
+/// The context of [`ChrApplication::query`].
 #[derive(Debug)]
 pub struct QueryContext {
-    /// The op that the state reflects.
+    /// The last op applied to the queried state.
     pub op: Op,
 }

@@ -1,10 +1,12 @@
-//! Who may act for a group in the outside world.
+//! Fencing tokens, which decide the replica that may execute a group's side effects.
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::consensus::vsr::VsrNode;
 
-/// Tells a receiver who acts: of two tokens of a group the higher one is the later primary's, and no two of its primaries share one.
-/// Who has seen a token refuses lower ones.
+/// A number that identifies the primary behind a side effect.
+///
+/// A later primary of a group has a higher token, and no two of its primaries share one. A receiver
+/// should reject tokens lower than the highest that it has seen.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct FencingToken(pub u64);
@@ -12,13 +14,15 @@ pub struct FencingToken(pub u64);
 notation_newtype!(FencingToken);
 notation_text!(FencingToken);
 
-/// Authority by Viewstamped Replication: the view is the token.
+/// The source of fencing tokens under Viewstamped Replication: the token is the view number.
 #[derive(Clone, Copy, Debug)]
 pub struct VsrAuthority;
 
 impl VsrAuthority {
-    /// The token under which this replica may act; `None` when it may not. It leads, durably, and has applied the log that its
-    /// view began with: so it knows of every outcome that an earlier view may have committed.
+    /// Returns the replica's token, or `None` if it may not execute side effects.
+    ///
+    /// The replica must be the primary of a durable view and must have applied the log that the
+    /// view started with. It then knows every outcome that an earlier view may have committed.
     pub fn token(replica: &VsrNode) -> Option<FencingToken> {
         let (view, _) = replica.views();
         replica.has_applied_the_views_log().then_some(FencingToken(view.get()))

@@ -1,6 +1,6 @@
-//! Commands, the batch of them that an entry holds, and their outcomes.
+//! Client commands, their outcomes, and the batch format in which a log entry stores them.
 //!
-//! A batch is laid out by hand, so that reading one copies nothing:
+//! The batch has a hand-written layout, so that reading it copies nothing:
 //!
 //! ```text
 //! a command: client u128 | session u64 | number u64 | body length u32 | body
@@ -12,32 +12,33 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{ByteReader, ByteWriter, Truncated};
 use crate::types::{Blob, ClientId, RequestNumber, SessionId, usize_of};
 
-/// Bytes of a command in a batch beside its body.
+/// Size of a command's header in a batch, in bytes.
 pub const COMMAND_OVERHEAD_BYTES: usize = 36;
 
-/// A client's command as the log holds it.
+/// A client's command, as stored in the log.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Command {
-    /// Who asks.
+    /// The client that sent the command.
     pub client: ClientId,
-    /// The session, as its registration's outcome named it; 0 in a registration.
+    /// The session id that the registration returned; 0 in a registration.
     pub session: SessionId,
-    /// 0 registers the client; its commands then count from 1, each sent after the one before was answered.
+    /// The request number. 0 registers the client. Commands then count from 1, and the client sends
+    /// each only after the reply to the previous one.
     pub number: RequestNumber,
-    /// For the application; empty in a registration.
+    /// The payload for the application; empty in a registration.
     pub body: Blob,
 }
 
 notation_struct!("command" => Command { client, session, number, body });
 
 impl Command {
-    /// A registration: opens the client's session.
+    /// Returns the command that opens a session for `client`.
     pub fn register(client: ClientId) -> Self {
         Self { client, session: SessionId::new(0), number: RequestNumber::new(0), body: Blob::default() }
     }
 
-    /// Whether it opens a session.
+    /// Returns true if the command opens a session.
     pub fn is_registration(&self) -> bool {
         self.in_place().is_registration()
     }
@@ -52,7 +53,8 @@ impl Command {
     }
 }
 
-/// A command that is looked at where it lies: to share its body would cost about as much as to execute a short one.
+/// A command that borrows its body. Creating a reference-counted slice would cost about as much as
+/// executing a short command.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kernel) struct CommandInPlace<'a> {
     pub client: ClientId,
@@ -67,27 +69,27 @@ impl CommandInPlace<'_> {
     }
 }
 
-/// What became of a command. It is part of the replicated state: a retry gets the same one.
+/// The result of a command. It is part of the replicated state, so a retry gets the same result.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Outcome {
     /// The client is registered.
     Registered {
-        /// Goes into every command of the session.
+        /// The id to send with every command of the session.
         session: SessionId,
     },
-    /// The application's answer.
+    /// The application's reply.
     Done(Blob),
-    /// The application's refusal; its state is as it was.
+    /// The application's encoded error. Its state is unchanged.
     Refused(Blob),
-    /// The client has no such session (any more): nothing was executed.
+    /// The session is unknown or was evicted. Nothing was executed.
     Evicted,
-    /// The number is neither the last one nor the one after it: nothing was executed.
+    /// The request number is neither the session's last nor its next. Nothing was executed.
     OutOfOrder {
         /// The number the session expects.
         expected: RequestNumber,
     },
-    /// An operator had the log skip the command, over which the application had panicked: its state is as it was.
+    /// The application panicked on the command and an operator skipped it. The state is unchanged.
     Skipped,
 }
 
@@ -100,22 +102,22 @@ notation_enum!(Outcome {
     "skipped" => Skipped,
 });
 
-/// The payload of an entry of commands being put together.
+/// A builder for the payload of an entry of commands.
 #[derive(Debug, Default)]
 pub struct Batch {
     writer: ByteWriter,
 }
 
 impl Batch {
-    /// An empty one with room for so many bytes; it takes more.
+    /// Creates an empty batch with an initial capacity of `bytes`.
     pub fn with_room(bytes: usize) -> Self {
         Self { writer: ByteWriter::with_capacity(bytes) }
     }
 
-    /// Adds a command.
+    /// Appends a command.
     ///
     /// # Panics
-    /// When its body is longer than u32 tells; the node bounds it far below.
+    /// If the body's length does not fit a `u32`. The node enforces a much lower limit.
     pub fn push(&mut self, command: &Command) {
         let Ok(length) = u32::try_from(command.body.as_slice().len()) else {
             panic!("a command's body is bounded far below 4 GiB");
@@ -124,16 +126,17 @@ impl Batch {
         self.writer.u32(length).put(command.body.as_slice());
     }
 
-    /// The payload.
+    /// Returns the payload.
     pub fn finish(self) -> Bytes {
         Bytes::from(self.writer.finish())
     }
 }
 
-/// The commands of a payload, in order; one that cannot be read is the last.
+/// Iterates over the commands in a payload, stopping after the first error.
 ///
 /// # Errors
-/// [`Truncated`] when the payload is not a batch. The payload's hash was verified, so whoever proposed it was wrong.
+/// [`Truncated`] if the payload is not a batch. Its hash was verified, so this is a bug in the
+/// proposer.
 pub fn commands(payload: &Bytes) -> impl Iterator<Item = Result<Command, Truncated>> {
     commands_in_place(payload).map(|command| {
         let CommandInPlace { client, session, number, body } = command?;
@@ -141,7 +144,7 @@ pub fn commands(payload: &Bytes) -> impl Iterator<Item = Result<Command, Truncat
     })
 }
 
-/// The same, where they lie.
+/// Iterates like [`commands`], but borrows the bodies.
 pub(in crate::kernel) fn commands_in_place(
     payload: &[u8],
 ) -> impl Iterator<Item = Result<CommandInPlace<'_>, Truncated>> {

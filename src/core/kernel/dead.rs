@@ -1,14 +1,12 @@
-//! Side effects that were given up, kept so that an operator can see them and have them tried again.
+//! The dead-letter queue for side effects that failed permanently. Operators can inspect, redrive or discard them.
 //!
 //! ```text
-//! intent -> given up -> dead --redrive--> intent: the same key, as many attempts as the first time
-//!                        |-----discard--> nothing
-//!                        '---too many---> nothing: the one that has been dead for longest is dropped, and counted
+//! pending -> dead --redrive----> pending, with the same key and a full set of attempts
+//!             |-----discard----> deleted
+//!             '-----queue full-> the oldest is dropped and counted
 //! ```
 //!
-//! Dropping loses nothing that was promised: the application has heard that the side effect was given up. To keep all of them and
-//! refuse commands instead would let one receiver that is gone for good stop a group. The bounds are constants, for every
-//! replica must drop the same one at the same op.
+//! Dropping breaks no guarantee, because the application has already received the outcome. Retaining every dead letter and rejecting commands instead would let one vanished receiver block a group. The limits are constants, because every replica must drop the same dead letter at the same op.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -20,30 +18,30 @@ use crate::collections::PersistentMap;
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId};
 use crate::types::{Blob, Mark, Marks, Op, u64_of};
 
-/// Dead side effects that a group keeps, at most.
+/// Maximum number of dead-lettered side effects per group.
 pub const DEAD_MAX: u64 = 10_000;
-/// Bytes of all their targets, bodies and last words, at most.
+/// Maximum total size of their targets, bodies and failure reasons, in bytes.
 pub const DEAD_BYTES_MAX: u64 = 32 << 20;
-/// A page of them ends with the one that makes it so long.
+/// Target size of a page. The row that reaches it is the last.
 const PAGE_BYTES: usize = 1 << 20;
-/// Bytes of a target that a page shows.
+/// Maximum length of a target in a page, in bytes.
 const TARGET_SHOWN_BYTES: usize = 512;
 
-/// A side effect that was given up.
+/// A dead-lettered side effect.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Dead {
     /// Its idempotency key.
     pub id: SideEffectId,
-    /// Where it was emitted.
+    /// The log position at which it was emitted.
     pub place: Place,
-    /// The entry by which it was given up.
+    /// The op that dead-lettered it.
     pub since: Op,
-    /// What was to be done.
+    /// The side effect itself.
     pub side_effect: SideEffect,
-    /// Attempts that were made.
+    /// Number of attempts made.
     pub attempts: u32,
-    /// What was said last.
+    /// The reason for the last failure.
     pub why: Blob,
 }
 
@@ -52,16 +50,17 @@ impl Dead {
         self.side_effect.bytes() + u64_of(self.why.as_slice().len())
     }
 
-    /// Its place among all of them: since when it has been dead, and which of those of that op it is.
+    /// Returns its sort key: the op that dead-lettered it, then the position at which it was
+    /// emitted.
     pub(in crate::kernel) fn rank(&self) -> Rank {
         (self.since, self.place)
     }
 }
 
-/// In this order they are dropped.
+/// The sort key of dead letters. The lowest is dropped first.
 pub(in crate::kernel) type Rank = (Op, Place);
 
-/// The dead side effects of a group.
+/// A group's dead-letter queue of side effects.
 #[derive(Clone, Debug, Default)]
 pub struct DeadSideEffects {
     dead: PersistentMap<Rank, Dead>,
@@ -71,32 +70,32 @@ pub struct DeadSideEffects {
 }
 
 impl DeadSideEffects {
-    /// How many there are.
+    /// Returns the number of dead letters.
     pub fn len(&self) -> usize {
         self.dead.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no dead letters.
     pub fn is_empty(&self) -> bool {
         self.dead.is_empty()
     }
 
-    /// How many were dropped, for there were too many.
+    /// Returns the number of dead letters dropped because the queue was full.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    /// Bytes of all their targets, bodies and last words.
+    /// Returns the total size of all targets, bodies and failure reasons, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The one of this id.
+    /// Returns the dead letter with this id.
     pub fn get(&self, id: SideEffectId) -> Option<&Dead> {
         self.dead.get(self.ranks.get(&id)?)
     }
 
-    /// Takes one more, and drops those that have been dead for longest while there are too many.
+    /// Adds a dead letter, then drops the oldest ones until the queue is within its limits.
     pub(in crate::kernel) fn put(&mut self, dead: Dead, marks: &mut dyn Marks) {
         self.insert(dead);
         while u64_of(self.dead.len()) > DEAD_MAX || self.bytes > DEAD_BYTES_MAX {
@@ -107,7 +106,7 @@ impl DeadSideEffects {
         }
     }
 
-    /// Takes one out.
+    /// Removes and returns the dead letter with this id.
     pub(in crate::kernel) fn take(&mut self, id: SideEffectId) -> Option<Dead> {
         let dead = self.dead.remove(self.ranks.get(&id)?)?;
         self.forget(&dead);
@@ -125,7 +124,7 @@ impl DeadSideEffects {
         self.ranks.remove(&dead.id);
     }
 
-    /// What an operator asks.
+    /// Answers an operator's query.
     pub fn query(&self, question: &DeadQuery) -> DeadView {
         match *question {
             DeadQuery::List { after } => DeadView::List(self.page(after)),
@@ -133,7 +132,7 @@ impl DeadSideEffects {
         }
     }
 
-    /// The page behind one that has been dead since `after`; from the beginning when there is none.
+    /// Returns the page that follows `after`, or the first page for `None`.
     fn page(&self, after: Option<Rank>) -> DeadPage {
         let mut rows = Vec::new();
         let mut bytes = 0;
@@ -153,80 +152,80 @@ impl DeadSideEffects {
         self.dead.range(after.as_ref().map_or(Bound::Unbounded, Bound::Excluded))
     }
 
-    /// Those behind `after` as a snapshot holds them, ascending by rank.
+    /// Encodes the dead letters that follow `after` for a snapshot, in rank order.
     pub(in crate::kernel) fn saved(&self, after: Option<Rank>) -> impl Iterator<Item = (Rank, Vec<u8>)> {
         self.behind(after).map(|(rank, dead)| (*rank, codec::encode(dead)))
     }
 
-    /// Adds one that a snapshot holds.
+    /// Adds a dead letter from a snapshot.
     pub(in crate::kernel) fn restore(&mut self, saved: &[u8]) -> Result<(), CodecError> {
         self.insert(codec::decode(saved)?);
         Ok(())
     }
 
-    /// As many were dropped before the snapshot was taken.
+    /// Restores the count of dropped dead letters from a snapshot.
     pub(in crate::kernel) fn restore_dropped(&mut self, dropped: u64) {
         self.dropped = dropped;
     }
 }
 
-/// A question about dead side effects.
+/// A query about dead-lettered side effects.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum DeadQuery {
-    /// A page of them, those first that have been dead for longest.
+    /// Lists one page, oldest first.
     List {
-        /// As [`DeadPage::next`] says; from the beginning without.
+        /// The [`DeadPage::next`] of the previous page, or `None` for the first page.
         after: Option<(Op, Place)>,
     },
-    /// One of them, whole.
+    /// Fetches one dead letter in full.
     Show {
-        /// Which.
+        /// The id of the side effect.
         id: SideEffectId,
     },
 }
 
-/// What is seen of them.
+/// The response to a [`DeadQuery`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum DeadView {
     /// A page.
     List(DeadPage),
-    /// The one that was asked for, if it is there.
+    /// The requested dead letter, if it exists.
     Show(Option<Dead>),
 }
 
-/// Some of them, and how many there are.
+/// One page of dead letters, with totals for the entire queue.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct DeadPage {
-    /// These.
+    /// The dead letters on this page.
     pub rows: Vec<DeadRow>,
-    /// The next page is behind here; `None` when this was the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<(Op, Place)>,
-    /// How many there are in all.
+    /// Number of dead letters in the queue.
     pub count: u64,
-    /// Bytes of all their targets, bodies and last words.
+    /// Total size of their targets, bodies and failure reasons, in bytes.
     pub bytes: u64,
-    /// How many were dropped, ever.
+    /// Number of dead letters ever dropped because the queue was full.
     pub dropped: u64,
 }
 
-/// One of them, in short.
+/// A summary of one dead letter.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct DeadRow {
     /// Its idempotency key.
     pub id: SideEffectId,
-    /// Where it was emitted.
+    /// The log position at which it was emitted.
     pub place: Place,
-    /// The entry by which it was given up.
+    /// The op that dead-lettered it.
     pub since: Op,
-    /// Attempts that were made.
+    /// Number of attempts made.
     pub attempts: u32,
-    /// Who was to execute it: the beginning, where that is long.
+    /// The target, truncated to 512 bytes.
     pub target: String,
-    /// What was said last.
+    /// The reason for the last failure.
     pub why: Blob,
 }
 
@@ -258,7 +257,7 @@ mod tests {
         SideEffectId(Hash::of(&number.to_le_bytes()))
     }
 
-    /// One that was emitted by op 1 and given up by a later one.
+    /// Returns a dead letter that op 1 emitted and a later op dead-lettered.
     fn dead(number: u64, bytes: usize) -> Dead {
         let side_effect = SideEffect::new("t".to_string(), Blob::from(vec![7; bytes]), Retry::default());
         Dead {

@@ -1,4 +1,4 @@
-//! Applies committed entries, one after the other, in op order.
+//! Applies a group's committed log entries to its application, one at a time and in op order.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -19,45 +19,48 @@ use crate::types::{
     u64_of,
 };
 
-/// Bytes of an application's answer, at most, to a command or a question: a frame holds it, and what tells whose it is.
+/// Maximum size of an application's reply to a command or query, in bytes. It leaves space in a
+/// frame for the reply's header.
 pub const ANSWER_BYTES_MAX: u32 = 8 << 20;
 
-/// A group's application, its sessions, and the digest of all that was applied.
+/// The replicated state machine of one group: its application, client sessions and outbox, and a
+/// digest of everything applied.
 #[derive(Clone)]
 pub struct Executor<A: ChrApplication> {
     pub(in crate::kernel) application: A,
     pub(in crate::kernel) init: GroupInit,
-    /// Who the group consists of: part of the replicated state.
+    /// The group's members. Part of the replicated state.
     pub(in crate::kernel) membership: Membership,
     pub(in crate::kernel) state: A::State,
-    /// The behaviour in force: part of the replicated state.
+    /// The active schema. Part of the replicated state.
     pub(in crate::kernel) schema: Schema,
     pub(in crate::kernel) sessions: SessionMap,
     pub(in crate::kernel) outbox: Outbox,
     pub(in crate::kernel) applied: Op,
     pub(in crate::kernel) digest: Hash,
-    /// What the log has skipped: part of the replicated state. Each is an operator's deed, so they stay few.
+    /// Events that were skipped. Part of the replicated state. Each takes an operator's request, so
+    /// the set stays small.
     pub(in crate::kernel) skipped: BTreeSet<EventPlace>,
-    /// What the log will skip, as far as this replica knows.
+    /// Events that this replica knows the log will skip.
     pub(in crate::kernel) skips: BTreeSet<EventPlace>,
     pub(in crate::kernel) guard: Guard,
 }
 
-/// A command that was applied, and what became of it.
+/// An applied command and its outcome.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Executed {
-    /// Who asked.
+    /// The client that sent the command.
     pub client: ClientId,
-    /// The request.
+    /// The request number.
     pub number: RequestNumber,
     /// The op at which it was first applied.
     pub op: Op,
-    /// What became of it.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
 impl<A: ChrApplication> Executor<A> {
-    /// An executor that has applied nothing.
+    /// Creates an executor in the genesis state.
     pub fn new(application: A, init: GroupInit) -> Self {
         let state = application.genesis(&init);
         let sessions = SessionMap::new(init.sessions_max, SESSION_BYTES_MAX);
@@ -81,21 +84,22 @@ impl<A: ChrApplication> Executor<A> {
         }
     }
 
-    /// The same, whose application's panics are caught.
+    /// Sets the guard that catches the application's panics.
     #[must_use]
     pub fn guarded(mut self, guard: Guard) -> Self {
         self.guard = guard;
         self
     }
 
-    /// Applies the next entry; appends what became of its commands to `executed`.
+    /// Applies the next entry and appends the outcomes of its commands to `executed`.
     ///
     /// # Errors
-    /// Where and why the application cannot go on. The state is of no use from then on: see [`Executor::lose_state`].
+    /// A [`Halt`] if the application cannot continue. The state is then unusable: see
+    /// [`Executor::lose_state`].
     ///
     /// # Panics
-    /// When the entry is not the next, or its payload is not a batch: whoever proposed it was wrong, and a replica
-    /// that went on would differ from the others.
+    /// If the entry is not the next one, or its payload is malformed. That is a bug in the
+    /// proposer, and a replica that continued would diverge.
     pub fn apply(
         &mut self,
         entry: &Entry,
@@ -108,7 +112,7 @@ impl<A: ChrApplication> Executor<A> {
         match entry.header().kind() {
             EntryKind::Commands => self.apply_commands(op, timestamp, entry.payload(), executed, marks)?,
             EntryKind::Wakeup => {
-                // Whatever the application answers to a wake-up, nobody waits for it; its state is what counts.
+                // No client waits for the reply to a wake-up. Only the state change matters.
                 let _answer = self.execute(Event::Wakeup, op, 0, timestamp)?;
             }
             EntryKind::SideEffects => self.apply_reports(op, timestamp, entry.payload(), marks)?,
@@ -124,18 +128,19 @@ impl<A: ChrApplication> Executor<A> {
         Ok(())
     }
 
-    /// The log skips the event at `place`, which is not applied yet: it will not be, and its command is answered with
-    /// [`Outcome::Skipped`].
+    /// Marks a not yet applied event as skipped by the log. The executor will not apply it, and
+    /// answers its command with [`Outcome::Skipped`].
     pub fn expect_skip(&mut self, place: EventPlace) {
         self.skips.insert(place);
     }
 
-    /// What [`Executor::expect_skip`] was told.
+    /// Returns the events passed to [`Executor::expect_skip`].
     pub fn skips(&self) -> &BTreeSet<EventPlace> {
         &self.skips
     }
 
-    /// Forgets what a panic may have left half changed, and keeps what is right still: how much was applied, and its digest.
+    /// Discards the state that a panic may have left half updated. Keeps the applied op and the
+    /// digest, which are still correct.
     pub fn lose_state(&mut self) {
         self.state = self.application.genesis(&self.init);
         self.schema = Schema::FIRST;
@@ -150,7 +155,8 @@ impl<A: ChrApplication> Executor<A> {
         }
     }
 
-    /// An operator has an event skipped. Whoever is here has done so, or has not panicked where the others did.
+    /// Applies an operator's skip entry. A replica that gets here has either skipped the event
+    /// already, or has executed it without the panic that the others saw and must halt.
     fn apply_skip(&self, op: Op, payload: &Bytes) -> Result<(), Halt> {
         let place: EventPlace = match codec::decode(payload) {
             Ok(place) => place,
@@ -167,7 +173,7 @@ impl<A: ChrApplication> Executor<A> {
         Err(Halt { place: EventPlace { op, index: 0 }, skippable: false, what })
     }
 
-    /// From here on the application behaves as this schema says. One that is in force, or was, changes nothing.
+    /// Switches to the schema in the entry. Does nothing for the active schema or an earlier one.
     fn apply_activation(&mut self, op: Op, payload: &Bytes, marks: &mut dyn Marks) -> Result<(), Halt> {
         let to: Schema = match codec::decode(payload) {
             Ok(to) => to,
@@ -194,7 +200,7 @@ impl<A: ChrApplication> Executor<A> {
         Ok(())
     }
 
-    /// What became of side effects: the application hears of those that ended.
+    /// Applies the results of side-effect attempts and passes final outcomes to the application.
     fn apply_reports(
         &mut self,
         op: Op,
@@ -210,20 +216,20 @@ impl<A: ChrApplication> Executor<A> {
             let id = SideEffectId::of(&self.init, report.place);
             if let Some(outcome) = self.outbox.settle((op, id), report, marks) {
                 let event = Event::SideEffect { id, outcome: &outcome };
-                // As with a wake-up, nobody waits for an answer.
+                // As with a wake-up, no client waits for the reply.
                 let _answer = self.execute(event, op, index, timestamp)?;
             }
         }
         Ok(())
     }
 
-    /// An operator has a dead side effect tried again. One that is dead no more is left as it is.
+    /// Retries a dead-lettered side effect. Does nothing if it is no longer dead-lettered.
     fn apply_redrive(&mut self, op: Op, payload: &Bytes, marks: &mut dyn Marks) {
         let is_done = self.outbox.redrive(op, self.side_effect_id(op, payload));
         marks.hit(if is_done { Mark::DeadRedriven } else { Mark::DeadNoMore });
     }
 
-    /// An operator has a dead side effect forgotten. One that is dead no more is left as it is.
+    /// Deletes a dead-lettered side effect. Does nothing if it is no longer dead-lettered.
     fn apply_discard(&mut self, op: Op, payload: &Bytes, marks: &mut dyn Marks) {
         let is_done = self.outbox.discard(self.side_effect_id(op, payload));
         marks.hit(if is_done { Mark::DeadDiscarded } else { Mark::DeadNoMore });
@@ -236,7 +242,8 @@ impl<A: ChrApplication> Executor<A> {
         }
     }
 
-    /// The answer to a command that was executed before and is its session's last.
+    /// Returns the cached op and outcome if `command` repeats its session's last command or its
+    /// registration.
     pub fn answered(&self, command: &Command) -> Option<(Op, Outcome)> {
         match self.sessions.admit(&command.in_place()) {
             Admission::Answered(op, outcome) => Some((op, outcome)),
@@ -244,10 +251,10 @@ impl<A: ChrApplication> Executor<A> {
         }
     }
 
-    /// Asks the state as it is.
+    /// Runs a query against the current state.
     ///
     /// # Errors
-    /// What the application said when it panicked.
+    /// The panic message, if the application panicked.
     pub fn query(&self, request: A::QueryRequest) -> Result<A::QueryResponse, String> {
         let (mut request, mut response) = (Some(request), None);
         let ran = self.guard.run(&mut || {
@@ -260,10 +267,10 @@ impl<A: ChrApplication> Executor<A> {
         })
     }
 
-    /// Whether the state has news for who asks this.
+    /// Returns true if a long-polled query has a result.
     ///
     /// # Errors
-    /// What the application said when it panicked.
+    /// The panic message, if the application panicked.
     pub fn is_query_ready(&self, request: &A::QueryRequest) -> Result<bool, String> {
         let mut is_query_ready = false;
         let ran =
@@ -277,12 +284,12 @@ impl<A: ChrApplication> Executor<A> {
         self.is_query_ready(request)
     }
 
-    /// When the application wants to be woken, in consensus time.
+    /// Returns the consensus time of the application's next wake-up.
     pub fn next_wakeup(&self) -> Option<Timestamp> {
         self.application.next_wakeup(&self.state)
     }
 
-    /// The first op of the log that the application refers to.
+    /// Returns the oldest op that the application's state refers to.
     pub fn oldest_referenced_op(&self) -> Option<Op> {
         self.application.oldest_referenced_op(&self.state)
     }
@@ -293,7 +300,7 @@ impl<A: ChrApplication> Executor<A> {
         self.oldest_referenced_op()
     }
 
-    /// The op below which the application needs no entry, now or later. Returns `None` if it keeps
+    /// Returns the op below which the application will never need an entry, or `None` if it retains
     /// its history. Entries that are not applied yet count as needed.
     pub fn releases_below(&self) -> Option<Op> {
         let next = self.applied().next();
@@ -301,7 +308,8 @@ impl<A: ChrApplication> Executor<A> {
             .then(|| self.oldest_referenced_op().unwrap_or(next).min(next))
     }
 
-    /// Whether a command is taken while a quorum has no space left. To register is short, and comes before everything else.
+    /// Returns true if the command is accepted while a quorum's disks are full. A registration
+    /// always is: it is small, and a client needs one before any other command.
     pub fn allowed_when_disk_full(&self, command: &Command) -> bool {
         command.is_registration()
             || self.application.allowed_when_disk_full(&self.state, command.body.as_slice())
@@ -313,42 +321,42 @@ impl<A: ChrApplication> Executor<A> {
         self.allowed_when_disk_full(command)
     }
 
-    /// The behaviour in force.
+    /// Returns the active schema.
     pub fn schema(&self) -> Schema {
         self.schema
     }
 
-    /// The side effects that have not ended, and those that were given up.
+    /// Returns the pending and the dead-lettered side effects.
     pub fn outbox(&self) -> &Outbox {
         &self.outbox
     }
 
-    /// The group's founding facts.
+    /// Returns the group's bootstrap configuration.
     pub fn init(&self) -> &GroupInit {
         &self.init
     }
 
-    /// Who the group consists of, as of the highest op applied.
+    /// Returns the group's members as of the last applied op.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The application.
+    /// Returns the application.
     pub fn application(&self) -> &A {
         &self.application
     }
 
-    /// The application's state.
+    /// Returns the application's state.
     pub fn state(&self) -> &A::State {
         &self.state
     }
 
-    /// The highest op applied.
+    /// Returns the last applied op.
     pub fn applied(&self) -> Op {
         self.applied
     }
 
-    /// Chained hash of (op, outcomes) over all that was applied.
+    /// Returns the chained hash of (op, outcomes) over all applied entries.
     pub fn digest(&self) -> Hash {
         self.digest
     }
@@ -425,7 +433,7 @@ impl<A: ChrApplication> Executor<A> {
                 }
                 Ok(Outcome::Done(answer))
             }
-            // The state is as it was, and so is the outbox.
+            // A rejected event changes neither the state nor the outbox.
             Some(Err(error)) => {
                 Ok(Outcome::Refused(bounded(Blob::from(codec::encode(&error))).map_err(halt)?))
             }
@@ -433,7 +441,7 @@ impl<A: ChrApplication> Executor<A> {
         }
     }
 
-    /// Who asked for what is in the entry, which hashes and chains it: what came of it is left.
+    /// Adds an entry's results to the digest. The log's own hash chain already covers the commands.
     fn extend_digest(&mut self, op: Op, executed: &[Executed]) {
         let mut writer = codec::ByteWriter::with_capacity(64 + executed.len() * 16);
         writer.put(self.digest.as_bytes()).u64(op.get());
@@ -464,7 +472,7 @@ impl<A: ChrApplication> Executor<A> {
     }
 }
 
-/// An answer that a frame can hold.
+/// Checks that a reply fits a frame.
 fn bounded(answer: Blob) -> Result<Blob, String> {
     let bytes = answer.as_slice().len();
     if u64_of(bytes) > u64::from(ANSWER_BYTES_MAX) {

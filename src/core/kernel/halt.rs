@@ -1,4 +1,4 @@
-//! Where a group stands still, because its application panicked; and who catches such a panic.
+//! Types for catching an application's panic and describing the halted replica that results.
 
 use alloc::string::String;
 use core::fmt;
@@ -6,44 +6,46 @@ use core::fmt;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::Op;
 
-/// Where an event stands in a group's log.
+/// The position of an event in a group's log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct EventPlace {
-    /// The entry.
+    /// The entry that holds the event.
     pub op: Op,
-    /// Which of its events, from 0: a command's place in its batch.
+    /// The zero-based index of the event in the entry, such as a command's index in its batch.
     pub index: u32,
 }
 
 notation_struct!("event-place" => EventPlace { op, index });
 
-/// Why a replica executes nothing any more.
+/// The reason that a replica has stopped applying entries.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Halt {
-    /// The event at which it stands. Everything before its entry was applied, and nothing of the entry.
+    /// The event at which the replica halted. All earlier entries were applied, and none of this
+    /// one.
     pub place: EventPlace,
-    /// The log may skip the event. It may not where this replica is at odds with the others.
+    /// True if an operator may skip the event. False if this replica disagrees with the others.
     pub skippable: bool,
-    /// What is wrong, for an operator.
+    /// The error message for the operator.
     pub what: String,
 }
 
 notation_struct!("halt" => Halt { place, skippable, what });
 
-/// Runs an application's code, and gives back what a panic in it said. The core can catch none: its driver can.
+/// A function that runs application code and returns the message of any panic. The `no_std` core
+/// cannot catch panics, so the driver supplies it.
 #[derive(Clone, Copy)]
 pub struct Guard(fn(&mut dyn FnMut()) -> Result<(), String>);
 
 impl Guard {
-    /// Lets panics through.
+    /// A guard that lets panics propagate.
     pub const NONE: Self = Self(|run| {
         run();
         Ok(())
     });
 
-    /// Runs code with `run`, which calls what it is given once.
+    /// Creates a guard from `run`, which must call its argument exactly once.
     pub const fn new(run: fn(&mut dyn FnMut()) -> Result<(), String>) -> Self {
         Self(run)
     }
@@ -63,5 +65,5 @@ impl fmt::Debug for Guard {
     }
 }
 
-/// Bytes of what a panic said that are kept.
+/// Length to which a panic message is truncated, in bytes.
 const WHAT_BYTES_MAX: usize = 512;

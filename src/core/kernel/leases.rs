@@ -1,15 +1,15 @@
-//! Side effects that workers pull: soft state of a primary, beside what it has pushed to executors.
+//! Leases on the side effects that workers pull from a queue. This is soft state of the primary.
 //!
 //! ```text
-//! offered --claim--> leased --end--> told to the log --applied--> the worker is told that it is recorded
-//!    ^                 | ^ |
-//!    |                 | '-' renew
-//!    '---- rests <-----' the lease ends: a failed attempt
+//! offered --claim--> leased --end--> proposed --applied--> confirmed to the worker
+//!    ^                | ^ |
+//!    |                | '-' renew
+//!    '--- backoff <---' lease expires: a failed attempt
 //! ```
 //!
-//! What nobody claims waits, fails no attempt, and counts among what has not ended: a queue without workers holds its group up once
-//! there is too much of it. A lease is a promise of the primary alone: whoever leads next grants anew, under a
-//! higher token, and who comes back with the old one is told so.
+//! An unclaimed side effect waits without using an attempt. It still counts as pending, so a queue without workers blocks its group once the outbox is full.
+//!
+//! Leases are not replicated. The next primary grants new ones under a higher fencing token and rejects workers that present the old token.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -22,38 +22,38 @@ use crate::kernel::outbox::Outbox;
 use crate::kernel::side_effect::{AttemptResult, Place, Report};
 use crate::types::{Blob, Mark, Marks, Monotonic, Nanos};
 
-/// A lease is no longer.
+/// The longest allowed lease.
 pub const LEASE_MAX: Nanos = Nanos::from_secs(3600);
-/// Nor shorter.
+/// The shortest allowed lease.
 pub const LEASE_MIN: Nanos = Nanos::from_millis(100);
 
-/// Which attempt a worker speaks of.
+/// A worker's reference to the attempt that it has leased.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Held {
-    /// Which side effect.
+    /// The log position that identifies the side effect.
     pub place: Place,
-    /// Which attempt.
+    /// The attempt number.
     pub number: u32,
-    /// Under which token it was granted.
+    /// The token under which the lease was granted.
     pub token: FencingToken,
 }
 
 notation_struct!("held" => Held { place, number, token });
 
-/// Who waits to hear that an end is recorded: the node's words for a connection and a request on it.
+/// A worker's request that waits until the result of its attempt is committed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Caller {
-    /// The connection.
+    /// The node's id for the connection.
     pub route: u64,
-    /// The request.
+    /// The request number on that connection.
     pub number: u64,
 }
 
-/// What workers may have, and what they have.
+/// The side effects that workers can claim or have claimed.
 #[derive(Clone, Debug, Default)]
 pub(in crate::kernel) struct Leases {
-    /// By queue: from when on each may be claimed.
+    /// Unclaimed side effects by queue, ordered by the time at which they become claimable.
     offered: BTreeMap<String, BTreeSet<(Monotonic, Place)>>,
     leased: BTreeMap<Place, Lease>,
 }
@@ -66,19 +66,19 @@ struct Lease {
 
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// A worker has it, until then.
+    /// A worker holds the lease until this time.
     Held(Monotonic),
-    /// It ended, and the outbox is yet to hear of it; this worker waits for that.
+    /// The attempt has ended, but its result is not applied yet. Holds the waiting worker, if any.
     Ended(Option<Caller>),
 }
 
 impl Leases {
-    /// Whether nothing is offered, leased or waited for.
+    /// Returns true if nothing is claimable, leased or waiting for a commit.
     pub(in crate::kernel) fn is_empty(&self) -> bool {
         self.offered.is_empty() && self.leased.is_empty()
     }
 
-    /// A side effect may be claimed from `at` on.
+    /// Makes a side effect claimable from `at` on.
     pub(in crate::kernel) fn offer(&mut self, queue: &str, at: Monotonic, place: Place) {
         match self.offered.get_mut(queue) {
             Some(offered) => offered.insert((at, place)),
@@ -86,7 +86,7 @@ impl Leases {
         };
     }
 
-    /// The next of a queue that may be claimed now.
+    /// Removes and returns the queue's next side effect that is claimable now.
     pub(in crate::kernel) fn claim(&mut self, now: Monotonic, queue: &str) -> Option<Place> {
         let offered = self.offered.get_mut(queue)?;
         let (_, place) = *offered.first().filter(|(at, _)| *at <= now)?;
@@ -105,19 +105,19 @@ impl Leases {
         self.leased.contains_key(&place)
     }
 
-    /// A worker needs more time.
+    /// Extends a lease to `until`.
     ///
     /// # Errors
-    /// Why it holds no such lease.
+    /// The reason that the worker does not hold this lease.
     pub(in crate::kernel) fn renew(&mut self, held: Held, until: Monotonic) -> Result<(), String> {
         self.held(held)?.state = State::Held(until);
         Ok(())
     }
 
-    /// A worker has ended an attempt.
+    /// Ends a leased attempt and returns its report for the log.
     ///
     /// # Errors
-    /// Why it holds no such lease.
+    /// The reason that the worker does not hold this lease.
     pub(in crate::kernel) fn end(
         &mut self,
         held: Held,
@@ -141,7 +141,7 @@ impl Leases {
         }
     }
 
-    /// Leases that were not renewed end as failed attempts.
+    /// Reports expired leases as failed attempts.
     pub(in crate::kernel) fn expire(
         &mut self,
         now: Monotonic,
@@ -161,7 +161,8 @@ impl Leases {
         }
     }
 
-    /// Forgets the leases whose ends the outbox knows: `recorded` takes who waits for them, `again` what is to be tried again.
+    /// Removes the leases whose results the outbox has applied. Appends their waiting workers to
+    /// `recorded`, and the side effects that need a retry to `again`.
     pub(in crate::kernel) fn settle(
         &mut self,
         outbox: &Outbox,
@@ -181,7 +182,7 @@ impl Leases {
         });
     }
 
-    /// Everybody who waits to hear that an end is recorded.
+    /// Returns the workers that wait for a result to be committed.
     pub(in crate::kernel) fn waiting(&self) -> impl Iterator<Item = Caller> {
         self.leased.values().filter_map(|lease| match lease.state {
             State::Ended(caller) => caller,
@@ -189,7 +190,7 @@ impl Leases {
         })
     }
 
-    /// When the next lease ends.
+    /// Returns the time at which the next lease expires.
     pub(in crate::kernel) fn deadline(&self) -> Option<Monotonic> {
         let until = |lease: &Lease| match lease.state {
             State::Held(until) => Some(until),

@@ -1,7 +1,11 @@
-//! Executing side effects: soft state of a primary, which dies with its authority.
+//! Schedules attempts at side effects on the primary.
 //!
-//! Most are pushed to executors as they come; those of the targets `worker:QUEUE` wait for workers that pull them (`leases.rs`).
-//! Whatever it forgets, the outbox remembers: the next primary tries again, under the same idempotency key and a higher token.
+//! The manager pushes most side effects to executors. Those with a `worker:QUEUE` target wait until
+//! a worker claims them (`leases.rs`).
+//!
+//! This is soft state, discarded when the primary loses its fencing token. The replicated outbox
+//! still holds every pending side effect, so the next primary retries it with the same idempotency
+//! key and a higher token.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -20,19 +24,20 @@ use crate::kernel::side_effect::{
 };
 use crate::types::{Blob, GroupInit, Mark, Marks, Monotonic, Nanos, Op, u64_of, usize_of};
 
-/// An attempt at a side effect, for an executor.
+/// One attempt at a side effect, as passed to an executor.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Attempt {
-    /// The idempotency key: the same in all attempts at the side effect.
+    /// The idempotency key, shared by all attempts at the side effect.
     pub id: SideEffectId,
-    /// Which side effect it is.
+    /// The log position that identifies the side effect.
     pub place: Place,
-    /// From 1.
+    /// The attempt number, from 1.
     pub number: u32,
-    /// Who tries. A receiver that has seen a higher one of the group refuses it.
+    /// The primary's fencing token. A receiver that has seen a higher one for the group rejects the
+    /// attempt.
     pub token: FencingToken,
-    /// What is to be done.
+    /// The side effect to execute.
     pub side_effect: SideEffect,
 }
 
@@ -46,63 +51,63 @@ impl Attempt {
     }
 }
 
-/// The end of an attempt, from an executor.
+/// An executor's result for an attempt.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct AttemptDone {
-    /// Which side effect.
+    /// The log position that identifies the side effect.
     pub place: Place,
-    /// Which attempt.
+    /// The attempt number.
     pub number: u32,
-    /// Under which token.
+    /// The attempt's fencing token.
     pub token: FencingToken,
-    /// How it ended.
+    /// The result.
     pub result: AttemptResult,
 }
 
 notation_struct!("attempt-done" => AttemptDone { place, number, token, result });
 
-/// How a primary paces its side effects.
+/// The primary's limits on executing side effects.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Under way at once.
+    /// Maximum number of pushed attempts in flight.
     pub in_flight_max: u32,
-    /// An attempt that has not ended for so long has failed.
+    /// Timeout after which an attempt counts as failed.
     pub attempt: Nanos,
-    /// Bytes of an entry of outcomes.
+    /// Maximum size of a log entry of attempt results, in bytes.
     pub entry_bytes_max: u32,
 }
 
 impl Pace {
-    /// So much of an answer that its report fits an entry.
+    /// Returns the maximum size of an executor's response whose report still fits an entry.
     fn answer_bytes_max(self) -> usize {
         let room = self.entry_bytes_max.saturating_sub(REPORT_OVERHEAD_BYTES);
         usize_of(u64::from(room)).min(SIDE_EFFECT_ANSWER_BYTES_MAX)
     }
 }
 
-/// What a primary has under way.
+/// The primary's scheduler for side effects. It tracks backoffs, attempts in flight and leases.
 #[derive(Clone, Debug, Default)]
 pub struct SideEffectManager {
-    /// Under which it acts; `None` when it may not.
+    /// The current fencing token, or `None` if this replica may not execute side effects.
     token: Option<FencingToken>,
-    /// Side effects of ops above it are new to this primary.
+    /// The last op scanned. Side effects of later ops are not scheduled yet.
     seen: Op,
-    /// Not under way, by when they may be tried.
+    /// Side effects that wait for a push attempt, ordered by the earliest start time.
     resting: BTreeSet<(Monotonic, Place)>,
     under_way: BTreeMap<Place, UnderWay>,
     leases: Leases,
-    /// Workers to be told what became of the ends that they told.
+    /// Pending replies to workers that reported a result.
     told: Vec<(Caller, Recorded)>,
-    /// Ended, in no entry yet.
+    /// Results that are not in a log entry yet.
     reports: Vec<Report>,
 }
 
-/// What became of the end of an attempt that a worker told.
+/// The status of a result that a worker reported.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Recorded {
-    /// It is in the log, and applied.
+    /// The result is committed and applied.
     Yes,
-    /// Nobody here knows: this node leads the group no more.
+    /// The status is unknown, because this node is no longer the group's primary.
     Unknown,
 }
 
@@ -114,14 +119,15 @@ struct UnderWay {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum State {
-    /// An executor has it, since then.
+    /// An executor has had the attempt since this time.
     Tried(Monotonic),
-    /// It ended, and the outbox is yet to hear of it.
+    /// The attempt has ended, but its result is not applied yet.
     Ended,
 }
 
 impl SideEffectManager {
-    /// Does what is to be done now, with this authority: appends the attempts that begin.
+    /// Schedules new side effects, handles timeouts, and appends the attempts that start now to
+    /// `attempts`. A change of `token` resets the manager.
     pub fn attend(
         &mut self,
         (now, pace): (Monotonic, Pace),
@@ -130,7 +136,7 @@ impl SideEffectManager {
         attempts: &mut Vec<Attempt>,
         marks: &mut dyn Marks,
     ) {
-        // So it is after most steps, and this is asked after each.
+        // Fast path: this runs after every step, and usually there is nothing to do.
         if self.token == token && outbox.is_empty() && self.has_nothing_in_hand() {
             return;
         }
@@ -162,19 +168,19 @@ impl SideEffectManager {
         self.resting.is_empty() && self.under_way.is_empty() && self.leases.is_empty()
     }
 
-    /// Takes up what is new in the outbox: what was emitted, what has failed, and what was redriven.
+    /// Schedules the side effects that were emitted, failed or redriven since the last call.
     fn take_up(&mut self, now: Monotonic, outbox: &Outbox) {
         let seen = self.seen;
         for place in outbox.above(seen) {
             self.seen = place.op;
-            // What an earlier primary has seen fail rests anew: nobody knows for how long it has.
+            // A backoff from an earlier primary restarts, because the elapsed time is unknown.
             if let Some(intent) = outbox.get(place) {
                 self.put_off(now, place, intent);
             }
         }
         for (at, place) in outbox.redriven_above(seen) {
             self.seen = self.seen.max(at);
-            // Of one that is under way still its end is known now, and is looked at below.
+            // An attempt that is still tracked here has a result by now. The code below handles it.
             if self.under_way.contains_key(&place) || self.leases.is_leased(place) {
                 continue;
             }
@@ -201,7 +207,7 @@ impl SideEffectManager {
         });
     }
 
-    /// It may be tried once it has rested.
+    /// Schedules the next attempt for the end of the intent's backoff.
     fn put_off(&mut self, now: Monotonic, place: Place, intent: &Intent) {
         let at = now.after(intent.rest);
         match intent.side_effect.queue() {
@@ -212,7 +218,7 @@ impl SideEffectManager {
         }
     }
 
-    /// A worker wants side effects of a queue, so many at most, for as long as `lease`.
+    /// Leases up to `most` side effects from `queue` to a worker, each for the duration `lease`.
     pub fn claim(
         &mut self,
         (now, lease): (Monotonic, Nanos),
@@ -232,19 +238,20 @@ impl SideEffectManager {
         attempts
     }
 
-    /// A worker needs more time: `lease`, from now on.
+    /// Extends a worker's lease to `lease` from now.
     ///
     /// # Errors
-    /// Why it holds no such lease.
+    /// The reason that the worker does not hold this lease.
     pub fn renew(&mut self, (now, lease): (Monotonic, Nanos), held: Held) -> Result<(), String> {
         self.check_token(held.token)?;
         self.leases.renew(held, now.after(bounded(lease)))
     }
 
-    /// A worker has ended an attempt, and waits to hear that this is recorded.
+    /// Accepts a worker's result. [`Self::take_told`] yields `caller` once the result is applied or
+    /// this node stops being primary.
     ///
     /// # Errors
-    /// Why it holds no such lease.
+    /// The reason that the worker does not hold this lease.
     pub fn end(
         &mut self,
         held: Held,
@@ -258,7 +265,8 @@ impl SideEffectManager {
         Ok(())
     }
 
-    /// Under which side effects are granted and ended here, as of the last look; `None` when they are not.
+    /// Returns the token from the last call to [`Self::attend`], or `None` if this replica may not
+    /// execute side effects.
     pub fn token(&self) -> Option<FencingToken> {
         self.token
     }
@@ -271,7 +279,7 @@ impl SideEffectManager {
         }
     }
 
-    /// Workers to be told what became of the ends that they told.
+    /// Drains the pending replies to workers that reported a result.
     pub fn take_told(&mut self) -> impl Iterator<Item = (Caller, Recorded)> + use<'_> {
         self.told.drain(..)
     }
@@ -293,7 +301,7 @@ impl SideEffectManager {
         }
     }
 
-    /// An executor says how an attempt ended.
+    /// Accepts an executor's result. Ignores one that is late or carries another token.
     pub fn ended(&mut self, done: AttemptDone, pace: Pace, marks: &mut dyn Marks) {
         let AttemptDone { place, number, token, result } = done;
         let under_way = self.under_way.get_mut(&place);
@@ -313,12 +321,13 @@ impl SideEffectManager {
         }
     }
 
-    /// Whether there is anything for the log.
+    /// Returns true if results are waiting to be written to the log.
     pub fn wants_to_report(&self) -> bool {
         !self.reports.is_empty()
     }
 
-    /// The payload of an entry of as many outcomes as it may hold, one at least; they are not reported again.
+    /// Removes as many waiting results as fit one entry, but at least one, and returns the entry's
+    /// payload.
     pub fn report(&mut self, pace: Pace) -> Bytes {
         let mut bytes = codec::encode(&Vec::<Report>::new()).len();
         let mut fits = |report: &Report| {
@@ -330,7 +339,7 @@ impl SideEffectManager {
         Bytes::from(codec::encode(&first))
     }
 
-    /// When there is something to be done, if nothing is heard before.
+    /// Returns the time at which [`Self::attend`] must next run if no input arrives earlier.
     pub fn deadline(&self, pace: Pace) -> Option<Monotonic> {
         let tried = |under_way: &UnderWay| match under_way.state {
             State::Tried(since) => Some(since.after(pace.attempt)),
@@ -341,13 +350,13 @@ impl SideEffectManager {
     }
 }
 
-/// A lease as long as one may be.
+/// Clamps a lease to the allowed range.
 fn bounded(lease: Nanos) -> Nanos {
     lease.clamp(LEASE_MIN, LEASE_MAX)
 }
 
-/// Side effects that a worker is granted at once.
+/// Maximum number of side effects granted in one claim.
 const CLAIM_MAX: u32 = 16;
-/// Bytes of an entry of one outcome beside the answer, and some.
+/// Upper bound on the size of an entry with one report, excluding the executor's response.
 const REPORT_OVERHEAD_BYTES: u32 = 64;
 const TIMED_OUT: &[u8] = b"no answer in time";

@@ -1,4 +1,9 @@
-//! The kernel: what stands between a committed log and an application.
+//! The runtime that executes an application on top of a committed log.
+//!
+//! An application implements [`ChrApplication`]; start there. The [`Executor`] applies log entries
+//! to it, deduplicates client retries with a [`SessionMap`], records side effects in an [`Outbox`],
+//! and takes snapshots. All of that state is replicated. The [`SideEffectManager`] runs on the
+//! primary only and schedules the attempts at side effects.
 
 mod application;
 mod authority;

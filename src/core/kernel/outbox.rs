@@ -1,15 +1,13 @@
-//! The outbox: side effects that were emitted and have not ended, part of the replicated state.
+//! The transactional outbox: the replicated set of a group's pending side effects (intents).
 //!
 //! ```text
-//! emit -> intent -> attempt -> done                      -> Event::SideEffect
-//!            ^         |-----> refused, or once too often -> Event::SideEffect, and dead
-//!            |---------|-----> failed: rests                                     |
-//!            '---------------------- redrive, by an operator --------------------'
+//! emit -> intent -> attempt -> done                       -> Event::SideEffect
+//!           ^         |------> refused or out of attempts -> Event::SideEffect, dead letter
+//!           |---------'------> failed: backoff                                       |
+//!           '------------------------- redrive by an operator -----------------------'
 //! ```
 //!
-//! How often it failed, and how long it is to rest, is replicated; when that is over is for the primary to say, by a clock that never
-//! goes back. Who is redriven goes on counting its attempts where it was: no two share a number, so the late end of one from before
-//! is the end of no other.
+//! The failure count and the length of the backoff are replicated. The primary decides when a backoff has elapsed, using its monotonic clock. Attempt numbers keep increasing across a redrive, so a late result of an old attempt never matches a new one.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -21,114 +19,115 @@ use crate::kernel::dead::{Dead, DeadSideEffects};
 use crate::kernel::side_effect::{AttemptResult, Place, Report, SideEffect, SideEffectId, SideEffectOutcome};
 use crate::types::{Mark, Marks, Nanos, Op, u64_of};
 
-/// The side effects of a group that have not ended, and those that were given up.
+/// A group's pending and dead-lettered side effects.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     intents: PersistentMap<Place, Intent>,
-    /// Of all targets and bodies of those that have not ended.
+    /// Total size of the targets and bodies of pending side effects.
     bytes: u64,
-    /// Those of the intents that were dead, by the op at which they were redriven.
+    /// Index of the redriven intents, by the op of the redrive.
     redriven: PersistentMap<(Op, Place), SideEffectId>,
     dead: DeadSideEffects,
 }
 
-/// A side effect that has not ended, as a snapshot holds it too.
+/// A pending side effect. Snapshots store this encoding.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Intent {
-    /// What is to be done.
+    /// The side effect to execute.
     pub side_effect: SideEffect,
-    /// Attempts that failed.
+    /// Number of failed attempts.
     pub failures: u32,
-    /// It was dead, and an operator has it tried again.
+    /// Set if an operator redrove the side effect from the dead-letter queue.
     pub redriven: Option<Redriven>,
-    /// How long it is to rest since it failed last.
+    /// Backoff between the last failure and the next attempt.
     pub rest: Nanos,
 }
 
-/// Since when a side effect that was dead is tried again.
+/// The record of a redrive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Redriven {
-    /// The entry.
+    /// The op of the redrive.
     pub at: Op,
-    /// Its idempotency key.
+    /// The side effect's idempotency key.
     pub id: SideEffectId,
-    /// Attempts that were made before, which count no more.
+    /// Number of attempts before the redrive. They no longer count towards the limit.
     pub forgiven: u32,
 }
 
 impl Intent {
-    /// Attempts that failed and count.
+    /// Returns the number of failures that count towards the limit once `attempt` has failed.
     fn failures_after(&self, attempt: u32) -> u32 {
         attempt - self.redriven.map_or(0, |redriven| redriven.forgiven)
     }
 }
 
 impl Outbox {
-    /// How many there are.
+    /// Returns the number of pending side effects.
     pub fn len(&self) -> usize {
         self.intents.len()
     }
 
-    /// The op that emitted the oldest one.
+    /// Returns the op that emitted the oldest pending side effect.
     pub fn oldest(&self) -> Option<Op> {
         self.intents.first().map(|(place, _)| place.op)
     }
 
-    /// Bytes of all their targets and bodies.
+    /// Returns the total size of the pending side effects' targets and bodies, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether there are as many, or as many bytes of them.
+    /// Returns true if the pending side effects have reached either limit.
     pub fn is_full(&self, count: u32, bytes: u32) -> bool {
         u64_of(self.len()) >= u64::from(count) || self.bytes >= u64::from(bytes)
     }
 
-    /// Whether there is none.
+    /// Returns true if no side effect is pending.
     pub fn is_empty(&self) -> bool {
         self.intents.is_empty()
     }
 
-    /// The one that was emitted at `place`, if it has not ended.
+    /// Returns the side effect emitted at `place`, if it is still pending.
     pub fn get(&self, place: Place) -> Option<&Intent> {
         self.intents.get(&place)
     }
 
-    /// Where those of ops above `op` were emitted.
+    /// Returns the positions of the pending side effects emitted after `op`.
     pub fn above(&self, op: Op) -> impl Iterator<Item = Place> {
         self.intents.range(Bound::Included(&Place { op: op.next(), index: 0 })).map(|(place, _)| *place)
     }
 
-    /// Those that were redriven at ops above `op`, each with that op.
+    /// Returns the pending side effects redriven after `op`, each with the op of its redrive.
     pub fn redriven_above(&self, op: Op) -> impl Iterator<Item = (Op, Place)> {
         let from = (op.next(), Place { op: Op::GENESIS, index: 0 });
         self.redriven.range(Bound::Included(&from)).map(|(at, _)| *at)
     }
 
-    /// Those that were given up.
+    /// Returns the dead-letter queue.
     pub fn dead(&self) -> &DeadSideEffects {
         &self.dead
     }
 
-    /// Whether it was redriven and has not ended since.
+    /// Returns true if the side effect was redriven and is still pending.
     pub fn is_redriven(&self, id: SideEffectId) -> bool {
         self.redriven.values().any(|redriven| *redriven == id)
     }
 
-    /// How many `op` has emitted so far, all of which are here: what ends does so at a later op.
+    /// Returns the number of side effects that `op` has emitted so far. All are still pending,
+    /// because only a later op can end them.
     pub(in crate::kernel) fn emitted_at(&self, op: Op) -> u32 {
         let last = self.intents.last().filter(|(place, _)| place.op == op);
         last.map_or(0, |(place, _)| place.index + 1)
     }
 
-    /// Takes what was emitted at `place`.
+    /// Adds a newly emitted side effect.
     pub(in crate::kernel) fn put(&mut self, place: Place, side_effect: SideEffect) {
         self.insert(place, Intent { side_effect, failures: 0, redriven: None, rest: Nanos::default() });
     }
 
-    /// A dead side effect is to be tried again, from `at` on; false when there is none of this id.
+    /// Makes a dead letter pending again at op `at`. Returns false if no dead letter has this id.
     pub(in crate::kernel) fn redrive(&mut self, at: Op, id: SideEffectId) -> bool {
         let Some(Dead { place, side_effect, attempts, .. }) = self.dead.take(id) else { return false };
         let redriven = Some(Redriven { at, id, forgiven: attempts });
@@ -136,7 +135,7 @@ impl Outbox {
         true
     }
 
-    /// A dead side effect is to be forgotten; false when there is none of this id.
+    /// Deletes a dead letter. Returns false if no dead letter has this id.
     pub(in crate::kernel) fn discard(&mut self, id: SideEffectId) -> bool {
         self.dead.take(id).is_some()
     }
@@ -149,11 +148,12 @@ impl Outbox {
         self.intents.insert(place, intent);
     }
 
-    /// An attempt at the side effect `id` ended, says the entry at `op`; what the application is told if that was the end of it.
+    /// Applies the result of an attempt at side effect `id`, logged at `op`. Returns the outcome
+    /// for the application if the result is final.
     ///
     /// # Panics
-    /// When nobody waits for the end of this attempt. Who reports one has authority, and so has applied whatever an earlier
-    /// primary reported.
+    /// If the report is not for the next attempt at a pending side effect. A reporting primary
+    /// holds a fencing token, so it has applied all reports of earlier primaries.
     pub(in crate::kernel) fn settle(
         &mut self,
         (op, id): (Op, SideEffectId),
@@ -213,7 +213,7 @@ impl Outbox {
         }
     }
 
-    /// The intents behind `after` as a snapshot holds them, ascending by place.
+    /// Encodes the intents that follow `after` for a snapshot, in log order.
     pub(in crate::kernel) fn saved(&self, after: Option<Place>) -> impl Iterator<Item = (Place, Vec<u8>)> {
         let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let saved = |place: &Place, intent: &Intent| codec::encode(&(*place, intent.clone()));
@@ -224,7 +224,7 @@ impl Outbox {
         &mut self.dead
     }
 
-    /// Adds an intent that a snapshot holds.
+    /// Adds an intent from a snapshot.
     pub(in crate::kernel) fn restore(&mut self, saved: &[u8]) -> Result<(), CodecError> {
         let (place, intent) = codec::decode(saved)?;
         self.insert(place, intent);

@@ -1,7 +1,7 @@
-//! Slices of a snapshot that are made of rows, for applications whose states are.
+//! Helpers that write and read snapshot slices for applications whose state is a sequence of rows.
 //!
 //! ```text
-//! length u64 | row, encoded; as many as make a slice long enough
+//! length u64 | encoded row     repeated until the slice reaches 64 KiB
 //! ```
 
 use alloc::vec::Vec;
@@ -12,19 +12,21 @@ use crate::codec::{self, ByteReader};
 use crate::kernel::application::{Chunk, Cursor};
 use crate::types::{u64_of, usize_of};
 
-/// Bytes that are no rows.
+/// The error for a slice that is not a valid sequence of rows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct NoRows;
 
-/// Appends rows, each told with its place, until the slice is long enough; where to go on, unless that was all.
+/// Appends rows from an iterator of `(key, row)` pairs until the slice is full. Returns a cursor
+/// with the last key written, or `None` if no rows remain.
 pub fn write_rows<P: Encode, R: Encode>(
     mut rows: impl Iterator<Item = (P, R)>,
     out: &mut Chunk,
 ) -> Option<Cursor> {
     let begin = out.len();
-    // The iterator itself hands them out: one made of many others would look through them for each row that it is asked for.
+    // Internal iteration is faster here: a long `chain` would check each of its parts on every
+    // `next`.
     let rest = rows.try_for_each(|(place, row)| {
-        // The length comes first, and is known last.
+        // Reserve the length prefix, and fill it in after encoding the row.
         let length_at = out.len();
         out.extend_from_slice(&[0; LENGTH_BYTES]);
         codec::encode_to(&row, out);
@@ -35,10 +37,10 @@ pub fn write_rows<P: Encode, R: Encode>(
     rest.break_value().filter(|_| rows.next().is_some()).map(|last| Cursor::after(&last))
 }
 
-/// The rows of a slice.
+/// Decodes the rows of a slice that [`write_rows`] wrote.
 ///
 /// # Errors
-/// [`NoRows`].
+/// [`NoRows`] if the slice is truncated or a row does not decode.
 pub fn read_rows<R: Decode<()>>(slice: &[u8]) -> Result<Vec<R>, NoRows> {
     let mut reader = ByteReader::new(slice);
     let mut rows = Vec::new();
@@ -51,5 +53,5 @@ pub fn read_rows<R: Decode<()>>(slice: &[u8]) -> Result<Vec<R>, NoRows> {
 }
 
 const LENGTH_BYTES: usize = size_of::<u64>();
-/// A slice ends with the row that makes it so long.
+/// Target size of a slice. The row that reaches it is the last.
 const SLICE_BYTES: usize = 64 << 10;

@@ -1,5 +1,7 @@
-//! Client sessions, part of the replicated state: a retried request gets the first one's outcome (VRR 4.1, and
-//! `consensus.md` rule 14).
+//! Replicated client sessions, which give a retried request the outcome of its first execution.
+//!
+//! See "Viewstamped Replication Revisited", section 4.1, and `docs/internals/consensus.md`, rule
+//! 14.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -10,25 +12,25 @@ use crate::collections::PersistentMap;
 use crate::kernel::command::{CommandInPlace, Outcome};
 use crate::types::{ClientId, Op, RequestNumber, SessionId, u64_of};
 
-/// Bytes of the outcomes that the sessions of a group keep, at most; of many of the longest answers, see
-/// [`crate::kernel::ANSWER_BYTES_MAX`].
+/// Maximum total size of the outcomes that a group's sessions cache, in bytes. It holds many
+/// replies of the maximum size, [`crate::kernel::ANSWER_BYTES_MAX`].
 pub const SESSION_BYTES_MAX: u64 = 256 << 20;
 
-/// Every open session, bounded in number and in the bytes of the outcomes that they keep: those that were used least recently make
-/// room, alike on all replicas.
+/// A group's open sessions, limited in number and in the size of their cached outcomes. Eviction is
+/// least recently used first, and identical on all replicas.
 #[derive(Clone, Debug)]
 pub struct SessionMap {
     sessions_max: u32,
     bytes_max: u64,
-    /// Of all outcomes.
+    /// Total size of the cached outcomes.
     bytes: u64,
     sessions: PersistentMap<ClientId, Session>,
-    /// The same sessions by last use, each where it was when somebody looked last: it may have been used since. An entry can
-    /// open many sessions: the index tells them apart.
+    /// The LRU index, updated lazily: a session may have been used after the position recorded
+    /// here. One entry can open many sessions, so the key includes the index in the entry.
     by_use: PersistentMap<(Op, u32, ClientId), ()>,
 }
 
-/// A session, as a snapshot holds it too.
+/// A session. Snapshots store this encoding.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 struct Session {
@@ -39,42 +41,42 @@ struct Session {
     used: (Op, u32),
 }
 
-/// What a session says to a command.
+/// The result of checking a command against its session.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::kernel) enum Admission {
-    /// It is the session's next: execute it.
+    /// The command is the session's next, so execute it.
     Execute,
-    /// It was answered before, at this op.
+    /// The command was already executed at this op, with this outcome.
     Answered(Op, Outcome),
-    /// It is not to be executed.
+    /// The command must not be executed.
     Refused(Outcome),
 }
 
 impl SessionMap {
-    /// With room for so many sessions, and for so many bytes of outcomes; one session is always kept.
+    /// Creates an empty map with these limits. The last session is never evicted for its size.
     pub(in crate::kernel) fn new(sessions_max: u32, bytes_max: u64) -> Self {
         assert!(sessions_max > 0, "founding facts were validated");
         let (sessions, by_use) = (PersistentMap::default(), PersistentMap::default());
         Self { sessions_max, bytes_max, bytes: 0, sessions, by_use }
     }
 
-    /// How many sessions are open.
+    /// Returns the number of open sessions.
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Whether no session is open.
+    /// Returns true if no session is open.
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
-    /// Whether a new session takes the place of another.
+    /// Returns true if opening a session would evict another.
     pub(in crate::kernel) fn is_full(&self) -> bool {
         u64_of(self.sessions.len()) >= u64::from(self.sessions_max)
     }
 
-    /// The sessions behind that of `after` as a snapshot holds them, ascending by client, one at a time: together they may be
-    /// longer than anything that is decoded in one piece.
+    /// Encodes the sessions that follow `after` for a snapshot, in client order. Each is encoded
+    /// separately, because together they may exceed the decoder's size limit.
     pub(in crate::kernel) fn saved(
         &self,
         after: Option<ClientId>,
@@ -84,7 +86,7 @@ impl SessionMap {
         self.sessions.range(from).map(move |(client, session)| (*client, saved(client, session)))
     }
 
-    /// Adds a session that a snapshot holds.
+    /// Adds a session from a snapshot.
     pub(in crate::kernel) fn restore(&mut self, saved: &[u8]) -> Result<(), CodecError> {
         let (client, session): (ClientId, Session) = codec::decode(saved)?;
         self.by_use.insert((session.used.0, session.used.1, client), ());
@@ -111,7 +113,7 @@ impl SessionMap {
         }
     }
 
-    /// Opens the session of a client that has none; its id is the op.
+    /// Opens a session for a client that has none. The op becomes the session id.
     pub(in crate::kernel) fn register(&mut self, client: ClientId, op: Op, index: u32) -> Outcome {
         if self.is_full() {
             self.evict();
@@ -125,8 +127,10 @@ impl SessionMap {
         outcome
     }
 
-    /// The session that was used least recently goes. Those that were used since they took their places take new ones first:
-    /// no more work than to move each with every command, and none for as long as there is room.
+    /// Evicts the least recently used session.
+    ///
+    /// Stale index entries are moved to their true position on the way. That is never more work
+    /// than updating the index on every command, and no work at all until the map is full.
     fn evict(&mut self) {
         while let Some(((op, index, client), ())) = self.by_use.pop_first() {
             let used = self.sessions.get(&client).map(|session| session.used);
@@ -140,7 +144,8 @@ impl SessionMap {
         }
     }
 
-    /// Keeps the outcome of the command that was just executed; where that takes too many bytes, other sessions go.
+    /// Caches the outcome of the command just executed. Evicts other sessions if the size limit is
+    /// exceeded.
     pub(in crate::kernel) fn record(
         &mut self,
         command: &CommandInPlace<'_>,
@@ -165,7 +170,7 @@ impl Session {
 }
 
 impl Outcome {
-    /// Of the application's answer in it.
+    /// Returns the size of the application's reply in this outcome.
     fn bytes(&self) -> u64 {
         match self {
             Self::Done(body) | Self::Refused(body) => u64_of(body.as_slice().len()),
@@ -183,7 +188,7 @@ mod tests {
     use crate::kernel::command::{CommandInPlace, Outcome};
     use crate::types::{Blob, ClientId, Op, RequestNumber, SessionId};
 
-    /// Sessions of clients 1 to `count`, opened by that op each.
+    /// Opens sessions for clients 1 to `count`, client N at op N.
     fn opened(count: u64, bytes_max: u64) -> SessionMap {
         let mut sessions = SessionMap::new(100, bytes_max);
         for client in 1..=count {
@@ -201,7 +206,7 @@ mod tests {
         }
     }
 
-    /// The client's next request is answered with so many bytes.
+    /// Records a reply of `bytes` bytes to the client's next request.
     fn answer(sessions: &mut SessionMap, (client, number): (u64, u64), op: u64, bytes: usize) {
         let command = command(client, number);
         assert_eq!(sessions.admit(&command), Admission::Execute, "client {client}");

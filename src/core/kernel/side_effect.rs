@@ -1,24 +1,25 @@
-//! What an application asks the outside world to do, and what becomes of it.
+//! Side effects (actions outside the cluster that an application requests), their retry policy and
+//! their results.
 
 use alloc::string::String;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{Blob, GroupInit, Hash, Nanos, Op, u64_of};
 
-/// Bytes of a side effect's target and body together, at most.
+/// Maximum combined size of a side effect's target and body, in bytes.
 pub const SIDE_EFFECT_BYTES_MAX: u32 = 256 << 10;
-/// Targets that begin so are pulled by workers; the queue is what follows.
+/// Prefix of the targets that workers pull. The rest of the target is the queue name.
 pub const WORKER_PREFIX: &str = "worker:";
-/// Bytes of a queue's name, at most.
+/// Maximum length of a queue name, in bytes.
 pub const QUEUE_BYTES_MAX: usize = 128;
-/// Attempts at a side effect, at most.
+/// Upper limit for [`Retry::attempts_max`].
 pub const ATTEMPTS_MAX: u32 = 100_000;
-/// Each failure is an entry of the log: nobody may have it filled with them.
+/// Minimum backoff. Every failure is a log entry, so fast retries would flood the log.
 const REST_MIN: Nanos = Nanos::from_millis(50);
-/// Bytes of an executor's answer that the log keeps, at most; the rest is cut off.
+/// Length to which the log truncates an executor's response, in bytes.
 pub const SIDE_EFFECT_ANSWER_BYTES_MAX: usize = 4 << 10;
 
-/// Something to be done outside of the cluster, once.
+/// An action outside the cluster, such as a webhook call, that should take effect once.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct SideEffect {
@@ -27,49 +28,49 @@ pub struct SideEffect {
     retry: Retry,
 }
 
-/// How often a side effect is tried, and how long it rests in between: twice as long after each failure.
+/// The retry policy of a side effect. The backoff doubles after each failure.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Retry {
-    /// After so many failures it is given up: 1 to [`ATTEMPTS_MAX`].
+    /// Number of failures after which the side effect is dead-lettered: 1 to [`ATTEMPTS_MAX`].
     pub attempts_max: u32,
-    /// After the first failure.
+    /// Backoff after the first failure.
     pub first: Nanos,
-    /// After any failure, at most. No rest is shorter than 50 ms.
+    /// Maximum backoff. No backoff is shorter than 50 ms, whatever this is set to.
     pub most: Nanos,
 }
 
 notation_struct!("retry" => Retry { attempts_max, first, most });
 notation_struct!("side-effect" => SideEffect { target, body, retry });
 
-/// Why something is no side effect.
+/// The reason that a side effect is invalid.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SideEffectError {
-    /// It is too long for the log.
+    /// The side effect is too large for the log.
     #[error("a side effect of {bytes} bytes, target and body; {SIDE_EFFECT_BYTES_MAX} are allowed")]
     TooLong {
-        /// Target and body.
+        /// Combined size of the target and the body.
         bytes: u64,
     },
-    /// It could never be tried, or would be tried for ever.
+    /// The attempt limit is zero or above [`ATTEMPTS_MAX`].
     #[error("a side effect that is to be tried {found} times; 1 to {ATTEMPTS_MAX} are allowed")]
     Attempts {
-        /// How often it was to be tried.
+        /// The requested limit.
         found: u32,
     },
-    /// Workers could not ask for it.
+    /// The queue name is empty or too long.
     #[error("a queue of {bytes} bytes; the target `worker:QUEUE` names one of 1 to {QUEUE_BYTES_MAX}")]
     Queue {
-        /// Bytes of its name.
+        /// Length of the name.
         bytes: usize,
     },
 }
 
 impl SideEffect {
-    /// A side effect that whoever serves `target` executes.
+    /// Creates a side effect for the executor that serves `target`.
     ///
     /// # Errors
-    /// [`SideEffectError`].
+    /// [`SideEffectError`] if the size, the attempt limit or the queue name is out of range.
     pub fn new(target: String, body: Blob, retry: Retry) -> Result<Self, SideEffectError> {
         let side_effect = Self { target, body, retry };
         let bytes = side_effect.bytes();
@@ -85,34 +86,36 @@ impl SideEffect {
         }
     }
 
-    /// Who is to execute it: what the driver knows an executor by, such as a URL, or `worker:QUEUE`.
+    /// Returns the target: an address that the driver maps to an executor, such as a URL, or
+    /// `worker:QUEUE`.
     pub fn target(&self) -> &str {
         &self.target
     }
 
-    /// The queue from which workers pull it; `None` where it is pushed to an executor.
+    /// Returns the queue from which workers pull the side effect, or `None` if it is pushed to an
+    /// executor.
     pub fn queue(&self) -> Option<&str> {
         self.target.strip_prefix(WORKER_PREFIX)
     }
 
-    /// What the executor is given.
+    /// Returns the payload for the executor.
     pub fn body(&self) -> &Blob {
         &self.body
     }
 
-    /// Bytes of target and body.
+    /// Returns the combined size of the target and the body.
     pub(in crate::kernel) fn bytes(&self) -> u64 {
         u64_of(self.target.len()) + u64_of(self.body.as_slice().len())
     }
 
-    /// How often it is tried.
+    /// Returns the retry policy.
     pub fn retry(&self) -> Retry {
         self.retry
     }
 }
 
 impl Retry {
-    /// How long to rest after so many failures, from 1.
+    /// Returns the backoff after `failures` failures, counted from 1.
     pub(in crate::kernel) fn rest(self, failures: u32) -> Nanos {
         let factor = 1_u64.checked_shl(failures.saturating_sub(1)).unwrap_or(u64::MAX);
         self.first.times(factor).min(self.most).max(REST_MIN)
@@ -125,19 +128,20 @@ impl Default for Retry {
     }
 }
 
-/// Where a side effect was emitted: the op, and which of those of the op it is.
+/// The log position at which a side effect was emitted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Place {
     /// The entry whose execution emitted it.
     pub op: Op,
-    /// From 0.
+    /// The zero-based index among the side effects of that entry.
     pub index: u32,
 }
 
 notation_struct!("place" => Place { op, index });
 
-/// Names a side effect for all time, among all clusters of different ids: the idempotency key of all its attempts.
+/// The permanent id of a side effect, and the idempotency key of all its attempts. It is unique
+/// across clusters with different ids.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct SideEffectId(pub Hash);
@@ -146,7 +150,8 @@ notation_newtype!(SideEffectId);
 notation_text!(SideEffectId);
 
 impl SideEffectId {
-    /// The id of what was emitted at `place` in the group with these founding facts: blake3 of cluster, group, op and index.
+    /// Returns the id of the side effect that the group emitted at `place`: a BLAKE3 hash of the
+    /// cluster, group, op and index.
     pub fn of(init: &GroupInit, place: Place) -> Self {
         Self(Hash::of_pieces(&[
             b"chronon side effect",
@@ -158,20 +163,21 @@ impl SideEffectId {
     }
 }
 
-/// How an attempt ended.
+/// The result of one attempt.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum AttemptResult {
-    /// It took effect, now or in an earlier attempt with the same key. The executor's answer.
+    /// The side effect took effect, in this attempt or an earlier one with the same key. Holds the
+    /// executor's response.
     Done(Blob),
-    /// It may have taken effect or not: it is to be tried again.
+    /// The attempt failed and should be retried. It may or may not have taken effect.
     Failed {
-        /// Why.
+        /// The reason for the failure.
         why: Blob,
-        /// The executor asks for a rest that is at least so long.
+        /// The minimum backoff that the executor requests.
         rest: Nanos,
     },
-    /// The executor will never do it.
+    /// The executor rejected the side effect permanently. Holds the reason.
     Refused(Blob),
 }
 
@@ -182,7 +188,7 @@ notation_enum!(AttemptResult {
 });
 
 impl AttemptResult {
-    /// The same, no longer than the log keeps.
+    /// Truncates the response or reason to `bytes_max`.
     pub(in crate::kernel) fn bounded(self, bytes_max: usize) -> Self {
         let cut = |blob: Blob| {
             let length = blob.0.len().min(bytes_max);
@@ -196,29 +202,29 @@ impl AttemptResult {
     }
 }
 
-/// The end of a side effect, as its application is told.
+/// The final outcome of a side effect, as delivered to the application.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum SideEffectOutcome {
-    /// It took effect. The executor's answer.
+    /// The side effect took effect. Holds the executor's response.
     Done(Blob),
-    /// It is given up: the executor refused it, or failed too often. It may have taken effect, and an operator may have it tried
-    /// again.
+    /// The side effect was dead-lettered, because the executor rejected it or it ran out of
+    /// attempts. It may still have taken effect, and an operator may redrive it.
     GivenUp {
-        /// Attempts that were made, also before an operator had it tried again.
+        /// Number of attempts made, including those before a redrive.
         attempts: u32,
-        /// What the executor said last.
+        /// The reason for the last failure.
         why: Blob,
     },
 }
 
-/// What an entry of outcomes holds of one attempt.
+/// The result of one attempt, as stored in a log entry.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Report {
-    /// Which side effect.
+    /// The log position that identifies the side effect.
     pub place: Place,
-    /// The attempt, from 1.
+    /// The attempt number, from 1.
     pub attempt: u32,
-    /// How it ended.
+    /// The result.
     pub result: AttemptResult,
 }

@@ -1,11 +1,11 @@
-//! A snapshot of a group: everything that its executor holds, at one op.
+//! Writes and restores a group's snapshot: the executor's entire replicated state at one op.
 //!
 //! ```text
-//! head      length u32, encoding of SnapshotHead
-//! sessions  length u32, encoding of a session; as many as the head says
-//! intents   length u32, encoding of a side effect that has not ended; as many as the head says
-//! dead      length u32, encoding of a side effect that was given up; as many as the head says
-//! slices    length u32, an application's slice; as many as it wrote
+//! head      length u32, encoded SnapshotHead
+//! sessions  length u32, encoded session; the head gives the count
+//! intents   length u32, encoded pending side effect; the head gives the count
+//! dead      length u32, encoded dead-lettered side effect; the head gives the count
+//! slices    length u32, application slice; repeated to the end
 //! ```
 
 use alloc::string::String;
@@ -23,32 +23,33 @@ use crate::types::{ClientId, EntryHeader, GroupInit, Hash, Membership, Op, u64_o
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 struct SnapshotHead {
-    /// The behaviour in force.
+    /// The active schema.
     schema: Schema,
     /// The header of the last entry applied.
     last: EntryHeader,
     digest: Hash,
-    /// Who the group consists of there.
+    /// The group's members at that entry.
     membership: Membership,
     sessions: u64,
     intents: u64,
     dead: u64,
-    /// Of those that were given up.
+    /// Number of dead letters dropped because the queue was full.
     dropped: u64,
-    /// What the log has skipped, ascending.
+    /// The skipped events, in log order.
     skipped: Vec<EventPlace>,
 }
 
-/// Why a snapshot cannot be restored. Its checksum held, so another build wrote it.
+/// The reason that a snapshot cannot be restored. Its checksum was valid, so an incompatible build
+/// wrote it.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SnapshotError {
-    /// It ends early.
+    /// The snapshot is truncated.
     #[error("the snapshot ends early")]
     Truncated,
-    /// Head or sessions are not readable.
+    /// The head, a session or a side effect does not decode.
     #[error("the snapshot is not readable: {0}")]
     Codec(#[from] CodecError),
-    /// The application refused a slice of its own.
+    /// The application rejected one of its slices.
     #[error("the application refuses a slice of {bytes} bytes: {reason:02x?}")]
     Slice {
         /// Length of the slice.
@@ -56,7 +57,7 @@ pub enum SnapshotError {
         /// The application's error, encoded.
         reason: Vec<u8>,
     },
-    /// It was written by a newer build of the application.
+    /// The snapshot has a newer schema than this build supports.
     #[error("{0}")]
     Schema(String),
 }
@@ -68,10 +69,11 @@ impl From<Truncated> for SnapshotError {
 }
 
 impl<A: ChrApplication> Executor<A> {
-    /// A snapshot of all that was applied, to be written while more is; `last` is the header of the last entry applied.
+    /// Starts a snapshot of the current state. The executor can keep applying entries while it is
+    /// written. `last` is the header of the last applied entry.
     ///
     /// # Panics
-    /// When `last` is another entry's header.
+    /// If `last` belongs to another op.
     pub fn snapshot(&self, last: EntryHeader) -> SnapshotWriter<A> {
         assert!(
             last.op() == self.applied,
@@ -82,10 +84,10 @@ impl<A: ChrApplication> Executor<A> {
         SnapshotWriter { frozen: self.clone(), last, next: Part::Head, slice: Vec::new() }
     }
 
-    /// The executor that wrote the snapshot, and the header of the last entry it had applied.
+    /// Restores an executor from a snapshot. Also returns the header of the last applied entry.
     ///
     /// # Errors
-    /// [`SnapshotError`] when another build wrote it.
+    /// [`SnapshotError`] if an incompatible build wrote the snapshot.
     pub fn restore(
         application: A,
         init: GroupInit,
@@ -128,17 +130,17 @@ impl<A: ChrApplication> Executor<A> {
     }
 }
 
-/// A snapshot that is being written: the executor goes on, and what it was stays here.
+/// An incremental snapshot writer. It holds a frozen clone of the executor.
 #[derive(Clone)]
 pub struct SnapshotWriter<A: ChrApplication> {
     frozen: Executor<A>,
     last: EntryHeader,
     next: Part,
-    /// The application's last slice: the next one takes its memory.
+    /// Buffer reused for each application slice.
     slice: Vec<u8>,
 }
 
-/// What is to be written next; of sessions, intents and the dead those behind the last one written.
+/// The section to write next, with the last key already written in it.
 #[derive(Clone, Debug)]
 enum Part {
     Head,
@@ -149,13 +151,13 @@ enum Part {
 }
 
 impl<A: ChrApplication> SnapshotWriter<A> {
-    /// All that was applied up to here is in it.
+    /// Returns the last op that the snapshot includes.
     pub fn op(&self) -> Op {
         self.last.op()
     }
 
-    /// Writes a piece more: until `out` has this many bytes, or a slice of the application, however long it is; whether there
-    /// is more to come.
+    /// Writes the next part and returns true if more follows. A part is either records until `out`
+    /// holds `bytes` bytes, or one application slice of any size.
     pub fn go_on(&mut self, bytes: usize, out: &mut ByteWriter) -> bool {
         let next = match &self.next {
             Part::Head => {
@@ -198,7 +200,7 @@ impl<A: ChrApplication> SnapshotWriter<A> {
     }
 }
 
-/// Writes pieces until there are enough bytes; the key of the last one, if more may follow.
+/// Writes records until `out` holds `bytes` bytes. Returns the last key written if more may follow.
 fn put_some<K>(bytes: usize, out: &mut ByteWriter, pieces: impl Iterator<Item = (K, Vec<u8>)>) -> Option<K> {
     for (key, piece) in pieces {
         put_piece(out, &piece);

@@ -1,4 +1,4 @@
-//! What the kernel promises an application, without a cluster around it.
+//! Tests of the kernel's guarantees to applications, run without a cluster.
 
 use alloc::string::ToString;
 use alloc::vec;
@@ -17,7 +17,8 @@ use crate::types::{
     NodeId, Op, RequestNumber, SessionId, Timestamp, View,
 };
 
-/// Emits as many side effects as a command says, and then refuses it if it says so; writes down what became of them.
+/// An application whose two-byte command gives a number of side effects to emit and an optional
+/// error to return. Its state records their outcomes.
 #[derive(Clone)]
 struct Emitter;
 
@@ -78,7 +79,7 @@ fn init() -> GroupInit {
     }
 }
 
-/// A log, and an executor that has applied all of it.
+/// An executor that has applied an entire log, and that log's last header.
 struct Applied {
     executor: Executor<Emitter>,
     last: EntryHeader,
@@ -100,7 +101,7 @@ impl Applied {
         executed
     }
 
-    /// Why the next entry cannot be applied.
+    /// Applies an entry that must halt the executor, and returns the halt.
     fn halt_at(&mut self, kind: EntryKind, payload: Vec<u8>) -> Halt {
         let time = self.last.timestamp().next();
         let entry = Entry::next(&self.last, kind, View::new(1), time, Bytes::from(payload));
@@ -259,7 +260,7 @@ fn a_snapshot_holds_what_has_not_ended_and_how_often_it_failed() {
     let last = applied.last;
     let mut writer = applied.executor.snapshot(last);
     let mut snapshot = ByteWriter::default();
-    // What is applied while it is written is not in it.
+    // Entries applied while the snapshot is written must not appear in it.
     applied.emit(3, &[[1, 0]]);
     applied.report(place(2, 1), 2, failed(5));
     applied.order(EntryKind::Redrive, id(0));
@@ -292,7 +293,7 @@ fn what_is_emitted_is_part_of_the_digest() {
 
 const PACE: Pace = Pace { in_flight_max: 2, attempt: Nanos::from_secs(10), entry_bytes_max: 1 << 20 };
 
-/// A primary, at work.
+/// A primary that executes side effects.
 struct Acting {
     applied: Applied,
     manager: SideEffectManager,
@@ -312,7 +313,7 @@ impl Acting {
         self.manager.ended(AttemptDone { place, number, token, result }, PACE, &mut NoMarks);
     }
 
-    /// What it has to report is committed and applied.
+    /// Commits and applies the manager's waiting results.
     fn commit_reports(&mut self) {
         assert!(self.manager.wants_to_report());
         let payload = self.manager.report(PACE);
@@ -363,7 +364,7 @@ fn what_is_redriven_is_begun_once_and_the_late_end_of_an_earlier_attempt_ends_no
     acting.applied.emit(1, &[[1, 0]]);
     let first = acting.attend(0, Some(1)).pop().expect("it is begun");
     acting.ended(&first, AttemptResult::Refused(Blob::default()));
-    // The primary looks at its outbox after both were applied, and not in between.
+    // Both entries are applied before the manager next scans the outbox.
     acting.commit_reports();
     acting.applied.order(EntryKind::Redrive, first.id);
     let again = acting.attend(1, Some(1));
@@ -443,7 +444,7 @@ fn what_is_no_side_effect_is_told() {
     assert_eq!(told, Err("a side effect of 262145 bytes, target and body; 262144 are allowed".to_string()));
 }
 
-/// As if the application panicked over everything.
+/// A guard that reports a panic on every call.
 const CURSED: Guard = Guard::new(|_| Err("cursed".to_string()));
 
 fn event(op: u64, index: u32) -> EventPlace {
@@ -455,7 +456,7 @@ fn emits(count: u8) -> Command {
     Command { client, session, number, body: Blob::from(vec![count, 0]) }
 }
 
-/// What the next entry is, with one command.
+/// Builds the next entry with one command.
 fn entry_of(applied: &Applied, command: &Command) -> Entry {
     let mut batch = Batch::default();
     batch.push(command);
@@ -491,7 +492,7 @@ fn what_the_log_skips_is_not_executed_and_its_retry_is_told_the_same() {
     assert!(applied.pending().is_empty(), "nothing was emitted");
     let again = applied.commands(&[emits(2)]);
     assert_eq!((again[0].op, &again[0].outcome), (Op::new(2), &Outcome::Skipped));
-    // The skip itself, and once more, as an operator may ask twice.
+    // Apply the skip entry twice, because an operator may repeat the request.
     applied.entry(EntryKind::Skip, Bytes::from(codec::encode(&event(2, 0))));
     applied.entry(EntryKind::Skip, Bytes::from(codec::encode(&event(2, 0))));
     assert_eq!(applied.executor.applied(), Op::new(5));
@@ -533,7 +534,7 @@ fn an_answer_that_no_frame_holds_halts_the_group_where_it_is_given() {
     assert!(halt.what.contains("answers with 8388609 bytes; 8388608 are allowed"), "{}", halt.what);
 }
 
-/// Its answers are one byte too long.
+/// An application whose replies are one byte too long.
 #[derive(Clone)]
 struct Verbose;
 

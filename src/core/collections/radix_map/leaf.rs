@@ -1,7 +1,8 @@
-//! A leaf: entries in any order, found by a byte of each key (Oukid et al. 2016, "FPTree", section 4.2).
+//! A radix map's leaf: unsorted entries, indexed by one-byte key fingerprints (Oukid et al. 2016,
+//! "FPTree", section 4.2).
 //!
-//! A key that is not here is known not to be without reading any entry, as a rule, and one that is here costs one. Entries lie in blocks of
-//! one size: none is moved when the leaf grows, and what one leaf gives back fits any other.
+//! A miss usually reads no entry, and a hit reads one. Entries are stored in blocks of one size, so
+//! growing moves no entry, and any leaf can reuse the memory that another frees.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -13,11 +14,12 @@ use super::Numbered;
 #[derive(Clone)]
 pub(super) struct Leaf<K, V> {
     len: u8,
-    /// Whether the entries descend: then each that is the lowest in its turn is the last one.
+    /// True if the entries are sorted in descending order, so the lowest can be popped from the
+    /// end.
     descends: bool,
     lowest: Option<K>,
     fingerprints: [u8; ENTRIES_MAX],
-    /// What lies behind the last entry means nothing.
+    /// The entry storage. Slots from `len` on hold meaningless values.
     blocks: [Option<Block<K, V>>; ENTRIES_MAX / BLOCK_ENTRIES],
 }
 
@@ -39,14 +41,15 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
         self.len() == ENTRIES_MAX
     }
 
-    /// Reads a little of each cache line that is about to be needed: they come together then, and not one after the other.
+    /// Prefetches the leaf's cache lines by touching each, so that the misses overlap.
     pub(super) fn fetch(&self) {
         let ([first, .., last], [front, .., back]) = (&self.fingerprints, &self.blocks);
         let middle = (self.fingerprints[ENTRIES_MAX / 2], self.blocks[self.blocks.len() / 2].is_some());
         black_box((self.len, *first, *last, front.is_some(), back.is_some(), middle));
     }
 
-    /// The same of the entries that may have this key, and of where entries come and go.
+    /// Prefetches the entries that may match `key`, and the slots that an insertion or removal
+    /// uses.
     pub(super) fn fetch_entries(&self, key: &K) {
         for place in [self.len().saturating_sub(1), self.len()] {
             let block = self.blocks.get(place / BLOCK_ENTRIES).and_then(Option::as_ref);
@@ -80,12 +83,12 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
         self.find(key.fingerprint(), |other, _| other == key)
     }
 
-    /// The place of some entry with this fingerprint that is wanted.
+    /// Returns the index of any entry that has this fingerprint and satisfies `wanted`.
     pub(super) fn find(&self, fingerprint: u8, wanted: impl Fn(&K, &V) -> bool) -> Option<usize> {
         let (words, _) = self.fingerprints.as_chunks::<WORD_BYTES>();
-        // From the end: the newest entry is there, or the lowest.
+        // Search backwards, because the newest or the lowest entry is last.
         for (index, word) in words[..self.len().div_ceil(WORD_BYTES)].iter().enumerate().rev() {
-            // The compiler makes one comparison of this.
+            // The compiler vectorises this into one comparison.
             if !word.iter().fold(false, |is_there, byte| is_there | (*byte == fingerprint)) {
                 continue;
             }
@@ -103,7 +106,7 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
         None
     }
 
-    /// Adds an entry, for which there is room.
+    /// Adds an entry. The leaf must not be full.
     pub(super) fn put(&mut self, entry: (K, V)) {
         if self.lowest.is_none_or(|lowest| entry.0.number() < lowest.number()) {
             self.lowest = Some(entry.0);
@@ -114,7 +117,7 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
         self.len += 1;
     }
 
-    /// Takes an entry away; the last one comes in its place.
+    /// Removes an entry and moves the last one into its slot.
     pub(super) fn take(&mut self, place: usize) -> V {
         let last = self.len() - 1;
         let (key, value) = *self.entry(place);
@@ -125,14 +128,14 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
         self.len -= 1;
         self.free_blocks();
         if self.lowest == Some(key) {
-            // Who takes the lowest comes back for the next.
+            // A caller that removes the lowest entry usually removes the next lowest too.
             self.sort();
             self.lowest = last.checked_sub(1).map(|place| self.entry(place).0);
         }
         value
     }
 
-    /// Takes away the entries that are to go.
+    /// Moves the entries whose keys satisfy the predicate into a new leaf.
     pub(super) fn split_off(&mut self, goes: impl Fn(&K) -> bool) -> Self {
         let (mut other, len) = (Self::default(), self.len());
         (self.len, self.descends, self.lowest) = (0, true, None);
@@ -166,7 +169,8 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
     }
 }
 
-/// The highest bit of each byte that is this one (Warren 2012, "Hacker's Delight", section 6-1).
+/// Returns a mask with the top bit set in each byte of `word` that equals `byte` (Warren 2012,
+/// "Hacker's Delight", section 6-1).
 fn bytes_like(word: [u8; WORD_BYTES], byte: u8) -> u128 {
     const LOW_BITS: u128 = u128::from_le_bytes([0x7f; WORD_BYTES]);
     let differ = u128::from_le_bytes(word) ^ u128::from_le_bytes([byte; WORD_BYTES]);

@@ -1,14 +1,15 @@
-//! An ordered map over keys that are numbers, for many small entries. Its clones share what they have in common, as those of a
-//! [`PersistentMap`](super::PersistentMap) do.
+//! A copy-on-write ordered map for many small entries with integer keys. Clones share structure, as
+//! in [`PersistentMap`](super::PersistentMap).
 //!
-//! A trie whose leaves span several digits and split in halves (Askitis, Sinha 2007, "HAT-trie", its hybrid buckets): what a search goes
-//! through before a leaf is little and stays in the caches, and nothing is compared there. Over times it is a hierarchical timing wheel
-//! (Varghese, Lauck 1987) whose slots are as wide as they have to be.
+//! It is a trie whose leaves span several digits and split in half (the hybrid buckets of Askitis,
+//! Sinha 2007, "HAT-trie"). The branches are small enough to stay in the CPU caches and need no key
+//! comparisons. With timestamps as keys, it is a hierarchical timing wheel (Varghese, Lauck 1987)
+//! with slots of adaptive width.
 //!
 //! ```text
-//! branch   prefix, shift    its keys have all digits above `shift` in common
-//!          cuts, children   each child holds those whose digit there lies from one cut up to the next
-//! leaf     entries          in any order: who asks for the order sorts a leaf when it comes to it
+//! branch   prefix, shift    all keys share the digits above `shift`
+//!          cuts, children   each child holds the keys whose digit is between two cuts
+//! leaf     entries          unsorted; an iterator sorts each leaf that it reaches
 //! ```
 
 mod leaf;
@@ -20,12 +21,12 @@ use core::{fmt, slice};
 use super::walk::next_child;
 use node::Node;
 
-/// A key that is a number, and ordered as that is.
+/// A key that maps to an integer and is ordered by it.
 pub trait Numbered: Copy + Eq {
-    /// The number; no other key has it.
+    /// Returns the integer. Different keys must return different integers.
     fn number(&self) -> u128;
 
-    /// A byte in which most keys differ whose numbers are near to each other. Nothing but speed depends on that.
+    /// Returns a byte that differs between most keys with nearby numbers. It affects only speed.
     fn fingerprint(&self) -> u8;
 }
 
@@ -43,30 +44,30 @@ impl<K, V> Default for RadixMap<K, V> {
 }
 
 impl<K: Numbered, V: Copy> RadixMap<K, V> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns true if the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The value at `key`.
+    /// Returns the value at `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
         let leaf = self.root.leaf(key.number());
         leaf.fetch();
         leaf.place(key).map(|place| &leaf.entry(place).1)
     }
 
-    /// The value at `key`, to be changed.
+    /// Returns the value at `key`, mutably.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.root.get_mut(key)
     }
 
-    /// Keys that are to be looked up one after the other: the leaves that they belong to are read at once. What a search waits for is
-    /// memory that is far away, and that comes for many as soon as for one.
+    /// Loads the leaves of `keys` into the CPU caches ahead of a series of lookups. Lookups are
+    /// bound by memory latency, and overlapping many cache misses takes about as long as one.
     pub fn prefetch(&self, keys: &[K]) {
         if keys.len() < 2 {
             return;
@@ -82,33 +83,33 @@ impl<K: Numbered, V: Copy> RadixMap<K, V> {
         self.prefetch(keys)
     }
 
-    /// The entry with the lowest key.
+    /// Returns the entry with the lowest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         let leaf = self.root.leaf(0);
         leaf.lowest().map(|place| parts(leaf.entry(place)))
     }
 
-    /// Some entry that is the wanted one, of those from `from` to `to`, both included, that have the fingerprint of `from`.
+    /// Returns any entry in `from..=to` that has the fingerprint of `from` and satisfies `wanted`.
     pub fn find(&self, from: &K, to: &K, wanted: impl Fn(&K, &V) -> bool) -> Option<(&K, &V)> {
         self.root.find(from, to, &wanted).map(parts)
     }
 
-    /// The entries behind `after`, ascending; all of them if there is none.
+    /// Iterates in key order over the entries greater than `after`, or over all for `None`.
     pub fn behind(&self, after: Option<&K>) -> Iter<'_, K, V> {
         let mut iter = Iter { above: Vec::new(), leaf: Vec::new().into_iter() };
-        // Behind the highest number there is nothing.
+        // No key is greater than `u128::MAX`.
         if let Some(from) = after.map_or(Some(0), |after| after.number().checked_add(1)) {
             iter.descend(&self.root, from);
         }
         iter
     }
 
-    /// Every entry, ascending.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> Iter<'_, K, V> {
         self.behind(None)
     }
 
-    /// Puts `value` at `key`; what stood there before.
+    /// Inserts `value` at `key` and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         if let Some(before) = self.get_mut(&key) {
             return Some(core::mem::replace(before, value));
@@ -117,36 +118,36 @@ impl<K: Numbered, V: Copy> RadixMap<K, V> {
         None
     }
 
-    /// Puts `value` at `key`, where nothing stands: whoever knows that saves the search for it.
+    /// Inserts a key that the caller knows to be absent, which saves the lookup.
     pub fn add(&mut self, key: K, value: V) {
         self.root.add(&(key, value));
         self.len += 1;
     }
 
-    /// Takes away what is at `key`.
+    /// Removes and returns the value at `key`.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let removed = self.root.remove(key);
         self.len -= usize::from(removed.is_some());
         removed
     }
 
-    /// Takes away the entry with the lowest key.
+    /// Removes and returns the entry with the lowest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         let key = *self.first()?.0;
         self.remove(&key).map(|value| (key, value))
     }
 }
 
-/// Entries, ascending.
+/// An iterator over a map's entries in key order.
 pub struct Iter<'a, K, V> {
-    /// The children that are still to come, of each branch above the leaf.
+    /// The unvisited children of each ancestor of the current leaf.
     above: Vec<slice::Iter<'a, Node<K, V>>>,
-    /// What is left of the leaf, with the number of each key.
+    /// The current leaf's remaining entries, each with its key's number.
     leaf: vec::IntoIter<(u128, &'a (K, V))>,
 }
 
 impl<'a, K: Numbered, V: Copy> Iter<'a, K, V> {
-    /// Goes down from `node` to the first leaf that may have a number from `from` on.
+    /// Descends from `node` to the first leaf that may hold a number of at least `from`.
     fn descend(&mut self, mut node: &'a Node<K, V>, from: u128) {
         loop {
             match node {

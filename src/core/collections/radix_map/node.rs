@@ -1,4 +1,4 @@
-//! The trie: how it is searched, grows and shrinks.
+//! The radix map's trie nodes: lookup, splitting and merging.
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -8,21 +8,22 @@ use core::cmp::Ordering;
 use super::Numbered;
 use super::leaf::{ENTRIES_MAX, Leaf};
 
-/// No leaf is empty but the root of an empty map.
+/// A trie node. Only the root of an empty map is an empty leaf.
 #[derive(Clone)]
 pub(super) enum Node<K, V> {
     Leaf(Arc<Leaf<K, V>>),
     Branch(Arc<Branch<K, V>>),
 }
 
-/// Never with a single child. Of a child that is a branch all keys have the same digit here.
+/// An inner node with at least two children. All keys under a child that is itself a branch have
+/// the same digit at this level.
 #[derive(Clone)]
 pub(super) struct Branch<K, V> {
-    /// The number of one of its keys, or of one that it had.
+    /// The number of a current or former key of this subtree.
     prefix: u128,
-    /// The place of its digit, in bits.
+    /// Bit offset of the digit on which this branch splits.
     shift: u32,
-    /// A bit for each digit at which the next child begins.
+    /// Bitmap of the digits at which a new child begins.
     cuts: u64,
     children: Vec<Node<K, V>>,
 }
@@ -34,7 +35,7 @@ impl<K, V> Default for Node<K, V> {
 }
 
 impl<K: Numbered, V: Copy> Node<K, V> {
-    /// Where a key of this number is, if it is anywhere. Of 0 that is the first leaf.
+    /// Returns the leaf that would hold `number`. For 0 that is the first leaf.
     pub(super) fn leaf(&self, number: u128) -> &Leaf<K, V> {
         let mut node = self;
         loop {
@@ -45,11 +46,12 @@ impl<K: Numbered, V: Copy> Node<K, V> {
         }
     }
 
-    /// The same for each of these keys. All go down a level at a time, so that none waits for the memory of another.
+    /// Returns the leaf of each key. All keys descend one level at a time, so that their cache
+    /// misses overlap.
     pub(super) fn leaves(&self, keys: &[K]) -> Vec<&Leaf<K, V>> {
         let mut nodes = vec![self; keys.len()];
         let is_branch = |node: &&&Self| matches!(node, Self::Branch(_));
-        // All are looked at, and not the first alone: that fetches them.
+        // Use `count` rather than `any`, because visiting every node prefetches it.
         while nodes.iter().filter(is_branch).count() > 0 {
             for (node, key) in nodes.iter_mut().zip(keys) {
                 if let Self::Branch(branch) = node {
@@ -121,7 +123,7 @@ impl<K: Numbered, V: Copy> Node<K, V> {
 }
 
 impl<K: Numbered, V: Copy> Branch<K, V> {
-    /// The children that may have a number from `from` to `to`, both included.
+    /// Returns the children that may hold a number in `from..=to`.
     pub(super) fn between(&self, from: u128, to: u128) -> &[Node<K, V>] {
         let bound = |number, beyond| match self.side(number) {
             Ordering::Less => 0,
@@ -142,7 +144,8 @@ impl<K: Numbered, V: Copy> Branch<K, V> {
         self.children[place].add(entry);
     }
 
-    /// Parts a child that cannot take this number, if a digit here parts them: that digit, and what lies from it on.
+    /// Splits a child that cannot accept `number`, if a digit at this level separates its keys.
+    /// Returns that digit and the upper part.
     fn split(&mut self, place: usize, number: u128) -> Option<(u8, Node<K, V>)> {
         let digit = |number| digit(number, self.shift);
         let (new, child) = (digit(number), &mut self.children[place]);
@@ -158,7 +161,7 @@ impl<K: Numbered, V: Copy> Branch<K, V> {
                     return None;
                 }
                 let mut digits: Vec<u8> = leaf.entries().map(|(key, _)| digit(key.number())).collect();
-                // Keys that only rise leave full leaves behind them.
+                // Start a new leaf when appending, so that ascending keys leave full leaves.
                 if digits.iter().all(|digit| *digit < new) {
                     return Some((new, Node::default()));
                 }
@@ -171,7 +174,8 @@ impl<K: Numbered, V: Copy> Branch<K, V> {
         }
     }
 
-    /// A leaf that is small goes into a neighbour with much room, and one that is empty leaves its digits to any.
+    /// Merges a small leaf into a neighbouring leaf that is at most half full. An empty leaf gives
+    /// its digit range to its neighbour of either kind.
     fn join(&mut self, place: usize) {
         if !matches!(&self.children[place], Node::Leaf(leaf) if leaf.len() <= LEAF_SMALL) {
             return;
@@ -190,13 +194,13 @@ impl<K: Numbered, V: Copy> Branch<K, V> {
         self.cuts ^= 1 << from_theirs.trailing_zeros();
     }
 
-    /// The place of the child that a key of this number would be in.
+    /// Returns the index of the child that would hold `number`.
     fn place(&self, number: u128) -> usize {
         let cuts_up_to = self.cuts << (DIGIT_MAX - digit(number, self.shift));
         usize::try_from(cuts_up_to.count_ones()).unwrap_or_default()
     }
 
-    /// Whether a number lies before all that belong below, among them, or behind them.
+    /// Compares `number` with the range of keys that this branch covers.
     fn side(&self, number: u128) -> Ordering {
         let common = |number: u128| number >> self.shift >> DIGIT_BITS;
         common(number).cmp(&common(self.prefix))

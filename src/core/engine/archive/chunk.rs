@@ -1,29 +1,32 @@
-//! A chunk of a group's archive: a run of committed entries, sealed.
+//! The file format of an archive chunk: an immutable run of a group's committed log entries.
 //!
-//! What a chunk is made of follows from the log alone, so it is the same byte for byte on every replica, and its name says
-//! which bytes those are: the hash covers the head, the head the index and the last entry's hash, and entries chain.
-//! Headers are enough to know a name, so a chunk can be named although payloads of it are lost here.
+//! A chunk's content depends only on the log, so it is byte-identical on every replica. Its
+//! [`ChunkName`] identifies those bytes: the hash covers the head, the head covers the index and
+//! the last entry's hash, and the entries form a hash chain. Entry headers are enough to compute
+//! the name, so a replica can name a chunk whose payloads it has lost.
 //!
 //! ```text
 //! 0     magic "CHRNARCH"      8
-//! 8     hash                 32   blake3 of bytes 40..4096: the name
+//! 8     hash                 32   blake3 of bytes 40..4096; identifies the chunk
 //! 40    group                u32
 //! 44    entries              u32
 //! 48    number               u64  from 1
 //! 56    first op             u64
-//! 64    parent               32   hash of the entry below the first
+//! 64    parent               32   hash of the entry before the first
 //! 96    last                 32   hash of the last entry
 //! 128   index                32   blake3 of the index
 //! 160   bytes                u64  length of the file
-//! 168   earlier chunks       u32  how many of their names follow
+//! 168   earlier chunks       u32  number of names that follow
 //! 172   zeros                4
-//! 176   names                64 each: number, last op, last time, bytes (u64 each), hash; descending
-//! 4096  index                16 an entry: its time and where it begins, u64 each
-//! ..    entries              header and payload, one behind the other; zeros up to the next block
+//! 176   names                64 each: number, last op, last time, bytes (u64 each), hash;
+//!                                 newest first
+//! 4096  index                16 per entry: timestamp and file offset, u64 each
+//! ..    entries              header and payload of each; zeros up to the next block
 //! ```
 //!
-//! Chunk n names n - 1, and of that the numbers left when the lowest bits go one by one, as a Fenwick tree has them (Fenwick
-//! 1994): any earlier chunk is found by reading as many heads as its number has bits, and nothing else keeps a list of them.
+//! Chunk n links to chunk n - 1 and to each number obtained from n - 1 by clearing its lowest set
+//! bits one at a time, as in a Fenwick tree (Fenwick 1994). Finding any earlier chunk takes at most
+//! one head read per bit of the number, and no separate list of chunks is needed.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -38,86 +41,87 @@ use crate::types::{
 };
 
 const MAGIC: [u8; 8] = *b"CHRNARCH";
-/// Bytes of the head: one block.
+/// Size of a chunk's head: one block.
 pub(in crate::engine) const HEAD_BYTES: usize = BLOCK_BYTES;
 const HASHED_FROM: usize = 40;
 const INDEX_LINE_BYTES: usize = 16;
-/// A head has room for so many names; a number has no more bits.
+/// Maximum number of links in a head, one per bit of a chunk number.
 const NAMES_MAX: usize = 60;
-/// No op and no number is higher.
+/// Upper limit for ops and chunk numbers.
 const COUNT_MAX: u64 = 1 << 62;
-/// No chunk is longer: its limit is far below, and one entry may reach beyond that.
+/// Upper limit for a chunk's file size. The configured chunk size is far lower, but the last entry
+/// may overshoot it.
 pub(in crate::engine) const CHUNK_FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Which chunk of a group's archive, and what it holds: the same everywhere that it lies.
+/// The identity of an archive chunk. It is the same on every replica.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct ChunkName {
-    /// From 1.
+    /// The chunk's sequence number, from 1.
     pub number: u64,
-    /// It ends with this entry.
+    /// The op of the last entry.
     pub last_op: Op,
-    /// Consensus time of that.
+    /// The consensus time of the last entry.
     pub last_time: Timestamp,
     /// Length of the file.
     pub bytes: u64,
-    /// Blake3 of the head.
+    /// BLAKE3 hash of the head.
     pub hash: Hash,
 }
 
 notation_struct!("chunk-name" => ChunkName { number, last_op, last_time, bytes, hash });
 
-/// A place in a group's log, as one asks for it.
+/// A position in a group's log, given by op or by time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum At {
-    /// The entry of this op.
+    /// The entry with this op.
     Op(Op),
-    /// The first entry of this consensus time or later.
+    /// The first entry at or after this consensus time.
     Time(Timestamp),
 }
 
 notation_enum!(At { "op" => Op(op), "time" => Time(time) });
 
-/// What is looked for.
+/// A request to read entries from a group's log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct LogLookup {
-    /// Which entry.
+    /// The first entry to return.
     pub at: At,
-    /// Entries that follow it in the log come along while they have no more bytes than this together: readers go on from where
-    /// they are.
+    /// Read-ahead budget in bytes. Later entries are also returned while they fit, because most
+    /// readers are sequential.
     pub room: u32,
 }
 
 notation_struct!("sought" => LogLookup { at, room });
 
 impl From<At> for LogLookup {
-    /// One entry alone.
+    /// Requests one entry, without read-ahead.
     fn from(at: At) -> Self {
         Self { at, room: 0 }
     }
 }
 
-/// What the head of a chunk says.
+/// The decoded head of a chunk.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::engine) struct ChunkHead {
     pub group: GroupId,
     pub name: ChunkName,
     pub first_op: Op,
-    /// Hash of the entry below the first.
+    /// Hash of the entry before the first.
     pub parent: Hash,
     last: Hash,
     index: Hash,
     entries: u32,
-    /// Names of earlier chunks, descending.
+    /// Links to earlier chunks, newest first.
     pub earlier: Vec<ChunkName>,
 }
 
-/// An entry that is to be sealed, with its payload if that is here.
+/// An entry to archive: its header, and its payload if this replica has it.
 pub type Sealed = (EntryHeader, Option<Bytes>);
 
-/// Bytes that an entry takes in a chunk; what the limit of a chunk is measured in.
+/// Returns the size of an entry in a chunk. The chunk size limit is measured this way.
 pub fn archived_bytes(header: &EntryHeader) -> u64 {
     u64_of(ENTRY_HEADER_BYTES) + u64::from(header.payload_bytes())
 }
@@ -132,7 +136,8 @@ impl At {
 }
 
 impl ChunkName {
-    /// Whether a node could have given it; what lies on a disk or comes from a peer is not believed before.
+    /// Returns true if all fields are in range. Check this before using a name from disk or from a
+    /// peer.
     pub(in crate::engine) fn is_sound(&self) -> bool {
         let bytes = HEAD_BYTES + BLOCK_BYTES;
         (1..=COUNT_MAX).contains(&self.number)
@@ -157,11 +162,11 @@ impl ChunkName {
     }
 }
 
-/// Seals the chunk that follows `earlier`, the names that it is to carry; its name, its file, and whether all of it is there:
-/// where a payload is not here zeros stand.
+/// Builds the next chunk, with the links `earlier`. Returns its name, its file, and true if no
+/// payload was missing. Missing payloads are written as zeros.
 ///
 /// # Panics
-/// When `entries` is empty.
+/// If `entries` is empty.
 pub(in crate::engine) fn seal(
     group: GroupId,
     earlier: &[ChunkName],
@@ -208,8 +213,8 @@ pub(in crate::engine) fn seal(
     (name, Blob(file.into_bytes()), is_whole)
 }
 
-/// The names that the chunk behind `own` carries, when `own` carries `earlier`: its own, and of what its lowest bit does not
-/// stand for those that are in its list.
+/// Returns the links for the chunk after `own`, given that `own` has the links `earlier`. They are
+/// `own` and its Fenwick-tree ancestors.
 pub(in crate::engine) fn names_after(own: ChunkName, earlier: &[ChunkName]) -> Vec<ChunkName> {
     let mut names = Vec::from([own]);
     let mut number = own.number & own.number.saturating_sub(1);
@@ -221,7 +226,7 @@ pub(in crate::engine) fn names_after(own: ChunkName, earlier: &[ChunkName]) -> V
 }
 
 impl ChunkHead {
-    /// Reads the head of a chunk; what lies behind it is not looked at. `None` when it is not as it was sealed.
+    /// Parses and verifies only the head of a chunk. Returns `None` if it is corrupt.
     pub(in crate::engine) fn read(file: &[u8]) -> Option<Self> {
         let head = file.get(..HEAD_BYTES)?;
         let mut reader = ByteReader::new(head);
@@ -240,7 +245,8 @@ impl ChunkHead {
         (are_sound && descends && before == head.name.number - 1).then_some(head)
     }
 
-    /// All but the last op and time, which only the index tells.
+    /// Parses the head's fields. The last entry's time stays unset, because only the index holds
+    /// it.
     fn fields(reader: &mut ByteReader<'_>, hash: Hash) -> Result<Self, Truncated> {
         let (group, entries, number) = (GroupId::new(reader.u32()?), reader.u32()?, reader.u64()?);
         let first_op = Op::new(reader.u64()?);
@@ -255,23 +261,24 @@ impl ChunkHead {
         Ok(Self { group, name, first_op, parent, last, index, entries, earlier })
     }
 
-    /// Whether it is the head of the chunk that bears this name.
+    /// Returns true if this is the head of the named chunk.
     pub(in crate::engine) fn is_of(&self, group: GroupId, name: &ChunkName) -> bool {
         self.group == group && self.name.hash == name.hash && self.name.number == name.number
     }
 
-    /// The earlier chunk in which `at` is, or through which the way to it goes: the lowest that reaches so far.
+    /// Returns the oldest linked chunk that ends at or after `at`. That chunk contains `at` or
+    /// leads to it.
     pub(in crate::engine) fn earlier_with(&self, at: At) -> Option<ChunkName> {
         self.earlier.iter().rev().find(|name| at.is_within(name)).copied()
     }
 
-    /// Bytes of the file that hold head and index.
+    /// Returns the combined size of the head and the index.
     pub(in crate::engine) fn index_end(&self) -> usize {
         HEAD_BYTES + usize_of(u64::from(self.entries)) * INDEX_LINE_BYTES
     }
 
-    /// Where the entry lies that is sought, and those behind it for which there is room, when `file` begins with head and index;
-    /// the op of the first. `None` when the index is not as it was sealed.
+    /// Returns the op of the requested entry, and the byte ranges of that entry and its read-ahead.
+    /// `file` must start with the head and the index. Returns `None` if the index is corrupt.
     pub(in crate::engine) fn find(&self, sought: LogLookup, file: &[u8]) -> Option<(Op, Vec<Range<u64>>)> {
         let LogLookup { at, room } = sought;
         let lines = self.lines(file)?;
@@ -301,7 +308,8 @@ impl ChunkHead {
     }
 }
 
-/// The entry that lies at `place` of a chunk, of whose bytes `read` begin at `from`; `None` when it is not as it was sealed.
+/// Parses and verifies the entry at the file range `place`. `read` holds the file's bytes from
+/// offset `from`. Returns `None` if the entry is corrupt.
 pub(in crate::engine) fn entry_in(
     read: &Bytes,
     from: u64,
@@ -318,7 +326,7 @@ pub(in crate::engine) fn entry_in(
     Entry::verified(header, read.slice_ref(payload)).ok().filter(|_| is_the_one)
 }
 
-/// Reads a whole chunk: its head, with its whole name, when every byte is as it was sealed.
+/// Verifies every byte of a chunk, and returns its head with a complete name if it is intact.
 pub(in crate::engine) fn open(group: GroupId, file: &Bytes) -> Option<ChunkHead> {
     let mut head = ChunkHead::read(file)?;
     let lines = head.lines(file)?;

@@ -1,4 +1,4 @@
-//! Archives read offline, every chunk of them.
+//! Offline verification of every chunk in a group's archive.
 
 use alloc::vec::Vec;
 
@@ -7,32 +7,32 @@ use crate::engine::disk::FileId;
 use crate::engine::disk::ReadFile;
 use crate::types::{GroupId, Op, Timestamp};
 
-/// A chunk that an archive is to have.
+/// A chunk that the archive should contain.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct InspectedChunk {
-    /// Whose archive.
+    /// The archive's group.
     pub group: GroupId,
-    /// Which chunk of it.
+    /// The chunk number.
     pub number: u64,
-    /// What it holds, when every byte is as it was sealed.
+    /// The chunk's contents, or `None` if it is missing or corrupt.
     pub holds: Option<InspectedRun>,
 }
 
-/// A run of entries.
+/// The range of entries in an intact chunk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct InspectedRun {
-    /// It begins with this entry.
+    /// The op of the first entry.
     pub first: Op,
-    /// It ends with this one.
+    /// The op of the last entry.
     pub last: Op,
-    /// Consensus time of that.
+    /// The consensus time of the last entry.
     pub last_time: Timestamp,
     /// Length of the file.
     pub bytes: u64,
 }
 
-/// The chunks of an archive, newest first: each is verified against the name that a later one gives it. What no readable one
-/// names counts as lost.
+/// Verifies an archive's chunks, newest first, each against the link in a later chunk. A chunk that
+/// no readable chunk links to counts as lost.
 pub(in crate::engine) fn inspect_archive(
     meta: &ArchiveMeta,
     read: &mut impl FnMut(FileId) -> Option<ReadFile>,

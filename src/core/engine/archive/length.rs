@@ -1,33 +1,34 @@
-//! How long an archive is: so many chunks, and more while the application refers to what the oldest of them hold.
+//! Archive retention by length. An archive retains a configured number of chunks, plus any older
+//! ones that the application still refers to.
 
 use alloc::collections::BTreeMap;
 
 use super::{ArchiveMeta, ChunkName};
 use crate::types::{GroupId, Op};
 
-/// An archive that is longer than it was to be.
+/// The excess of an archive that is over its length limit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Overlong {
-    /// What it has too much lies below this op, and the application refers to some of it.
+    /// All excess entries are below this op. The application refers to some of them.
     pub below: Op,
-    /// So many chunks.
+    /// Number of excess chunks.
     pub chunks: u64,
 }
 
-/// What tells the length of each archive.
+/// The data that determines each archive's oldest retained chunk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct Lengths {
-    /// The first op that the application of a group refers to.
+    /// The oldest op that each group's application refers to.
     needed: BTreeMap<GroupId, Op>,
-    /// With which op a chunk ends, as far as that is known.
+    /// The last op of each chunk, for the chunks where it is known.
     ends: BTreeMap<(GroupId, u64), Op>,
 }
 
-/// Chunks that go when one comes: so an archive that was overlong grows shorter.
+/// Maximum number of chunks dropped per chunk added. It is above 1, so that an excess shrinks.
 const DROPPED_FOR_EACH: u64 = 2;
 
 impl Lengths {
-    /// From here on the application needs the log of `group`; `None` when it needs nothing of it.
+    /// Records the oldest op that the application of `group` needs, or `None` if it needs none.
     pub(in crate::engine) fn need(&mut self, group: GroupId, from: Option<Op>) {
         match from {
             Some(from) => self.needed.insert(group, from),
@@ -35,28 +36,28 @@ impl Lengths {
         };
     }
 
-    /// Chunks have these names.
+    /// Records the last ops of these chunks.
     pub(super) fn learn(&mut self, group: GroupId, names: &[ChunkName]) {
         self.ends.extend(names.iter().map(|name| ((group, name.number), name.last_op)));
     }
 
-    /// The last op of a chunk, if it is known.
+    /// Returns the last op of a chunk, if it is known.
     pub(super) fn end(&self, group: GroupId, number: u64) -> Option<Op> {
         self.ends.get(&(group, number)).copied()
     }
 
-    /// The number and last op of each chunk of `meta` whose end is known, oldest first.
+    /// Returns the number and last op of each chunk of `meta` whose end is known, oldest first.
     pub(super) fn known_ends(&self, meta: &ArchiveMeta) -> impl Iterator<Item = (u64, Op)> {
         let ends = self.ends.range((meta.group, meta.first)..=(meta.group, meta.newest.number));
         ends.map(|((_, number), end)| (*number, *end))
     }
 
-    /// What is older than the first chunk of `meta` is not kept.
+    /// Forgets the chunks older than the first chunk of `meta`.
     pub(super) fn forget_below(&mut self, meta: &ArchiveMeta) {
         self.ends.retain(|(group, number), _| *group != meta.group || *number >= meta.first);
     }
 
-    /// The same archive with one chunk more.
+    /// Returns the archive after appending `newest` and applying retention.
     pub(super) fn with(
         &self,
         before: Option<&ArchiveMeta>,
@@ -71,7 +72,7 @@ impl Lengths {
         ArchiveMeta { group, first: first.max(free), newest }
     }
 
-    /// What an archive has too much of.
+    /// Returns the archive's excess, if references keep it over its limit.
     pub(in crate::engine) fn overlong(&self, meta: &ArchiveMeta, chunks_max: u32) -> Option<Overlong> {
         let least = least(meta.newest.number, chunks_max);
         let last = *self.ends.get(&(meta.group, least.checked_sub(1)?))?;
@@ -80,8 +81,9 @@ impl Lengths {
         Some(Overlong { below: last.next(), chunks })
     }
 
-    /// A chunk whose head tells where others end that are too many once there is one more, if that is not known: where the last of
-    /// them ends, and then the first.
+    /// Returns the chunk whose head to read next, to learn the ends of the chunks that one more
+    /// append would put over the limit. Looks for the end of the newest such chunk first, then of
+    /// the oldest.
     pub(super) fn tells_ends(&self, meta: &ArchiveMeta, chunks_max: u32) -> Option<u64> {
         let least = least(meta.newest.number + 1, chunks_max);
         let is_told = |behind: &u64| {
@@ -92,7 +94,8 @@ impl Lengths {
         [least, (meta.first + 1).min(least)].into_iter().find(is_told)
     }
 
-    /// The first chunk from `first` on, and below `least`, behind which something is needed.
+    /// Returns the oldest chunk to retain, between `first` and `least`. All earlier chunks are
+    /// known to be unreferenced.
     pub(super) fn free(&self, group: GroupId, first: u64, least: u64) -> u64 {
         let Some(needed) = self.needed.get(&group) else { return least };
         if first >= least {
@@ -103,7 +106,7 @@ impl Lengths {
     }
 }
 
-/// The first chunk of an archive of so many, which ends with `newest`.
+/// Returns the first chunk of an archive of `chunks_max` chunks that ends with `newest`.
 fn least(newest: u64, chunks_max: u32) -> u64 {
     (newest + 1).saturating_sub(u64::from(chunks_max)).max(1)
 }

@@ -1,4 +1,5 @@
-//! Looking entries up: heads down to the chunk of the first, the index of that, and the blocks in which they lie.
+//! Looks up log entries in an archive. A lookup follows the links in chunk heads to the right
+//! chunk, reads its index, and then reads the blocks that hold the entries.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -11,19 +12,19 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::engine::disk::{BLOCK_BYTES, DiskOp, DiskOpId, DiskOut};
 use crate::types::{Entry, Op, u64_of, usize_of};
 
-/// What became of looking an entry up.
+/// The result of a log lookup.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum LookupResult {
-    /// The one that was sought, and those behind it that came along.
+    /// The requested entry, followed by any read-ahead.
     Entries(Vec<Entry>),
-    /// It was committed later than anything that is known here.
+    /// The entry is newer than anything that this replica knows to be committed.
     Later,
-    /// It is older than what the archive keeps.
+    /// The entry is older than the archive's retention.
     Gone,
-    /// It cannot be read here now: it is to come from a peer.
+    /// The local copy is unreadable until it is repaired from a peer.
     Unreadable,
-    /// Too much is being looked up already, or there is no such group here.
+    /// Too many lookups are in progress, or this node has no such group.
     Refused,
 }
 
@@ -42,20 +43,20 @@ pub(super) struct Lookup {
     sought: LogLookup,
     chunk: ChunkName,
     step: Step,
-    /// What is being read was read before, and was not as it was sealed.
+    /// True if the current read is a retry after a failed verification.
     again: bool,
     id: DiskOpId,
-    /// Bytes that are being read.
+    /// Length of the current read.
     wanted: usize,
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// The head of the chunk, which may send on to an earlier one.
+    /// Reading a chunk's head, which may link to an earlier chunk.
     Head,
-    /// Head and index.
+    /// Reading the head and the index.
     Index,
-    /// The entries from this op on, at these places of the file.
+    /// Reading the entries from this op on, at these byte ranges.
     Entries(Op, Vec<Range<u64>>),
 }
 
@@ -78,12 +79,13 @@ impl Lookup {
         self.id == id
     }
 
-    /// The chunk that is being read.
+    /// Returns the chunk being read.
     pub(super) fn chunk(&self) -> ChunkName {
         self.chunk
     }
 
-    /// Takes what was read; what became of it, or `None` while more is to be read. Chunks below `first` are gone.
+    /// Processes a completed read. Returns the result, or `None` after issuing another read. Chunks
+    /// below `first` have been deleted.
     pub(super) fn go_on(
         &mut self,
         bytes: &Bytes,
@@ -114,13 +116,13 @@ impl Lookup {
         None
     }
 
-    /// What follows from what was read; `None` when it is not as it was sealed.
+    /// Verifies the bytes and returns the next step, or `None` if they are corrupt.
     fn take(&mut self, bytes: &Bytes) -> Option<Next> {
         if let Step::Entries(first, places) = &self.step {
             let from = block_below(places.first()?.start);
             let ops = (first.get()..).map(Op::new);
             let entry = |(op, place)| entry_in(bytes, from, place, self.group, op);
-            // What rotted behind the first is found by who asks for it.
+            // Stop at a corrupt read-ahead entry. A lookup of that entry will report it.
             let entries: Vec<Entry> = ops.zip(places).map_while(entry).collect();
             return (!entries.is_empty()).then_some(Next::Entries(entries));
         }

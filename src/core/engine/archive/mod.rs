@@ -1,13 +1,15 @@
-//! The archive of each group: its committed entries for good, chunk by chunk, off the path of the acknowledgement.
+//! The log archive: long-term storage of each group's committed entries in immutable chunks.
+//! Commits do not wait for it.
 //!
 //! ```text
-//! its own      entries applied -> a chunk is sealed -> its file is put on the disk -> the manifest names it
-//! of a peer    pieces come -> all of it verified -> the same way; it takes the place of what rotted
-//! to a peer    pieces of the file are read and handed out; who gets them verifies the whole
+//! local        entries applied -> chunk sealed -> file written -> listed in the manifest
+//! from a peer  pieces arrive -> chunk verified -> written the same way, or replaces a corrupt one
+//! to a peer    pieces of the file are read and sent; the receiver verifies the chunk
 //! ```
 //!
-//! The manifest names the newest chunk alone: that one names the earlier ones, and a start reads none of them. A chunk is never
-//! changed, and dropped oldest first, once nobody refers to what it holds and there are too many, or sooner (`release.rs`).
+//! The manifest links only to the newest chunk, which links to the earlier ones. Startup reads no
+//! chunk. Chunks are dropped oldest first, once they are unreferenced and the archive is over its
+//! limit, or sooner (`release.rs`).
 
 mod chunk;
 mod inspection;
@@ -38,49 +40,49 @@ use crate::engine::EngineEvent;
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId};
 use crate::types::{Blob, GroupId, Mark, Marks, NodeId, Op};
 
-/// The archive of a group as the manifest names it.
+/// The manifest's record of a group's archive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::engine) struct ArchiveMeta {
     pub group: GroupId,
-    /// The number of the oldest chunk that is kept.
+    /// The number of the oldest retained chunk.
     pub first: u64,
     pub newest: ChunkName,
 }
 
-/// A piece of a chunk's file, on its way between two nodes.
+/// A byte range of a chunk's file, sent between nodes.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct ChunkPiece {
-    /// Whose archive.
+    /// The archive's group.
     pub group: GroupId,
-    /// Which chunk of it.
+    /// The chunk number.
     pub number: u64,
-    /// Where in the file it begins.
+    /// The offset in the file.
     pub offset: u64,
-    /// As they lie on a disk.
+    /// The raw bytes of the file.
     pub bytes: Blob,
 }
 
 notation_struct!("piece" => ChunkPiece { group, number, offset, bytes });
 
-/// What happens to archives, beside what the manifest says of them.
+/// The in-memory state of all archives: pending reads and writes, and known corruption.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct ArchiveStore {
-    /// The names that the next chunk of a group is to carry, as far as they are known.
+    /// The links for each group's next chunk, if known.
     names: BTreeMap<GroupId, Vec<ChunkName>>,
-    /// Heads that are being read for them.
+    /// Head reads in flight to learn those links.
     heads: Vec<HeadRead>,
     writes: ChunkWrites,
     lookups: Vec<Lookup>,
-    /// Pieces that are being read for peers.
+    /// Reads in flight for peers.
     pieces: Vec<PieceRead>,
-    /// Chunks that are not as they were sealed, and are to come from a peer.
+    /// Corrupt chunks that must be fetched from a peer.
     rotten: BTreeMap<(GroupId, u64), ChunkName>,
-    /// Those of them of which not even the head can be read.
+    /// The corrupt chunks whose head is unreadable too.
     headless: BTreeSet<(GroupId, u64)>,
     pub lengths: Lengths,
-    /// Heads that are being read for where chunks end, at most one for each group.
+    /// Head reads in flight to learn the last ops of chunks, at most one per group.
     end_reads: Vec<(DiskOpId, GroupId, u64)>,
     releases: BTreeMap<GroupId, Release>,
 }
@@ -90,7 +92,7 @@ struct HeadRead {
     id: DiskOpId,
     group: GroupId,
     name: ChunkName,
-    /// It was read before, and was not as it was sealed.
+    /// True if this is a retry after a failed verification.
     again: bool,
 }
 
@@ -103,16 +105,17 @@ struct PieceRead {
     offset: u64,
 }
 
-/// Pieces that are read for peers at once, and entries that are looked up; what is asked for beyond that is asked for again.
+/// Maximum number of concurrent reads for peers, and of concurrent lookups. Callers retry requests
+/// beyond it.
 const READS_MAX: usize = 8;
 
 impl ArchiveMeta {
-    /// Whether a node could have written it.
+    /// Returns true if all fields are in range.
     pub(in crate::engine) fn is_sound(&self) -> bool {
         self.newest.is_sound() && (1..=self.newest.number).contains(&self.first)
     }
 
-    /// The newest chunk that is kept no more: with its file those of all older ones go.
+    /// Returns the newest dropped chunk. Removing its file also removes all older ones.
     pub(in crate::engine) fn last_dropped(&self) -> Option<FileId> {
         (self.first > 1).then(|| archive_file(self.group, self.first - 1))
     }
@@ -123,7 +126,7 @@ impl ArchiveMeta {
 }
 
 impl ArchiveStore {
-    /// Whether a chunk is on its way to the disk.
+    /// Returns true if a chunk write is in flight.
     pub(in crate::engine) fn is_writing(&self) -> bool {
         self.writes.len() > 0
     }
@@ -133,17 +136,17 @@ impl ArchiveStore {
         self.writes.is_repairing(group)
     }
 
-    /// How many chunks are on their way, and their bytes.
+    /// Returns the number and total size of the chunk writes in flight.
     pub(in crate::engine) fn on_their_way(&self) -> (usize, u64) {
         (self.writes.len(), self.writes.bytes())
     }
 
-    /// The archive of `group` once the chunks that are on their way are durable, if they add to it.
+    /// Returns the archive of `group` after its writes in flight, if they append to it.
     pub(in crate::engine) fn coming(&self, group: GroupId) -> Option<&ArchiveMeta> {
         self.writes.coming(group)
     }
 
-    /// Whether the names are known that the chunk behind the newest is to carry; when they are not they are read.
+    /// Returns true if the links for the next chunk are known. Otherwise starts to read them.
     pub(in crate::engine) fn knows_names(
         &mut self,
         group: GroupId,
@@ -167,7 +170,8 @@ impl ArchiveStore {
         self.heads.push(read);
     }
 
-    /// Has the head of a chunk read that tells where others end, if it is lacking. What cannot be read is read for the next chunk.
+    /// Reads a chunk head if retention needs the ends that it lists. A failed read is retried for
+    /// the next chunk.
     pub(in crate::engine) fn look_for_ends(
         &mut self,
         meta: Option<&ArchiveMeta>,
@@ -216,8 +220,10 @@ impl ArchiveStore {
         self.put(WritingChunk { id, group, name, meta: Some(meta) }, file, out);
     }
 
-    /// Takes all bytes of a chunk that came from a peer: one that rotted here, the next one, or, if peers have no earlier ones
-    /// any more, a later one. Whether it was of use.
+    /// Accepts a complete chunk from a peer and returns true if it is used.
+    ///
+    /// The chunk may replace a corrupt one or be the next one. With `skips` it may be a later one,
+    /// because the peers have dropped those in between.
     pub(in crate::engine) fn take(
         &mut self,
         (group, before, chunks_max): (GroupId, Option<&ArchiveMeta>, u32),
@@ -257,7 +263,7 @@ impl ArchiveStore {
         self.writes.begin(chunk, out.marks);
     }
 
-    /// `meta` is in force: what is older than its first chunk is not wanted any more.
+    /// Forgets the dropped chunks once the current manifest contains `meta`.
     pub(in crate::engine) fn installed(&mut self, meta: &ArchiveMeta) {
         let is_kept = |group: GroupId, number| group != meta.group || number >= meta.first;
         self.rotten.retain(|(group, number), _| is_kept(*group, *number));
@@ -265,7 +271,7 @@ impl ArchiveStore {
         self.lengths.forget_below(meta);
     }
 
-    /// The next chunk behind `last` that is to come from a peer because it rotted; they go round.
+    /// Returns the next corrupt chunk after `last`, wrapping around.
     pub(in crate::engine) fn rotten_behind(&self, last: (GroupId, u64)) -> Option<(GroupId, u64)> {
         let behind = self.rotten.range((Bound::Excluded(last), Bound::Unbounded)).next();
         behind.or_else(|| self.rotten.first_key_value()).map(|(chunk, _)| *chunk)
@@ -275,7 +281,8 @@ impl ArchiveStore {
         self.rotten.contains_key(&chunk)
     }
 
-    /// With which chunk the archive would begin if this one, which rotted, went with all before it that is not needed.
+    /// Returns the archive's first chunk after dropping the unreferenced chunks up to and including
+    /// this corrupt one.
     pub(in crate::engine) fn first_behind_rotten(&mut self, meta: &ArchiveMeta, number: u64) -> u64 {
         let Some(name) = self.rotten.get(&(meta.group, number)) else { return meta.first };
         self.lengths.learn(meta.group, &[*name]);
@@ -303,7 +310,8 @@ impl ArchiveStore {
         self.pieces.push(PieceRead { id, to, group, number, offset });
     }
 
-    /// Looks up an entry that is no newer than the newest chunk, and what follows it there; whether it is begun.
+    /// Starts a lookup of an entry no newer than the newest chunk. Returns false if too many are in
+    /// progress.
     pub(in crate::engine) fn look_up(
         &mut self,
         token: u64,
@@ -319,7 +327,8 @@ impl ArchiveStore {
         is_begun
     }
 
-    /// Takes the completion of a read, which may have failed: `None` when it is somebody else's, else what it leads to.
+    /// Handles a completed or failed read. Returns `None` if the read is not the archive's,
+    /// otherwise the resulting event, if any.
     pub(in crate::engine) fn on_read<'a>(
         &mut self,
         done: &DiskDone,
@@ -392,17 +401,19 @@ impl ArchiveStore {
         }
     }
 
-    /// Takes a completion of a write.
+    /// Handles a completed write.
     pub(in crate::engine) fn on_done(&mut self, id: DiskOpId, marks: &mut dyn Marks) {
         self.writes.made_durable(id, marks);
     }
 
-    /// An operation found no space: whether it was a chunk's, which is given up.
+    /// Handles an out-of-space error. Returns true if it was for a chunk write, which is then
+    /// abandoned.
     pub(in crate::engine) fn finds_no_space(&mut self, id: DiskOpId) -> bool {
         self.writes.found_no_space(id)
     }
 
-    /// Sees to the chunks whose writes are over, up to one that adds to an archive: that archive, which the manifest can name.
+    /// Processes finished writes in order, up to the first that appends to an archive. Returns that
+    /// archive for the next manifest.
     pub(in crate::engine) fn next_sealed(&mut self, marks: &mut dyn Marks) -> Option<ArchiveMeta> {
         loop {
             let (WritingChunk { group, name, meta, .. }, counts) = self.writes.next_over()?;
@@ -423,23 +434,23 @@ impl ArchiveStore {
     }
 }
 
-/// Reads the head of a chunk.
+/// Returns the operation that reads a chunk's head.
 fn head_of(id: DiskOpId, group: GroupId, number: u64) -> DiskOp {
     let bytes = u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX);
     DiskOp::Read { id, file: archive_file(group, number), offset: 0, bytes }
 }
 
-/// Where a chunk lies.
+/// Returns the file of a chunk.
 pub(in crate::engine) fn archive_file(group: GroupId, number: u64) -> FileId {
     FileId::Archive { group, number }
 }
 
-/// The archive of `group` among these.
+/// Finds the archive of `group` in `metas`.
 pub(in crate::engine) fn meta_of(metas: &[ArchiveMeta], group: GroupId) -> Option<&ArchiveMeta> {
     metas.iter().find(|meta| meta.group == group)
 }
 
-/// The op up to which the archive of a group reaches.
+/// Returns the last archived op.
 pub(in crate::engine) fn reaches(meta: Option<&ArchiveMeta>) -> Op {
     meta.map_or(Op::GENESIS, |meta| meta.newest.last_op)
 }

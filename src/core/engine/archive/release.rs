@@ -1,10 +1,11 @@
-//! Decides which chunks an archive drops when it is kept for the application's references alone.
+//! Early deletion of archive chunks for applications that retain only the entries they refer to.
 //!
 //! * A chunk is dropped only if it ends below every op that the applied state refers to, and below
-//!   every op that is not applied yet. The newest chunk stays: the manifest names it.
+//!   every op that is not applied yet. The newest chunk stays, because the manifest links to it.
 //! * A reader gets a position from the state and reads the payload afterwards. For that reader, a
 //!   few unreferenced chunks stay for [`GRACE`].
-//! * A start knows only where the newest chunk ends. It learns the other ends from chunk heads.
+//! * After a restart only the newest chunk's end is known. The other ends are read from chunk
+//!   heads.
 //!
 //! See docs/disk-space.md.
 
@@ -57,7 +58,8 @@ impl ArchiveStore {
         first(earlier.min(needed)).max(first(needed).saturating_sub(spare))
     }
 
-    /// Reads the next head that tells an unknown end: first around `needed`, then at the cuts.
+    /// Reads the next head that reveals an unknown chunk end: first around `needed`, then at the
+    /// compaction points.
     pub(in crate::engine) fn look_for_boundary(
         &mut self,
         meta: &ArchiveMeta,
@@ -68,7 +70,7 @@ impl ArchiveStore {
         let failed = self.releases.get(&meta.group).map_or(0, |release| release.failed_reads);
         let Boundary { first, kept } = boundary(&self.lengths, meta, needed);
         let number = if first < kept {
-            // A head names earlier chunks as a Fenwick tree does, so the search is logarithmic.
+            // Heads link to earlier chunks as in a Fenwick tree, so the search is logarithmic.
             Some(kept - failed % (kept - first + 1))
         } else {
             let is_unknown = |number: &u64| self.lengths.end(meta.group, *number).is_none();
@@ -80,7 +82,7 @@ impl ArchiveStore {
         }
     }
 
-    /// Lists prefixes of the archive that only references keep, shortest first.
+    /// Lists the archive's prefixes that are retained only because of references, shortest first.
     pub(in crate::engine) fn cuts(&self, meta: &ArchiveMeta, needed: Op) -> Vec<Overlong> {
         let first = boundary(&self.lengths, meta, needed).kept;
         let cut = |number| {
@@ -116,8 +118,8 @@ fn boundary(lengths: &Lengths, meta: &ArchiveMeta, needed: Op) -> Boundary {
     Boundary { first, kept: newest }
 }
 
-/// Chunks from `first` up to the one before `newest`, evenly spaced. Multiples of a power of two
-/// stay the same while the archive moves, so that their ends are read once.
+/// Returns evenly spaced chunk numbers from `first` to the one before `newest`. Multiples of a
+/// power of two stay the same as the archive advances, so their ends are read only once.
 fn cut_numbers(first: u64, newest: u64) -> impl Iterator<Item = u64> {
     let step = (newest - first).div_ceil(CUTS).next_power_of_two();
     let inner = (first.next_multiple_of(step)..newest - 1).step_by(usize_of(step));

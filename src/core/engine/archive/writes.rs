@@ -1,6 +1,8 @@
-//! Chunks on their way to the disk. Each builds on the one before it, so they count in the order in which they were begun, whatever the
-//! disk finishes first; and behind one that found no space none of its group counts. The files of those stay, as after a crash, until
-//! they are sealed again.
+//! Tracks the archive chunk writes in flight.
+//!
+//! Each chunk links to the previous one, so writes take effect in the order in which they started,
+//! even if the disk completes them in another. If one runs out of space, all later writes of its
+//! group are abandoned. Their files remain, as after a crash, until those chunks are sealed again.
 
 use alloc::collections::VecDeque;
 
@@ -14,11 +16,11 @@ pub(super) struct WritingChunk {
     pub id: DiskOpId,
     pub group: GroupId,
     pub name: ChunkName,
-    /// What the manifest is to say then; nothing new when it takes the place of what rotted.
+    /// The archive for the manifest after this write. `None` if the write repairs a corrupt chunk.
     pub meta: Option<ArchiveMeta>,
 }
 
-/// Oldest first.
+/// The writes in flight, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChunkWrites(VecDeque<Write>);
 
@@ -26,7 +28,7 @@ pub(super) struct ChunkWrites(VecDeque<Write>);
 struct Write {
     chunk: WritingChunk,
     is_over: bool,
-    /// It, or a chunk that it follows, found no space.
+    /// True if this write, or an earlier one of its group, ran out of space.
     is_given_up: bool,
 }
 
@@ -51,13 +53,14 @@ impl ChunkWrites {
         self.0.iter().any(|write| write.chunk.group == group && write.chunk.meta.is_none())
     }
 
-    /// The archive of `group` as it is once all of them count, if they add to it.
+    /// Returns the archive of `group` after all writes that are not abandoned, if they append to
+    /// it.
     pub(super) fn coming(&self, group: GroupId) -> Option<&ArchiveMeta> {
         let counting = self.0.iter().filter(|write| write.chunk.group == group && !write.is_given_up);
         counting.rev().find_map(|write| write.chunk.meta.as_ref())
     }
 
-    /// The write with this id, if there is one, has made its chunk durable.
+    /// Marks the write with this id as durable, if there is one.
     pub(super) fn made_durable(&mut self, id: DiskOpId, marks: &mut dyn Marks) {
         let Some(index) = self.0.iter().position(|write| write.chunk.id == id) else { return };
         if index > 0 {
@@ -66,7 +69,7 @@ impl ChunkWrites {
         self.0[index].is_over = true;
     }
 
-    /// An operation found no space: whether it was one of these.
+    /// Handles an out-of-space error. Returns true if it was for one of these writes.
     pub(super) fn found_no_space(&mut self, id: DiskOpId) -> bool {
         let Some(index) = self.0.iter().position(|write| write.chunk.id == id) else { return false };
         self.0[index].is_over = true;
@@ -77,7 +80,7 @@ impl ChunkWrites {
         true
     }
 
-    /// The oldest one, if it is over, and whether it counts.
+    /// Removes the oldest write if it has finished. The flag is false if it was abandoned.
     pub(super) fn next_over(&mut self) -> Option<(WritingChunk, bool)> {
         self.0.pop_front_if(|write| write.is_over).map(|write| (write.chunk, !write.is_given_up))
     }

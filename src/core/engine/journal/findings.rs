@@ -1,4 +1,5 @@
-//! What a reader of the journal has to tell of it, flush by flush.
+//! Descriptions of the journal's flushes and of their damage, as reported by recovery and
+//! inspection.
 
 use alloc::vec::Vec;
 
@@ -8,20 +9,20 @@ use crate::engine::journal::flush::{DirectoryLine, Found, Named};
 use crate::engine::journal::record::Record;
 use crate::types::{CommitIndex, GroupId, Op, Ordinal};
 
-/// A flush with a whole head.
+/// A flush with an intact head.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct InspectedFlush {
-    /// The segment's file.
+    /// The slot of the segment's file.
     pub slot: u32,
-    /// Where it begins.
+    /// The offset in that file.
     pub offset: u64,
-    /// How long it is.
+    /// The length.
     pub bytes: u64,
-    /// Its number.
+    /// The flush's sequence number.
     pub number: u64,
-    /// Every flush up to this one was durable when it was written.
+    /// Every flush up to this number was durable when this one was written.
     pub barrier: u64,
-    /// What it tells of commits.
+    /// The commit indexes that it records.
     pub commits: Vec<(GroupId, CommitIndex)>,
     /// Its records.
     pub records: Vec<InspectedRecord>,
@@ -30,46 +31,46 @@ pub struct InspectedFlush {
 /// A record of a flush.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct InspectedRecord {
-    /// When it was recorded.
+    /// The record's node-wide sequence number.
     pub ordinal: Ordinal,
-    /// What it is.
+    /// The record's kind and position.
     pub what: RecordName,
-    /// Whether its bytes are those that the directory names.
+    /// True if its bytes match the hash in the flush's directory.
     pub is_whole: bool,
 }
 
-/// What a record is, by name.
+/// The identity of a record, without its content.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordName {
     /// An entry of a group's log.
     Entry(GroupId, Op),
-    /// Everything above an op left a group's log.
+    /// The removal of all entries above an op from a group's log.
     Truncation(GroupId, Op),
-    /// What a group's replica promised.
+    /// A replica's hard state.
     Promise(GroupId),
 }
 
-/// Something that is not as it was written.
+/// A torn or corrupt flush.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Finding {
-    /// The segment's file.
+    /// The slot of the segment's file.
     pub slot: u32,
-    /// Where the flush begins, or would.
+    /// The offset at which the flush starts, or should start.
     pub offset: u64,
-    /// Its number.
+    /// The flush's sequence number.
     pub flush: u64,
-    /// What is wrong with it.
+    /// The kind of damage.
     pub damage: Damage,
 }
 
-/// What is wrong with a flush.
+/// The kind of damage to a flush.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Damage {
-    /// It was never acknowledged, and the journal ends before it.
+    /// The write was incomplete and never acknowledged. The journal ends before it.
     Torn,
-    /// Its head is gone, and the next flush names what it held; of that these are lost.
+    /// The head is corrupt, so the next flush identified its records. These could not be recovered.
     Head(Vec<RecordName>),
-    /// Its body has lost these.
+    /// The body is corrupt, and these records are lost.
     Body(Vec<RecordName>),
 }
 
@@ -130,7 +131,7 @@ impl RecordName {
         }
     }
 
-    /// Those of `records` that are lost.
+    /// Returns the names of the lost records in `records`.
     pub(in crate::engine) fn lost(records: &[(Ordinal, Found)]) -> Vec<Self> {
         let lost = records.iter().filter(|(_, found)| !found.is_whole());
         lost.map(|(_, found)| Self::of_found(found)).collect()

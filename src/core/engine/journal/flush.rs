@@ -1,51 +1,54 @@
-//! The flush: the journal's unit of writing and of recovery.
+//! The on-disk format of a flush: one batch of journal records, written and recovered as a unit.
 //!
-//! A flush starts on a fresh 4 KiB boundary of its segment; no written block is ever written again. All integers are
-//! little-endian.
+//! A flush starts at a fresh 4 KiB block of its segment, and no written block is ever rewritten.
+//! All integers are little-endian.
 //!
 //! ```text
 //! head
-//! 0    magic "CHRNFLSH"        8
-//! 8    generation              u64  of the segment, in clear
-//! 16   hash                    32   blake3 of bytes 48..112; names the flush
-//! 48   generation              u64  again, under the hash
-//! 56   number                  u64  node-wide, from 1, without gaps
-//! 64   previous                32   hash of the flush before; zero for number 1
-//! 96   barrier                 u64  every flush up to this number was durable when this one was built
-//! 104  place                   u32  the offset of the flush in its segment, in blocks: one that lies elsewhere is none
-//! 108  head checksum           u32  CRC32C of bytes 112..head length
-//! 112  flush length            u32  head, body and padding: a multiple of 4096
-//! 116  head length             u32
-//! 120  body length             u32
-//! 124  commits                 u32  how many
-//! 128  records                 u32  how many
-//! 132  previous records        u32  how many
-//! 136  commits                 16 each: group u32 | zero u32 | commit u64 (0 none, else op + 1): a lower bound
-//! ..   directory               a line for every copy of a record, in the order of the body
-//! ..   previous directory      the directory of the flush before, so that its loss has a name
+//! 0    magic "CHRNFLSH"    8
+//! 8    generation          u64  of the segment; outside the hash
+//! 16   hash                32   blake3 of bytes 48..112; identifies the flush
+//! 48   generation          u64  repeated under the hash
+//! 56   number              u64  node-wide, from 1, without gaps
+//! 64   previous            32   hash of the previous flush; zero for number 1
+//! 96   barrier             u64  all flushes up to this number were durable when this was built
+//! 104  place               u32  offset in the segment, in blocks; detects misdirected writes
+//! 108  head checksum       u32  CRC32C of bytes 112..head length
+//! 112  flush length        u32  head, body and padding: a multiple of 4096
+//! 116  head length         u32
+//! 120  body length         u32
+//! 124  commits             u32  count
+//! 128  records             u32  count
+//! 132  previous records    u32  count
+//! 136  commits             16 each: group u32 | zero u32 | commit u64 (0 for none, else op + 1);
+//!                               a lower bound
+//! ..   directory           one line per copy of a record, in body order
+//! ..   previous directory  the previous flush's directory; identifies its records if it is lost
 //! body
-//! ..   the records' bytes, a long payload behind zeros up to the next multiple of 4096 of the flush; zeros up to the next
-//!      multiple, and there the second copies of hard states
+//! ..   the records' bytes; a large payload is aligned to a multiple of 4096 with zeros
+//! ..   the second copies of hard states, starting at the next multiple of 4096
 //! padding
-//! ..   body checksum           u32  CRC32C of the body, begun with the head's: of a long body, where the block has room for it
-//!                                   or a long payload ends the body
+//! ..   body checksum       u32  CRC32C of the body, seeded with the head checksum; present for a
+//!                               large body if its last block has space or a large payload ends it
 //! ..   zeros up to the next multiple of 4096
 //!
-//! line of a directory
-//! 0    kind                    u32  1 entry, 2 truncation, 3 hard state, 4 faulty entry
-//! 4    group                   u32
-//! 8    ordinal                 u64  both copies of a hard state bear the same
-//! 16   offset                  u32  of the record's bytes, from the start of the body
-//! 20   length                  u32  of these bytes: the payload of an entry, nothing of a truncation or a faulty entry
-//! 24   of an entry             176  its header: it survives wherever its payload rots
-//!      of a truncation         u64  the last op that stays
-//!      of a hard state         32   blake3 of its bytes
+//! directory line
+//! 0    kind                u32  1 entry, 2 truncation, 3 hard state, 4 faulty entry
+//! 4    group               u32
+//! 8    ordinal             u64  the same for both copies of a hard state
+//! 16   offset              u32  of the record's bytes, from the start of the body
+//! 20   length              u32  of those bytes: an entry's payload; 0 for kinds 2 and 4
+//! 24   for an entry        176  its header, which thus survives a corrupt payload
+//!      for a truncation    u64  the last op retained
+//!      for a hard state    32   blake3 of its bytes
 //! ```
 //!
-//! The hash tells a flush from every other one that may lie in its place: it covers who it is and what it follows, one block
-//! of blake3, and the rest of the head by a checksum. The head names every record of the body by its hash. The body's checksum
-//! only spares a start from hashing payloads once more, which takes longer than to read them: where it is wrong or not there, the
-//! hashes decide.
+//! The hash distinguishes a flush from any other that could occupy its offset. It covers the
+//! flush's identity and predecessor in one BLAKE3 block, and the rest of the head through a
+//! checksum. The head holds the hash of every record in the body.
+//!
+//! The body checksum is only an optimisation: it saves recovery from hashing the payloads, which is
+//! slower than reading them. If it is wrong or absent, the hashes decide.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -61,20 +64,20 @@ use crate::types::{
     CommitIndex, ENTRY_HEADER_BYTES, Entry, EntryHeader, GroupId, Hash, Op, Ordinal, u64_of, usize_of,
 };
 
-/// Bytes of a flush's head before commits and directories.
+/// Size of the fixed part of a flush's head.
 pub(in crate::engine) const HEAD_FIXED_BYTES: usize = 136;
 pub(in crate::engine) const COMMIT_BYTES: usize = 16;
-/// Bytes of a directory's line before what differs by kind.
+/// Size of the fixed part of a directory line.
 const LINE_FIXED_BYTES: usize = 24;
 const HASH_BYTES: usize = 32;
-/// What the hash covers, and the checksum at its end.
+/// The bytes that the hash covers. They end with the head checksum.
 const HASHED: Range<usize> = 48..112;
 const CHECKSUM: Range<usize> = 108..112;
-/// A shorter body is hashed sooner than its block is read.
+/// Minimum body size for a body checksum. Hashing a smaller body is faster than reading its block.
 const SUMMED_BYTES_MIN: usize = 512;
 const MAGIC: [u8; 8] = *b"CHRNFLSH";
 
-/// One line of a directory: what a record is, and where its bytes are.
+/// A directory line: the identity of a record and the location of its bytes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::engine) struct DirectoryLine {
     pub ordinal: Ordinal,
@@ -83,7 +86,7 @@ pub(in crate::engine) struct DirectoryLine {
     pub named: Named,
 }
 
-/// What a directory says of a record: all of it, but for the bytes in the body.
+/// The part of a record that is stored in the directory: everything except its bytes in the body.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::engine) enum Named {
     Entry(EntryHeader),
@@ -92,7 +95,7 @@ pub(in crate::engine) enum Named {
     HardState { group: GroupId, hash: Hash },
 }
 
-/// Bytes of a directory's line.
+/// Returns the size of a directory line for this kind of record.
 pub(in crate::engine) const fn line_bytes(kind: RecordKind) -> usize {
     LINE_FIXED_BYTES
         + match kind {
@@ -102,12 +105,12 @@ pub(in crate::engine) const fn line_bytes(kind: RecordKind) -> usize {
         }
 }
 
-/// Bytes of all lines of a directory.
+/// Returns the encoded size of a directory.
 pub(in crate::engine) fn directory_bytes(directory: &[DirectoryLine]) -> usize {
     directory.iter().map(|line| line_bytes(line.kind())).sum()
 }
 
-/// A directory as it lies in a flush.
+/// An encoded directory.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct Directory {
     lines: usize,
@@ -115,20 +118,20 @@ pub(in crate::engine) struct Directory {
 }
 
 impl Directory {
-    /// The directory of these lines, which take so many bytes.
+    /// Encodes `lines`, whose total size is `bytes`.
     pub(in crate::engine) fn of(lines: impl Iterator<Item = DirectoryLine>, bytes: usize) -> Self {
         let mut writer = ByteWriter::with_capacity(bytes);
         let lines = lines.map(|line| line.put(&mut writer)).count();
         Self { lines, bytes: writer.finish() }
     }
 
-    /// Its length in a flush.
+    /// Returns the encoded size.
     pub(in crate::engine) fn bytes(&self) -> usize {
         self.bytes.len()
     }
 }
 
-/// What a flush is made from, beside its records.
+/// The inputs for building a flush.
 #[derive(Debug)]
 pub(in crate::engine) struct FlushPlan<'a> {
     pub generation: u64,
@@ -140,7 +143,7 @@ pub(in crate::engine) struct FlushPlan<'a> {
     pub commits: &'a [(GroupId, CommitIndex)],
     pub records: &'a [(Ordinal, Record)],
     pub previous_directory: &'a Directory,
-    /// A payload of so many bytes or more begins at a block, and is written from where it lies.
+    /// Size from which a payload is block-aligned and written without copying.
     pub long_payload_bytes: usize,
 }
 
@@ -148,14 +151,17 @@ pub(in crate::engine) struct FlushPlan<'a> {
 #[derive(Debug)]
 pub(in crate::engine) struct BuiltFlush {
     pub data: Gather,
-    /// All but long payloads. It begins at a multiple of the block in memory.
+    /// The buffer that holds everything except the large payloads. It is block-aligned in memory.
     pub copied: Bytes,
     pub hash: Hash,
     pub directory: Directory,
 }
 
-/// An upper bound of the length of a flush: `lines` bytes of directories, `body` of first copies and what lies between them, `doubled`
-/// of second. One block more is for the zeros before second copies or, without any, for a checksum.
+/// Returns an upper bound on the size of a flush.
+///
+/// `lines` is the size of the directories, `body` that of the first copies with their padding, and
+/// `doubled` that of the second copies. One extra block covers the padding before the second copies
+/// or, if there are none, the checksum.
 pub(in crate::engine) fn flush_bytes_bound(
     commits: usize,
     lines: usize,
@@ -166,7 +172,7 @@ pub(in crate::engine) fn flush_bytes_bound(
     (head + body + doubled + BLOCK_BYTES).next_multiple_of(BLOCK_BYTES)
 }
 
-/// Lays out a flush in this empty buffer, which grows as needed.
+/// Builds a flush in the empty `buffer`, which grows as needed.
 pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFlush {
     let copies = |record: &Record| if record.kind() == RecordKind::HardState { 2 } else { 1 };
     let lines = plan.records.iter().map(|(_, record)| copies(record) * line_bytes(record.kind())).sum();
@@ -176,7 +182,7 @@ pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFl
     let directory = Directory::of(placed().map(DirectoryLine::of), lines);
     let last = placed().last();
     let body_bytes = last.map_or(0, |(offset, _, record)| offset + record.body_bytes());
-    // A long payload often fills its last block, and is what the checksum is for.
+    // A large payload often fills its last block, and benefits most from the checksum.
     let ends_long = last.is_some_and(|(_, _, record)| plan.long_payload(record).is_some());
     let checksum_bytes = if ends_long { CHECKSUM.len() } else { 0 };
     let flush_bytes = (head_bytes + body_bytes + checksum_bytes).next_multiple_of(BLOCK_BYTES);
@@ -211,8 +217,8 @@ impl FlushPlan<'_> {
     }
 }
 
-/// Every copy of a record with its offset in the body: first copies, then, in blocks of their own, the second ones of hard
-/// states.
+/// Yields each copy of a record with its offset in the body. The second copies of hard states come
+/// last, in separate blocks.
 fn placed<'a>(
     plan: &'a FlushPlan<'_>,
     head_bytes: usize,
@@ -231,7 +237,7 @@ fn placed<'a>(
     })
 }
 
-/// The head, its hash and its checksum still zero.
+/// Writes the head, with zeros for its hash and checksum.
 fn put_head(plan: &FlushPlan<'_>, lengths: [usize; 3], directory: &Directory, head: &mut ByteWriter) {
     head.put(&MAGIC).u64(plan.generation).put(Hash::ZERO.as_bytes());
     head.u64(plan.generation).u64(plan.number).put(plan.previous.as_bytes()).u64(plan.barrier);
@@ -253,7 +259,7 @@ pub(in crate::engine) fn length(bytes: usize) -> u32 {
     }
 }
 
-/// The offset of a flush in its segment, as its head tells it.
+/// Converts a flush's byte offset to the block number stored in its head.
 fn place(at: u64) -> u32 {
     match u32::try_from(at / u64_of(BLOCK_BYTES)) {
         Ok(place) => place,
@@ -261,7 +267,7 @@ fn place(at: u64) -> u32 {
     }
 }
 
-/// A flush read back, its head verified.
+/// The verified head of a flush.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct FlushHead {
     pub hash: Hash,
@@ -271,14 +277,14 @@ pub(in crate::engine) struct FlushHead {
     pub flush_bytes: usize,
     pub commits: Vec<(GroupId, CommitIndex)>,
     pub directory: Vec<DirectoryLine>,
-    /// Lines of the directory before, and where they begin.
+    /// The offset and line count of the previous flush's directory.
     previous_directory: (usize, usize),
     body_at: usize,
     body_bytes: usize,
     checksum: u32,
 }
 
-/// No head of this generation begins here.
+/// The error for bytes that do not start with a valid head of the expected generation.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::engine) struct NoHead;
 
@@ -288,16 +294,17 @@ impl From<Truncated> for NoHead {
     }
 }
 
-/// Whether `bytes` begin as a flush of `generation` does.
+/// Returns true if `bytes` start with the flush magic and `generation`.
 pub(in crate::engine) fn begins_flush(bytes: &[u8], generation: u64) -> bool {
     let mut reader = ByteReader::new(bytes);
     reader.array() == Ok(MAGIC) && reader.u64() == Ok(generation)
 }
 
-/// Reads the head of a flush of `generation`, written for offset `at` of its segment, at the front of `bytes`.
+/// Parses and verifies the head at the start of `bytes`. It must belong to `generation` and to
+/// offset `at`.
 ///
 /// # Errors
-/// [`NoHead`].
+/// [`NoHead`] if there is no such head.
 pub(in crate::engine) fn read_head(bytes: &[u8], generation: u64, at: u64) -> Result<FlushHead, NoHead> {
     let mut reader = ByteReader::new(bytes);
     if reader.array()? != MAGIC || reader.u64()? != generation {
@@ -365,13 +372,13 @@ fn read_header(reader: &mut ByteReader<'_>) -> Result<EntryHeader, NoHead> {
     EntryHeader::from_layout(reader.take(ENTRY_HEADER_BYTES)?).map_err(|_| NoHead)
 }
 
-/// What became of a record. A truncation has no bytes to lose.
+/// The result of reading a record. A truncation has no body, so it cannot be lost.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::engine) enum Found {
     Whole(Record),
-    /// The payload is not what was written; the directory holds the header.
+    /// The payload is corrupt. The header comes from the directory.
     FaultyEntry(EntryHeader),
-    /// The bytes are not what was written, in no copy.
+    /// Both copies of a hard state are corrupt.
     LostPromise(GroupId),
 }
 
@@ -381,29 +388,30 @@ impl Found {
     }
 }
 
-/// The body of a flush, read back.
+/// The decoded body of a flush.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct Body {
-    /// In the order of their ordinals, hard states once.
+    /// The records in ordinal order, with each hard state listed once.
     pub records: Vec<(Ordinal, Found)>,
-    /// Whether every copy of every record is as it was written.
+    /// True if every copy of every record is intact.
     pub is_whole: bool,
 }
 
 impl FlushHead {
-    /// The directory of the flush before; `bytes` begin with this one.
+    /// Parses the previous flush's directory. `bytes` must start with this flush.
     pub(in crate::engine) fn previous_directory(&self, bytes: &[u8]) -> Result<Vec<DirectoryLine>, NoHead> {
         let (at, lines) = self.previous_directory;
         let mut reader = ByteReader::new(bytes.get(at..self.body_at).ok_or(NoHead)?);
         (0..lines).map(|_| read_line(&mut reader)).collect()
     }
 
-    /// The body of the flush that begins at the front of `bytes`.
+    /// Reads the body and verifies each record's hash. `bytes` must start with this flush.
     pub(in crate::engine) fn body(&self, bytes: &Bytes) -> Body {
         Body::read(&self.directory, bytes, self.body_at)
     }
 
-    /// The same, if its checksum is there and right; no payload is hashed.
+    /// Reads the body without hashing payloads. Returns `None` if the body checksum is absent or
+    /// wrong.
     pub(in crate::engine) fn summed_body(&self, bytes: &Bytes) -> Option<Body> {
         let (body, padding) = bytes.get(self.body_at..self.flush_bytes)?.split_at_checked(self.body_bytes)?;
         let checksum = padding.first_chunk().filter(|_| self.body_bytes >= SUMMED_BYTES_MIN)?;
@@ -421,7 +429,8 @@ impl FlushHead {
 }
 
 impl Body {
-    /// Reads what `directory` names; `bytes` begin with the flush, whose body begins at `body_at`.
+    /// Reads the records in `directory`. `bytes` start with the flush, and its body starts at
+    /// `body_at`.
     pub(in crate::engine) fn read(directory: &[DirectoryLine], bytes: &Bytes, body_at: usize) -> Self {
         Self::of(directory, |line| line.find(bytes, body_at))
     }
@@ -445,7 +454,7 @@ impl Body {
     }
 }
 
-/// Where the second copies of hard states begin in the body, if there are any.
+/// Returns the body offset of the second copies of hard states, if there are any.
 pub(in crate::engine) fn second_copies(directory: &[DirectoryLine]) -> Option<usize> {
     let is_second = |(place, line): &(usize, &DirectoryLine)| {
         line.kind() == RecordKind::HardState
@@ -456,7 +465,7 @@ pub(in crate::engine) fn second_copies(directory: &[DirectoryLine]) -> Option<us
 }
 
 impl DirectoryLine {
-    /// The line of a record, of which a copy lies at this offset in the body.
+    /// Builds the line for a copy of a record at this body offset.
     fn of((offset, ordinal, record): (usize, Ordinal, &Record)) -> Self {
         let named = match record {
             Record::Entry(entry) => Named::Entry(*entry.header()),
@@ -508,7 +517,7 @@ impl DirectoryLine {
         }
     }
 
-    /// What lies where it says; nothing when that is beyond the end.
+    /// Returns the record's bytes, or nothing if they extend past the end of `flush`.
     fn bytes(&self, flush: &Bytes, body_at: usize) -> Bytes {
         let from = body_at.saturating_add(usize_of(u64::from(self.offset)));
         let to = from.saturating_add(usize_of(u64::from(self.length)));

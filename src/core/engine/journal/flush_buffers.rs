@@ -1,18 +1,20 @@
-//! Memory of long flushes, used again when the disk is done with it.
+//! A pool of buffers for large flushes.
 //!
-//! A device takes memory that lies together in few pieces. What was in use for long lies so; what the allocator has just
-//! got from the system is often scattered, and has to be cleared first.
+//! Direct I/O is faster from physically contiguous memory. Long-lived buffers tend to be
+//! contiguous, while memory fresh from the operating system is often scattered and must be zeroed
+//! first.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-/// Long flushes that are durable, to be written over when nobody else holds them any more.
+/// The buffers of large, durable flushes. Each is reusable once no other reference to it remains.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct FlushBuffers(Vec<Bytes>);
 
 impl FlushBuffers {
-    /// An empty buffer for a flush of so many bytes; `longest` is what a flush rarely exceeds.
+    /// Returns an empty buffer for a flush of `bytes` bytes. `longest` is a size that flushes
+    /// rarely exceed.
     pub(in crate::engine) fn take(&mut self, bytes: usize, longest: usize) -> Vec<u8> {
         if bytes < LONG_BYTES {
             return Vec::new();
@@ -27,7 +29,7 @@ impl FlushBuffers {
         }
     }
 
-    /// The disk is done with a flush. Of these so many are kept at most.
+    /// Returns a completed flush's buffer to the pool, which retains at most `most`.
     pub(in crate::engine) fn put_back(&mut self, flush: Bytes, most: usize) {
         if flush.len() >= LONG_BYTES {
             self.0.push(flush);
@@ -36,7 +38,7 @@ impl FlushBuffers {
     }
 }
 
-/// From here on it matters how the memory lies.
+/// Minimum size of a pooled buffer. Contiguity does not matter below it.
 const LONG_BYTES: usize = 1 << 20;
 
 #[cfg(test)]

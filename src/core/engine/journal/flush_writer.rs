@@ -1,4 +1,5 @@
-//! The bytes of a flush as they are put together: what is short is copied, what is long is written from where it lies.
+//! Assembles a flush as a gather list, copying small records and referencing large payloads in
+//! place.
 
 use alloc::vec::Vec;
 
@@ -8,29 +9,29 @@ use crate::codec::ByteWriter;
 use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::gather::Gather;
 
-/// Takes the body of a flush behind its head.
+/// A writer that appends a flush's body to its head.
 #[derive(Debug)]
 pub(in crate::engine) struct FlushWriter {
     copied: ByteWriter,
-    /// Whole blocks that are not copied, each with the place in `copied` before which they belong.
+    /// Zero-copy runs of full blocks, each with the offset in `copied` at which it is inserted.
     lent: Vec<(usize, Bytes)>,
     lent_bytes: usize,
-    /// The CRC32C so far, of a body that is to have one.
+    /// The running CRC32C, if the body gets a checksum.
     sum: Option<u32>,
 }
 
 impl FlushWriter {
-    /// Goes on behind `head`. A checksum goes on from `sum`.
+    /// Creates a writer that continues after `head`. `sum` seeds the body checksum.
     pub(in crate::engine) fn behind(head: ByteWriter, sum: Option<u32>) -> Self {
         Self { copied: head, lent: Vec::new(), lent_bytes: 0, sum }
     }
 
-    /// Zeros up to this offset in the flush, which is less than a block away.
+    /// Pads with zeros up to this flush offset, which must be less than a block away.
     pub(in crate::engine) fn pad_up_to(&mut self, offset: usize) {
         self.copy(&ZEROS[..offset - self.lent_bytes - self.copied.as_slice().len()]);
     }
 
-    /// Copies each piece while it lies in the nearest cache from being summed.
+    /// Copies `bytes` in pieces, each while it is still in the L1 cache from checksumming.
     pub(in crate::engine) fn copy(&mut self, bytes: &[u8]) {
         for piece in bytes.chunks(SUMMED_AT_ONCE) {
             self.add_to_sum(piece);
@@ -38,7 +39,7 @@ impl FlushWriter {
         }
     }
 
-    /// Copies only what lies behind the last whole block of `bytes`, which begin at a block of the flush.
+    /// Appends `bytes` at a block boundary. Copies only the partial block at their end.
     pub(in crate::engine) fn lend(&mut self, bytes: &Bytes) {
         let at = self.copied.as_slice().len();
         assert!(at.is_multiple_of(BLOCK_BYTES), "a device takes whole blocks of each piece");
@@ -50,7 +51,7 @@ impl FlushWriter {
         self.copy(rest);
     }
 
-    /// Ends with checksum and padding: all of the flush, and the memory of what was copied.
+    /// Appends the checksum and the padding. Returns the flush and the buffer of copied bytes.
     pub(in crate::engine) fn finish(mut self) -> (Gather, Bytes) {
         if let Some(sum) = self.sum {
             self.copied.u32(sum);
@@ -69,11 +70,11 @@ impl FlushWriter {
     }
 }
 
-/// So many of these bytes fill blocks.
+/// Rounds `bytes` down to a multiple of the block size.
 pub(in crate::engine) fn whole_blocks(bytes: usize) -> usize {
     bytes - bytes % BLOCK_BYTES
 }
 
-/// The checksum goes through three runs of 8 KiB side by side.
+/// Size of each piece. The CRC implementation processes three 8 KiB streams in parallel.
 const SUMMED_AT_ONCE: usize = 24 << 10;
 const ZEROS: &[u8] = &[0; BLOCK_BYTES];

@@ -1,16 +1,16 @@
-//! The end of a sealed segment, written twice in the segment's last blocks.
+//! The footer of a sealed journal segment, written twice in the segment's last blocks.
 //!
 //! ```text
-//! 0    magic "CHRNSEAL"        8
-//! 8    generation              u64
-//! 16   hash                    32   blake3 of bytes 48..length
-//! 48   generation              u64
-//! 56   last flush number       u64
-//! 64   last flush hash         32
-//! 96   end                     u64  offset behind the last flush
-//! 104  groups                  u32  how many
-//! 108  zero                    u32
-//! 112  groups                  56 each: group u32 | zero u32 | last op u64 | its ordinal u64 | its hash 32
+//! 0    magic "CHRNSEAL"    8
+//! 8    generation          u64
+//! 16   hash                32   blake3 of bytes 48..length
+//! 48   generation          u64
+//! 56   last flush number   u64
+//! 64   last flush hash     32
+//! 96   end                 u64  offset after the last flush
+//! 104  groups              u32  count
+//! 108  zero                u32
+//! 112  groups              56 each: group u32 | zero u32 | last op u64 | ordinal u64 | hash 32
 //! ```
 
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::journal::flush::length;
 use crate::types::{GroupId, Hash, Op, Ordinal};
 
-/// The end of a sealed segment.
+/// The footer of a sealed segment.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::engine) struct Footer {
     pub generation: u64,
@@ -34,13 +34,13 @@ const FOOTER_MAGIC: [u8; 8] = *b"CHRNSEAL";
 const FOOTER_FIXED_BYTES: usize = 112;
 const FOOTER_GROUP_BYTES: usize = 56;
 
-/// Bytes of one of a footer's two copies on a node with `groups` groups.
+/// Returns the size of one copy of the footer on a node with `groups` groups.
 pub(in crate::engine) fn footer_bytes(groups: usize) -> usize {
     (FOOTER_FIXED_BYTES + groups * FOOTER_GROUP_BYTES).next_multiple_of(BLOCK_BYTES)
 }
 
 impl Footer {
-    /// Both copies, one behind the other.
+    /// Encodes both copies, back to back.
     pub(in crate::engine) fn to_layout(&self, copy_bytes: usize) -> Vec<u8> {
         let mut hashed = ByteWriter::with_capacity(copy_bytes);
         hashed.u64(self.generation).u64(self.last_number).put(self.last_hash.as_bytes()).u64(self.end);
@@ -57,7 +57,7 @@ impl Footer {
         writer.finish()
     }
 
-    /// Reads one copy; `None` when it is not whole or of another generation.
+    /// Parses one copy. Returns `None` if it is corrupt or belongs to another generation.
     pub(in crate::engine) fn from_layout(bytes: &[u8], generation: u64) -> Option<Self> {
         let mut reader = ByteReader::new(bytes);
         if reader.array().ok()? != FOOTER_MAGIC || reader.u64().ok()? != generation {

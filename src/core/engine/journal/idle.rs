@@ -1,25 +1,25 @@
-//! Detects that the journal is nearly idle.
+//! Detects that the journal is nearly idle ("calm").
 //!
-//! A busy node keeps sealed segments and spare files, because they save it snapshots and
-//! allocations. A calm node has time for both, and returns that space.
+//! A busy node retains sealed segments and spare files, because they save it snapshots and
+//! allocations. An idle node has time for both, and frees that space.
 
 use crate::types::{Monotonic, Nanos};
 
-/// The journal is calm once it has taken little for this long.
+/// The journal is calm after this long with few writes.
 const CALM_AFTER: Nanos = Nanos::from_secs(10);
-/// "Little" is one segment divided by this.
+/// A calm period may write at most one segment divided by this.
 const SEGMENT_SHARE: u64 = 32;
 
 /// Tracks the journal's write rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::engine) struct Calm {
-    /// The start of the current period, and the bytes that the journal had taken by then.
+    /// The start of the current period, and the total bytes written at that time.
     since: Option<(Monotonic, u64)>,
     is_on: bool,
 }
 
 impl Calm {
-    /// Notes that the journal has taken `written` bytes in all.
+    /// Records that the journal has written `written` bytes in total.
     pub(in crate::engine) fn observe(&mut self, now: Monotonic, written: u64, segment_bytes: u64) {
         let current = self.since.filter(|(_, before)| written - before <= segment_bytes / SEGMENT_SHARE);
         let (since, before) = current.unwrap_or((now, written));

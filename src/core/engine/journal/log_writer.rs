@@ -1,4 +1,4 @@
-//! Records on their way to the journal: staged by consensus, taken by the next flush.
+//! The journal's staging queue. Consensus appends records to it, and each flush takes a batch.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -9,15 +9,15 @@ use crate::engine::journal::flush_writer::whole_blocks;
 use crate::engine::journal::record::{Record, RecordKind};
 use crate::types::{CommitIndex, GroupId, Ordinal};
 
-/// Takes records and numbers them. What it has taken becomes durable in the order of the ordinals.
+/// A queue that assigns an ordinal to each record. Records become durable in ordinal order.
 #[derive(Clone, Debug)]
 pub struct LogWriter {
     staged: VecDeque<Staged>,
-    /// Of their bodies.
+    /// Total size of the staged records' bodies.
     staged_bytes: usize,
     next: Ordinal,
     durable: Ordinal,
-    /// With whether a flush is still to tell of it.
+    /// Each group's commit index, and a flag that is true until a flush has recorded it.
     commits: BTreeMap<GroupId, (CommitIndex, bool)>,
 }
 
@@ -25,26 +25,27 @@ pub struct LogWriter {
 struct Staged {
     ordinal: Ordinal,
     record: Record,
-    /// The next record belongs into the same flush.
+    /// True if the next record must go into the same flush.
     joined: bool,
 }
 
 impl LogWriter {
-    /// A writer whose first record gets the ordinal after `last`; everything up to `last` is durable.
+    /// Creates a writer that continues after `last`. All records up to `last` are durable.
     pub fn after(last: Ordinal) -> Self {
         let (staged, commits) = (VecDeque::new(), BTreeMap::new());
         Self { staged, staged_bytes: 0, next: last.next(), durable: last, commits }
     }
 
-    /// Takes a record; it is durable once [`LogWriter::durable`] reaches the ordinal returned.
+    /// Stages a record and returns its ordinal. The record is durable once [`LogWriter::durable`]
+    /// reaches that ordinal.
     pub fn append(&mut self, record: Record) -> Ordinal {
         self.stage(record, false)
     }
 
-    /// Takes records that become durable together or not at all; the ordinal of the last.
+    /// Stages records that become durable atomically, and returns the last one's ordinal.
     ///
     /// # Panics
-    /// When there are none.
+    /// If `records` is empty.
     pub fn append_together(&mut self, records: Vec<Record>) -> Ordinal {
         assert!(!records.is_empty(), "nothing to append together");
         let last = records.len() - 1;
@@ -55,12 +56,12 @@ impl LogWriter {
         ordinal
     }
 
-    /// Everything up to this ordinal is durable.
+    /// Returns the ordinal up to which all records are durable.
     pub fn durable(&self) -> Ordinal {
         self.durable
     }
 
-    /// The ordinal of the last record taken.
+    /// Returns the ordinal of the last appended record.
     pub fn last(&self) -> Ordinal {
         match self.next.previous() {
             Some(last) => last,
@@ -68,8 +69,8 @@ impl LogWriter {
         }
     }
 
-    /// Lets the next flush tell that `group` has committed up to `commit`. It is a hint for recovery and never
-    /// causes a flush.
+    /// Has the next flush record that `group` has committed up to `commit`. This is a hint for
+    /// recovery and never triggers a flush.
     pub fn note_commit(&mut self, group: GroupId, commit: CommitIndex) {
         self.commits.insert(group, (commit, true));
     }
@@ -82,7 +83,7 @@ impl LogWriter {
         ordinal
     }
 
-    /// Records that no flush has taken yet.
+    /// Returns the number of records that wait for a flush.
     pub fn staged(&self) -> usize {
         self.staged.len()
     }
@@ -95,10 +96,10 @@ impl LogWriter {
         self.staged.is_empty()
     }
 
-    /// For whoever stores records: those up to this one are durable.
+    /// Marks all records up to `through` as durable. Only the storage layer calls this.
     ///
     /// # Panics
-    /// When that is less than was durable before, or more than was appended.
+    /// If `through` is below the durable ordinal or above the last appended one.
     pub fn mark_durable(&mut self, through: Ordinal) {
         assert!(
             through >= self.durable && through < self.next,
@@ -107,7 +108,8 @@ impl LogWriter {
         self.durable = through;
     }
 
-    /// The commits that the next flush tells: those that changed, or all of them on a fresh segment.
+    /// Takes the commit indexes for the next flush: those that changed, or all of them for a new
+    /// segment.
     pub(in crate::engine) fn take_commits(&mut self, all: bool) -> Vec<(GroupId, CommitIndex)> {
         let commits = self.commits.iter_mut();
         commits
@@ -121,8 +123,10 @@ impl LogWriter {
         self.commits.len()
     }
 
-    /// How many of the first records go into a flush of at most `bytes_max` bytes, never parting those that belong
-    /// together, and at least one such unit. Payloads of `long_payload_bytes` and more begin at a block.
+    /// Measures the longest prefix of staged records that fits a flush of `bytes_max` bytes.
+    ///
+    /// The prefix never splits an atomic unit and contains at least one. Payloads of at least
+    /// `long_payload_bytes` are block-aligned.
     pub(in crate::engine) fn measure(&self, bytes_max: usize, long_payload_bytes: usize) -> Measure {
         let mut best = Measure::default();
         let mut so_far = Measure::default();
@@ -141,7 +145,7 @@ impl LogWriter {
             if staged.joined {
                 continue;
             }
-            // The next flush repeats the directory, and is to fit as well.
+            // Count the directory twice, because the next flush repeats it and must fit too.
             let bytes = HEAD_FIXED_BYTES + so_far.body + so_far.doubled + 2 * so_far.lines;
             if best.records > 0 && bytes > bytes_max {
                 break;
@@ -151,10 +155,10 @@ impl LogWriter {
         best
     }
 
-    /// For whoever stores records: so many of the oldest that are staged.
+    /// Removes the oldest `records` staged records. Only the storage layer calls this.
     ///
     /// # Panics
-    /// When fewer are.
+    /// If fewer are staged.
     pub fn take(&mut self, records: usize) -> impl Iterator<Item = (Ordinal, Record)> {
         self.staged_bytes -=
             self.staged.range(..records).map(|staged| staged.record.body_bytes()).sum::<usize>();
@@ -162,15 +166,15 @@ impl LogWriter {
     }
 }
 
-/// A prefix of what is staged.
+/// The sizes of a prefix of the staged records.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::engine) struct Measure {
     pub records: usize,
-    /// Bytes of their directory.
+    /// Size of the directory.
     pub lines: usize,
-    /// With as many zeros as may lie before long payloads.
+    /// Size of the body, including worst-case padding before large payloads.
     pub body: usize,
-    /// What of the body is not copied.
+    /// Size of the part of the body that is not copied.
     pub lent: usize,
     pub doubled: usize,
 }

@@ -1,29 +1,30 @@
-//! What the journal holds, record by record.
+//! The kinds of record that the journal stores.
 
 use bytes::Bytes;
 
 use crate::types::{Entry, EntryHeader, GroupId, Op};
 
-/// One record of the journal. Entries and truncations speak of a group's log, the hard state of its vote.
+/// A journal record: a change to a group's log or to its replica's hard state.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Record {
     /// An entry of its group's log. A later record of the same op replaces it.
     Entry(Entry),
-    /// An entry that was durable here and of which the payload rotted: what is left of it, written again before the segment goes
-    /// that held it. Without this a replica would no longer know that it may have acknowledged the entry.
+    /// The header of a once durable entry whose payload is corrupt. It is rewritten before its
+    /// segment is freed, so that the replica remembers that it may have acknowledged the entry.
     FaultyEntry(EntryHeader),
-    /// Everything above an op left its group's log.
+    /// The removal of all entries above an op from a group's log.
     Truncation {
         /// The group.
         group: GroupId,
-        /// The op that stays.
+        /// The last op retained.
         above: Op,
     },
-    /// What a group's replica promised: consensus knows its form. Written twice, in different blocks of the flush.
+    /// A replica's hard state, which is opaque to the engine. It is written twice, in different
+    /// blocks of the flush.
     HardState {
         /// The group.
         group: GroupId,
-        /// The promise.
+        /// The state, as encoded by consensus.
         state: Bytes,
     },
 }
@@ -38,7 +39,7 @@ impl Record {
         }
     }
 
-    /// What of it lies in a flush's body.
+    /// Returns the bytes stored in a flush's body.
     pub(in crate::engine) fn body(&self) -> &[u8] {
         match self {
             Self::Entry(entry) => entry.payload(),
@@ -47,19 +48,19 @@ impl Record {
         }
     }
 
-    /// Its payload, if that has so many bytes at least.
+    /// Returns an entry's payload if it has at least `bytes_min` bytes.
     pub(in crate::engine) fn long_payload(&self, bytes_min: usize) -> Option<&Bytes> {
         let Self::Entry(entry) = self else { return None };
         Some(entry.payload()).filter(|payload| payload.len() >= bytes_min)
     }
 
-    /// Bytes of one copy of the record in a flush's body.
+    /// Returns the size of one copy of the record in a flush's body.
     pub(in crate::engine) fn body_bytes(&self) -> usize {
         self.body().len()
     }
 }
 
-/// The kind of a record, as a directory tells it.
+/// The kind of a record, as stored in a flush's directory.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::engine) enum RecordKind {
     Entry,

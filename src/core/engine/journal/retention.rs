@@ -1,7 +1,8 @@
-//! What a segment holds, and what keeps it from being freed once it is sealed.
+//! Tracks the contents of each journal segment, to decide when the segment can be freed.
 //!
-//! A segment may go when everything in it has a later home: its entries in a snapshot in force (and on every peer that
-//! may still ask for them), its promises in a later, durable record. Segments go oldest first.
+//! A sealed segment can be freed once everything in it is stored elsewhere. Its entries must be in
+//! a current snapshot, and on every peer that may still request them. Its hard states must be
+//! superseded by a later durable record. Segments are freed oldest first.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -10,46 +11,47 @@ use crate::engine::journal::findings::RecordName;
 use crate::engine::manifest::SegmentMeta;
 use crate::types::{GroupId, Op, Ordinal, u64_of};
 
-/// What a segment holds.
+/// A summary of a segment's contents.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct SegmentContents {
     pub meta: SegmentMeta,
-    /// In order; their numbers have no gaps.
+    /// The flushes in order. Their numbers are consecutive.
     pub flushes: Vec<FlushPlace>,
-    /// Number of its last flush, or of the one before it while it holds nothing.
+    /// The number of the last flush, or of the preceding flush while the segment is empty.
     pub last_number: u64,
-    /// What that holds.
+    /// The records of the last flush.
     pub last_records: Vec<RecordName>,
     last_ordinal: Ordinal,
-    /// Whether any flush is rotten: asked at every completion of the disk, while flushes are many.
+    /// True if any flush is corrupt. Cached, because every disk completion checks it and flushes
+    /// are many.
     is_rotten: bool,
     /// The highest op of each group's entries.
     entries: BTreeMap<GroupId, Op>,
     promises: BTreeSet<GroupId>,
 }
 
-/// Where a flush lies.
+/// The byte range and status of a flush.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct FlushPlace {
     pub from: u64,
     pub to: u64,
-    /// Whether it was found not to be as it was written.
+    /// True if the flush was found to be corrupt.
     pub is_rotten: bool,
-    /// The ordinal of its last record, or of the last one before it; set when it is noted.
+    /// The ordinal of the last record in or before this flush. [`SegmentContents::note`] sets it.
     pub last_ordinal: Ordinal,
 }
 
-/// Why the oldest segment cannot go: groups that need a snapshot, and groups whose promise must be written again.
+/// The groups that prevent the oldest segment from being freed.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Pins {
     /// Groups with entries that no snapshot covers.
     pub snapshots: Vec<GroupId>,
-    /// Groups whose newest promise is in the segment.
+    /// Groups whose newest hard state is in the segment and must be rewritten.
     pub promises: Vec<GroupId>,
 }
 
 impl SegmentContents {
-    /// A segment that holds nothing yet, behind the flush of this number.
+    /// Creates an empty segment that follows flush `last_number`.
     pub(in crate::engine) fn behind(last_number: u64, meta: SegmentMeta) -> Self {
         Self {
             meta,
@@ -63,8 +65,7 @@ impl SegmentContents {
         }
     }
 
-    /// The segment's next flush has this number, place and records, whole or not: what is lost is pinned until it has a
-    /// later home, as what is whole.
+    /// Adds the segment's next flush. Lost records pin the segment just as intact ones do.
     pub(in crate::engine) fn note(
         &mut self,
         number: u64,
@@ -94,23 +95,23 @@ impl SegmentContents {
         }
     }
 
-    /// The ordinals of the records of the flush at this place: those above the first, up to the second.
+    /// Returns the ordinal range of the flush at `index`, as (exclusive start, inclusive end).
     pub(in crate::engine) fn ordinals_of(&self, index: usize) -> (Ordinal, Ordinal) {
         let last = |index: usize| self.flushes.get(index).map(|place| place.last_ordinal).unwrap_or_default();
         (index.checked_sub(1).map(last).unwrap_or_default(), last(index))
     }
 
-    /// The highest op of each group's entries.
+    /// Returns the highest op of each group's entries.
     pub(in crate::engine) fn entries(&self) -> impl Iterator<Item = (GroupId, Op)> {
         self.entries.iter().map(|(group, op)| (*group, *op))
     }
 
-    /// The ordinal of its last record.
+    /// Returns the ordinal of the last record.
     pub(in crate::engine) fn last_ordinal(&self) -> Ordinal {
         self.last_ordinal
     }
 
-    /// These flushes were found rotten.
+    /// Marks the flushes that satisfy the predicate as corrupt.
     pub(in crate::engine) fn mark_rotten(&mut self, is_rotten: impl Fn(&FlushPlace) -> bool) {
         for flush in &mut self.flushes {
             flush.is_rotten |= is_rotten(flush);
@@ -118,22 +119,24 @@ impl SegmentContents {
         }
     }
 
-    /// Whether a flush of it was found rotten: it is to go as soon as nothing needs it.
+    /// Returns true if any flush is corrupt. Such a segment is freed as soon as nothing needs it.
     pub(in crate::engine) fn is_rotten(&self) -> bool {
         self.is_rotten
     }
 
-    /// The number of the flush at this place of [`SegmentContents::flushes`].
+    /// Returns the number of the flush at `index` in [`SegmentContents::flushes`].
     pub(in crate::engine) fn number_of(&self, index: usize) -> u64 {
         (self.last_number + 1 + u64_of(index)).saturating_sub(u64_of(self.flushes.len()))
     }
 
-    /// Whether every promise in it was made again later; `promised` gives the ordinal of a group's newest durable one.
+    /// Returns true if every hard state in the segment is superseded. `promised` holds the ordinal
+    /// of each group's newest durable one.
     pub(in crate::engine) fn is_free_of_promises(&self, promised: &BTreeMap<GroupId, Ordinal>) -> bool {
         self.promises.iter().all(|group| !self.holds_newest(*group, promised))
     }
 
-    /// What pins the segment: `saved` gives the op up to which a snapshot in force covers a group.
+    /// Returns the groups that pin the segment. `saved` returns the op of a group's current
+    /// snapshot.
     pub(in crate::engine) fn pins(
         &self,
         saved: impl Fn(GroupId) -> Op,

@@ -1,4 +1,4 @@
-//! The largest flush and the smallest segment that a configuration allows.
+//! Computes the largest flush and the smallest segment that a configuration allows.
 
 use crate::engine::config::EngineConfig;
 use crate::engine::disk::BLOCK_BYTES;
@@ -7,16 +7,17 @@ use crate::engine::journal::footer::footer_bytes;
 use crate::types::u64_of;
 
 impl EngineConfig {
-    /// Bytes of a segment that holds the largest flush and its footers.
+    /// Returns the size of a segment that holds the largest flush and both footers.
     pub(in crate::engine) fn segment_bytes_least(&self, groups: usize) -> u64 {
         self.flush_bytes_most(groups) + 2 * u64_of(footer_bytes(groups))
     }
 
-    /// Bytes of the largest flush.
+    /// Returns the size of the largest flush.
     pub(in crate::engine) fn flush_bytes_most(&self, groups: usize) -> u64 {
         let block = u64_of(BLOCK_BYTES);
-        // Beside its records a flush repeats the directory of the one before, which is no longer than half of that one,
-        // has zeros before long payloads, which are less than half of these, pads twice, and tells a commit of each group.
+        // Besides its records, a flush holds the previous directory (at most half of that flush),
+        // the padding before large payloads (less than half of their size), two more paddings, and
+        // one commit index per group.
         let commits = u64_of(groups * COMMIT_BYTES);
         (2 * u64::from(self.flush_bytes_max) + commits).next_multiple_of(block) + 2 * block
     }

@@ -1,13 +1,14 @@
-//! The journal while the node runs: group commit into segments that roll.
+//! The journal's write path: group commit into a sequence of preallocated segments.
 //!
 //! ```text
 //! staged records -> flush (write, barrier) -> durable, in journal order
 //!                     |
-//!                     +- does not fit: footer, on to the spare segment, which was made ahead of time
+//!                     +- segment full: write its footer, roll to the spare segment
 //! ```
 //!
-//! While the disk is busy records wait, so that one flush takes many. Once they are enough for a long flush they wait no more: the
-//! disk would stand idle while that is laid out, and a device makes several durable at once in less time than one after the other.
+//! Records accumulate while the disk is busy, so that one flush carries many. A large flush starts
+//! without waiting. Otherwise the disk would idle while the flush is built, and devices complete
+//! concurrent flushes faster than sequential ones.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -29,37 +30,39 @@ use crate::engine::journal::retention::{FlushPlace, SegmentContents};
 use crate::engine::manifest::SegmentMeta;
 use crate::types::{GroupId, Hash, Mark, Marks, Monotonic, Op, Ordinal, u64_of, usize_of};
 
-/// A long flush starts while fewer than so many are on their way.
+/// A large flush starts only while fewer than this many flushes are in flight.
 const LONG_FLUSHES_MAX: usize = 8;
 
-/// The open end of the journal.
+/// The journal's writer.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct Journal {
     config: EngineConfig,
     groups: usize,
     segment: OpenSegment,
-    /// What the segments before it hold, oldest first.
+    /// The contents of the sealed segments, oldest first.
     sealed: VecDeque<SegmentContents>,
-    /// The newest durable promise of each group.
+    /// The ordinal of each group's newest durable hard state.
     promised: BTreeMap<GroupId, Ordinal>,
     first_flush: u64,
     spare: Option<SegmentMeta>,
     hurry: LargeSegments,
-    /// The last flush built.
+    /// The number of the last flush built.
     number: u64,
     hash: Hash,
     directory: Directory,
     /// Every flush up to this one is durable.
     barrier: u64,
-    /// The last one of these that holds records, as far as is known: the loss of a mark loses nothing.
+    /// The last durable flush known to hold records. Barrier marks are excluded, because losing one
+    /// loses no data.
     durable: u64,
     in_flight: VecDeque<InFlight>,
     buffers: FlushBuffers,
-    /// When the journal fell idle behind a flush of records that no barrier mark follows yet.
+    /// The time at which the journal went idle, if its last flush of records still needs a barrier
+    /// mark.
     idle_since: Option<Monotonic>,
-    /// Since when the next flush has not fitted the segment, and no spare one has been there.
+    /// The time since which the next flush has been waiting for a spare segment.
     blocked_since: Option<Monotonic>,
-    /// Bytes of all flushes since the start.
+    /// Total bytes flushed since boot.
     written: u64,
 }
 
@@ -75,7 +78,7 @@ struct OpenSegment {
 #[derive(Clone, Debug)]
 struct InFlight {
     number: u64,
-    /// The memory of all but its long payloads.
+    /// The buffer that holds everything except the large payloads.
     copied: Bytes,
     last_ordinal: Option<Ordinal>,
     promises: Vec<(GroupId, Ordinal)>,
@@ -86,13 +89,13 @@ struct InFlight {
     synced: bool,
 }
 
-/// The chain's end, and what the segments before it hold.
+/// The recovered state from which the journal resumes.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct JournalLog {
     pub tail: Option<Tail>,
-    /// Oldest first; segments without a flush are left out.
+    /// The segments that hold a flush, oldest first.
     pub segments: Vec<SegmentContents>,
-    /// The newest promise of each group.
+    /// The ordinal of each group's newest hard state.
     pub promised: BTreeMap<GroupId, Ordinal>,
 }
 
@@ -105,7 +108,7 @@ pub(in crate::engine) struct Tail {
 }
 
 impl Journal {
-    /// A journal that goes on after what `log` holds, in the fresh segment `meta`.
+    /// Opens a journal that continues `log` in the empty segment `meta`.
     pub(in crate::engine) fn open(
         config: EngineConfig,
         groups: usize,
@@ -138,34 +141,35 @@ impl Journal {
             durable: number.saturating_sub(u64::from(!holds_records)),
             in_flight: VecDeque::new(),
             buffers: FlushBuffers::default(),
-            // A mark at once: until something follows the last flush of the run before, nothing names it.
+            // Write a barrier mark at once. Until another flush follows the previous boot's last
+            // one, that flush's directory has no second copy.
             idle_since: named.then(Monotonic::default),
             blocked_since: None,
             written: 0,
         }
     }
 
-    /// What the segments before the open one hold, oldest first.
+    /// Returns the sealed segments, oldest first.
     pub(in crate::engine) fn sealed(&self) -> &VecDeque<SegmentContents> {
         &self.sealed
     }
 
-    /// What every segment holds, oldest first.
+    /// Iterates over all segments, oldest first.
     pub(in crate::engine) fn segments(&self) -> impl Iterator<Item = &SegmentContents> {
         self.sealed.iter().chain([&self.segment.contents])
     }
 
-    /// Every flush up to this one is durable.
+    /// Returns the number up to which all flushes are durable.
     pub(in crate::engine) fn barrier(&self) -> u64 {
         self.barrier
     }
 
-    /// The number of the last durable flush that holds records, or of one before it.
+    /// Returns the number of the last durable flush that holds records, or of an earlier one.
     pub(in crate::engine) fn durable(&self) -> u64 {
         self.durable
     }
 
-    /// These flushes of the segment of this generation were found rotten.
+    /// Marks the matching flushes in the segment of this generation as corrupt.
     pub(in crate::engine) fn mark_rotten(
         &mut self,
         generation: u64,
@@ -177,29 +181,30 @@ impl Journal {
         }
     }
 
-    /// The newest durable promise of each group.
+    /// Returns the ordinal of each group's newest durable hard state.
     pub(in crate::engine) fn promised(&self) -> &BTreeMap<GroupId, Ordinal> {
         &self.promised
     }
 
-    /// The number of the oldest flush once `freed` of the oldest segments are gone.
+    /// Returns the number of the oldest flush that remains after freeing the oldest `freed`
+    /// segments.
     pub(in crate::engine) fn first_flush_after(&self, freed: usize) -> u64 {
         let last_freed = freed.checked_sub(1).and_then(|index| self.sealed.get(index));
         last_freed.map_or(self.first_flush, |segment| segment.last_number + 1)
     }
 
-    /// The oldest segments are gone.
+    /// Forgets the oldest `freed` segments.
     pub(in crate::engine) fn forget_sealed(&mut self, freed: usize) {
         self.first_flush = self.first_flush_after(freed);
         self.sealed.drain(..freed);
     }
 
-    /// Whether a flush of what `writer` holds could start now.
+    /// Returns true if a flush of the staged records can start now.
     pub(in crate::engine) fn wants_flush(&self, writer: &LogWriter) -> bool {
         !writer.is_empty() && self.threshold().is_some_and(|bytes| bytes <= writer.staged_bytes())
     }
 
-    /// How many bytes of records it takes for a flush to start now; `None` when none can.
+    /// Returns the number of staged bytes needed to start a flush now, or `None` if none can start.
     pub(in crate::engine) fn threshold(&self) -> Option<usize> {
         if self.is_blocked() {
             return None;
@@ -210,42 +215,43 @@ impl Journal {
         (self.in_flight.len() < LONG_FLUSHES_MAX).then(|| usize_of(u64::from(self.config.long_flush_bytes)))
     }
 
-    /// Whether the next flush waits for a spare segment.
+    /// Returns true if the next flush is waiting for a spare segment.
     pub(in crate::engine) fn is_blocked(&self) -> bool {
         self.blocked_since.is_some()
     }
 
-    /// Since when the disk has owed the oldest of what it was given, or room for more.
+    /// Returns the start time of the oldest flush in flight, or else of the wait for a spare
+    /// segment.
     pub(in crate::engine) fn owed_since(&self) -> Option<Monotonic> {
         self.in_flight.front().map(|flush| flush.started).or(self.blocked_since)
     }
 
-    /// When the idle journal wants its barrier mark.
+    /// Returns the time at which the idle journal writes its barrier mark.
     pub(in crate::engine) fn mark_due(&self) -> Option<Monotonic> {
         self.idle_since.filter(|_| !self.is_blocked()).map(|since| since.after(self.config.idle_mark_after))
     }
 
-    /// Bytes of all flushes since the start.
+    /// Returns the total bytes flushed since boot.
     pub(in crate::engine) fn written(&self) -> u64 {
         self.written
     }
 
-    /// Bytes that can be written without an allocation.
+    /// Returns the number of bytes that can be written without allocating a file.
     pub(in crate::engine) fn room(&self) -> u64 {
         self.segment.meta.bytes - self.segment.at + self.spare.map_or(0, |spare| spare.bytes)
     }
 
-    /// The file of the open segment.
+    /// Returns the slot of the open segment's file.
     pub(in crate::engine) fn open_slot(&self) -> u32 {
         self.segment.meta.slot
     }
 
-    /// Whether a spare segment is wanted.
+    /// Returns true if there is no spare segment.
     pub(in crate::engine) fn wants_spare(&self) -> bool {
         self.spare.is_none()
     }
 
-    /// Bytes that the next spare segment should have.
+    /// Returns the size for the next spare segment.
     pub(in crate::engine) fn spare_bytes(&self) -> u64 {
         self.hurry.segment_bytes(&self.config)
     }
@@ -255,7 +261,7 @@ impl Journal {
         self.blocked_since = None;
     }
 
-    /// Starts a flush if one may be in flight; a barrier mark when the journal has been idle for long enough.
+    /// Starts a flush if allowed, or a barrier mark if the journal has been idle for long enough.
     pub(in crate::engine) fn flush(
         &mut self,
         now: Monotonic,
@@ -276,12 +282,12 @@ impl Journal {
         }
     }
 
-    /// Whether this is the write or the barrier of a flush.
+    /// Returns true if `id` is the write or the barrier of a flush in flight.
     pub(in crate::engine) fn awaits(&self, id: DiskOpId) -> bool {
         self.in_flight.iter().any(|flush| flush.write == id || flush.barrier == id)
     }
 
-    /// Takes a completed write or barrier; the ordinal up to which all is durable, if that grew.
+    /// Handles a completed write or barrier. Returns the new durable ordinal if it advanced.
     pub(in crate::engine) fn on_done(
         &mut self,
         now: Monotonic,
@@ -328,7 +334,8 @@ impl Journal {
         if !self.make_room(now, u64_of(bound), ids, out) {
             return;
         }
-        // What is committed may be told by a flush that holds, or follows, everything staged before it was committed.
+        // A flush may record a commit index only if it holds or follows every record staged before
+        // that commit.
         let whole = measure.records == writer.staged();
         let commits = if whole { writer.take_commits(self.segment.fresh) } else { Vec::new() };
         if !whole {
@@ -380,7 +387,8 @@ impl Journal {
         out.push(DiskOp::Barrier { id: barrier });
     }
 
-    /// Rolls to the spare segment when `bytes` do not fit; false when there is none.
+    /// Rolls to the spare segment if `bytes` do not fit. Returns false if a spare is needed and
+    /// there is none.
     fn make_room(
         &mut self,
         now: Monotonic,
@@ -430,7 +438,7 @@ impl OpenSegment {
         Self { meta, at: meta.from, last: BTreeMap::new(), contents, fresh: true }
     }
 
-    /// A flush of so many bytes goes to the open end.
+    /// Records a flush of `bytes` bytes appended to the segment.
     fn note(&mut self, number: u64, bytes: u64, records: &[(Ordinal, Record)]) {
         let names = records.iter().map(|(ordinal, record)| (*ordinal, RecordName::of_record(record)));
         let last_ordinal = Ordinal::default();

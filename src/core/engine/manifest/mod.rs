@@ -1,9 +1,14 @@
-//! The manifest: whose directory this is, which segments the journal has, how often the node has started.
+//! The manifest: the data directory's root metadata. It holds the node's identity and boot history,
+//! and lists the live segments, snapshots and archives.
 //!
-//! Two areas of four copies. Sequence n goes to area n mod 2, all four copies in one write under one barrier, and is
-//! read back; the other area still holds n - 1. Then it goes there as well, and only then is it in force: were n - 1 left, rot
-//! in the copies of n would look like a torn write, and a start would go on without the segments that n alone names. The
-//! manifest is opened at the highest sequence that has two equal copies, so that neither a torn write nor one stray copy decides.
+//! The file has two areas of four copies each. Version n is first written to area n mod 2, with one
+//! write and one barrier, and read back. The other area still holds version n - 1 at that point.
+//! Version n is then written there too, and only then becomes current. If n - 1 remained,
+//! corruption of n would look like a torn write, and recovery would miss the segments that only n
+//! lists.
+//!
+//! Recovery uses the highest version that has two equal copies, so neither a torn write nor a
+//! single stray copy decides.
 //!
 //! ```text
 //! 0    magic "CHRNMANI"        8
@@ -33,89 +38,93 @@ use crate::engine::identity::Identity;
 use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
 use crate::types::{GroupInit, Hash, Mark, Marks, NodeId, Op, Timestamp, u64_of, usize_of};
 
-/// Bytes of one copy.
+/// Size of one copy.
 pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
-/// Bytes of one area: four copies.
+/// Size of one area of four copies.
 pub(in crate::engine) const AREA_BYTES: usize = COPIES * COPY_BYTES;
-/// Bytes of the file.
+/// Size of the file.
 pub(in crate::engine) const FILE_BYTES: usize = 2 * AREA_BYTES;
-/// The version of everything on disk.
+/// The version of the entire on-disk format.
 pub(in crate::engine) const FORMAT_VERSION: u32 = 14;
 
 const MAGIC: [u8; 8] = *b"CHRNMANI";
 const HEAD_BYTES: usize = 56;
-/// Copies of an area.
+/// Number of copies in an area.
 const COPIES: usize = 4;
-/// Copies in the file.
+/// Number of copies in the file.
 pub(in crate::engine) const PLACES: usize = 2 * COPIES;
-/// There is to be room for so many segments of the journal, and for a word on amnesia as long as this.
+/// Formatting checks that the manifest can hold this many segments, and a rollback message of
+/// `AMNESIA_BYTES`.
 const SEGMENTS: usize = 64;
 const AMNESIA_BYTES: usize = 512;
-/// And for so many nodes that were not there when the groups were founded.
+/// Formatting also reserves space for this many peers that join after bootstrap.
 const PEERS_MORE: u64 = 16;
 
-/// A segment of the journal: a file, or what is behind the end of another segment in it.
+/// A journal segment: an entire file, or the remainder of a file after another segment's end.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::engine) struct SegmentMeta {
-    /// The file.
+    /// The slot of its file.
     pub slot: u32,
-    /// Its length in bytes.
+    /// The file's length in bytes.
     pub bytes: u64,
-    /// Which use of the file this is: flushes of other generations in it are ghosts.
+    /// The generation of this use of the file. Flushes of other generations are stale and ignored.
     pub generation: u64,
-    /// Where it begins in the file.
+    /// The segment's start offset in the file.
     pub from: u64,
-    /// Where recovery found its end; nothing of it behind that is ever read. `None` while it may still grow.
+    /// The end offset that recovery recorded, or `None` if none is recorded yet. Nothing after it
+    /// is read as part of this segment.
     pub end: Option<u64>,
 }
 
-/// What the manifest says.
+/// The contents of the manifest.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::engine) struct ManifestBody {
     pub identity: Identity,
-    /// Its starts.
+    /// The boot history.
     pub boots: Boots,
-    /// What is known of the disks of peers, one each.
+    /// The last known state of each peer's disk.
     pub witnessed: Vec<(NodeId, Witnessed)>,
     pub next_generation: u64,
-    /// The disk was disowned by a peer: its node says nothing any more, however often it starts.
+    /// Set if a peer detected a disk rollback. The node then stays silent, even across restarts.
     pub amnesia: Option<Amnesia>,
-    /// The number of the oldest flush that is kept.
+    /// The number of the oldest retained flush.
     pub first_flush: u64,
-    /// The number of the last flush that the last start found: everything up to it may have been acknowledged.
+    /// The last flush that the latest recovery found. All flushes up to it may have been
+    /// acknowledged.
     pub last_flush: u64,
     /// The journal's segments, oldest first.
     pub segments: Vec<SegmentMeta>,
-    /// The snapshots in force, one a group at most.
+    /// The current snapshots, at most one per group.
     pub snapshots: Vec<SnapshotMeta>,
-    /// The one that is coming from a peer.
+    /// The snapshot being received from a peer.
     pub incoming: Option<SnapshotMeta>,
-    /// The archives of groups that have any chunk.
+    /// The archives that have at least one chunk.
     pub archives: Vec<ArchiveMeta>,
-    /// Bytes of the file that is there to be given back when no space is left.
+    /// Size of the reserve file, which is released when the disk is full.
     pub reserve: u64,
 }
 
 impl ManifestBody {
-    /// What is known of the disks of all peers.
+    /// Returns the last known state of every peer's disk.
     pub(in crate::engine) fn all_witnessed(&self) -> BTreeMap<NodeId, Witnessed> {
         self.witnessed.iter().copied().collect()
     }
 
-    /// What is known of the disk of `peer`.
+    /// Returns the last known state of the disk of `peer`.
     pub(in crate::engine) fn witnessed(&self, peer: NodeId) -> Witnessed {
         let known = self.witnessed.iter().find(|(node, _)| *node == peer);
         known.map_or(Witnessed::default(), |(_, witnessed)| *witnessed)
     }
 
-    /// The lowest slot that no segment has, nor any of `kept`: files let go are used again.
+    /// Returns the lowest slot used by neither a live segment nor `kept`, so that freed slots are
+    /// reused.
     pub(in crate::engine) fn free_segment_slot(&self, kept: &[SegmentMeta]) -> u32 {
         lowest_free(|slot| self.segments.iter().chain(kept).all(|meta| meta.slot != slot))
     }
 
-    /// Those of `files` in which no segment lies, each file once.
+    /// Returns the entries of `files` whose file holds no live segment, once per file.
     pub(in crate::engine) fn unused(&self, files: &[SegmentMeta]) -> Vec<SegmentMeta> {
         let mut unused: Vec<SegmentMeta> = Vec::new();
         for meta in files {
@@ -127,7 +136,7 @@ impl ManifestBody {
         unused
     }
 
-    /// The lowest slot that no snapshot has, nor whatever `is_used` knows of.
+    /// Returns the lowest slot that holds no listed snapshot and for which `is_used` is false.
     pub(in crate::engine) fn free_snapshot_slot(&self, is_used: impl Fn(u32) -> bool) -> u32 {
         let named = self.snapshots.iter().chain(&self.incoming);
         lowest_free(|slot| named.clone().all(|meta| meta.slot != slot) && !is_used(slot))
@@ -146,7 +155,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of a directory that was just formatted.
+    /// Returns the manifest of a newly formatted directory.
     pub(in crate::engine) fn first(identity: Identity) -> Self {
         let body = ManifestBody {
             identity,
@@ -165,7 +174,7 @@ impl Manifest {
         Self { sequence: 1, body }
     }
 
-    /// The same with all that may come to be in it, and a journal of [`SEGMENTS`] segments.
+    /// Returns a worst-case manifest for `identity`, with [`SEGMENTS`] segments.
     pub(in crate::engine) fn fullest(identity: Identity) -> Self {
         let snapshot = |group| {
             let name = SnapshotName { op: Op::GENESIS, bytes: 0, chunk_bytes: 0, hash: Hash::ZERO };
@@ -178,7 +187,7 @@ impl Manifest {
         };
         let mut peers: BTreeSet<NodeId> =
             identity.groups.iter().flat_map(|init| init.voters.clone()).collect();
-        // Nodes that come later.
+        // Peers that may join later.
         peers.extend((0..PEERS_MORE).map(|later| NodeId::new(u64::MAX - later)));
         let by = identity.node;
         let mut full = Self::first(identity);
@@ -194,15 +203,15 @@ impl Manifest {
         full
     }
 
-    /// Where this version goes in the file, first and then.
+    /// Returns the two file offsets of this version, in write order.
     pub(in crate::engine) fn offsets(&self) -> [u64; 2] {
         [self.sequence, self.sequence ^ 1].map(|turn| turn % 2 * u64_of(AREA_BYTES))
     }
 
-    /// The four copies of an area.
+    /// Encodes an area of four copies.
     ///
     /// # Errors
-    /// When the body does not fit a copy; says how large it is.
+    /// A message with the required size if the body does not fit a copy.
     pub(in crate::engine) fn to_area(&self) -> Result<Vec<u8>, String> {
         let body = codec::encode(&self.body);
         let body_bytes = u32::try_from(body.len()).ok().filter(|_| HEAD_BYTES + body.len() <= COPY_BYTES);
@@ -223,11 +232,14 @@ impl Manifest {
         Ok(area.finish())
     }
 
-    /// Opens the highest sequence that has equal copies in two places. `reads` are the places in order, each with what was
-    /// read there, which may be nothing, or differ where a read lied.
+    /// Decodes the highest version that has equal copies at two positions.
+    ///
+    /// `reads` holds the results of reading each position. A position may have none, or several
+    /// that differ because a read returned bad data.
     ///
     /// # Errors
-    /// A sentence for the operator when there is none, or when another version of the format wrote it.
+    /// A message for the operator if there is no such version, if it has another format version, or
+    /// if its content is invalid.
     pub(in crate::engine) fn open(reads: &[Vec<Bytes>], marks: &mut dyn Marks) -> Result<Self, String> {
         let places: Vec<Vec<Copy>> =
             reads.iter().map(|reads| reads.iter().filter_map(|bytes| read_copy(bytes)).collect()).collect();
@@ -272,12 +284,13 @@ impl Manifest {
     }
 }
 
-/// The places of a manifest's file.
+/// Splits a manifest file into its copies, in the form that [`Manifest::open`] takes.
 pub(in crate::engine) fn places(file: &Bytes) -> Vec<Vec<Bytes>> {
     file.chunks(COPY_BYTES).map(|copy| vec![file.slice_ref(copy)]).collect()
 }
 
-/// Where in a manifest's file no whole copy stands, of whichever version: it rotted, or a crash tore it.
+/// Returns the offsets in a manifest file whose copy is corrupt or torn. A copy of any version
+/// counts as intact.
 pub(in crate::engine) fn damaged_copies(file: &[u8]) -> Vec<u64> {
     let is_damaged = |at: &usize| file.get(*at..*at + COPY_BYTES).and_then(read_copy).is_none();
     (0..FILE_BYTES).step_by(COPY_BYTES).filter(is_damaged).map(u64_of).collect()

@@ -1,6 +1,8 @@
-//! Writes new versions of the manifest, to one area and then to the other: one write, one barrier, read back. A read may lie, so
-//! that one which does not give what was written is repeated; a write may be lost, so that it is repeated too: the other area
-//! holds a whole version all the while.
+//! Writes new versions of the manifest safely: to one area and then to the other, each with a
+//! write, a barrier and a read-back.
+//!
+//! A read may return bad data, so a mismatch is read again. A write may be lost, so it is then
+//! repeated too. The other area holds an intact version throughout.
 
 use alloc::string::String;
 
@@ -8,7 +10,7 @@ use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, File
 use crate::engine::manifest::{AREA_BYTES, Manifest, ManifestBody};
 use crate::types::{Blob, Mark};
 
-/// The manifest in force, and the one being written.
+/// The current manifest, and the version being written.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct ManifestStore {
     current: Manifest,
@@ -19,28 +21,28 @@ pub(in crate::engine) struct ManifestStore {
 struct Writing {
     next: Manifest,
     area: Blob,
-    /// Where it is being written, and where after that.
+    /// The offset of the area being written. `then` is the area to write next.
     offset: u64,
     then: Option<u64>,
     barrier: DiskOpId,
     read_back: DiskOpId,
-    /// Times that it may be read back once more, and be written once more.
+    /// The remaining attempts to read back and to write.
     reads_left: u32,
     writes_left: u32,
 }
 
-/// Times that a version is read back at most before it is written again, and times that it is written.
+/// Maximum number of read-backs per write, and of writes per area.
 const READS_MAX: u32 = 3;
 const WRITES_MAX: u32 = 3;
 
-/// What a completion meant to the manifest.
+/// The effect of a disk completion on the manifest.
 #[derive(Debug, Eq, PartialEq)]
 pub(in crate::engine) enum ManifestEvent {
-    /// It was not the manifest's.
+    /// The completion belongs to another component.
     NotMine,
-    /// It was a step on the way.
+    /// The update is still in progress.
     Step,
-    /// The new version is in force.
+    /// The new version is now current.
     Installed,
 }
 
@@ -61,10 +63,10 @@ impl ManifestStore {
         self.writing.is_some()
     }
 
-    /// Starts to write the next version. `ids` gives unused ids.
+    /// Starts to write the next version. `ids` returns unused operation ids.
     ///
     /// # Errors
-    /// When the body does not fit; a sentence for the operator.
+    /// A message for the operator if the body is too large.
     pub(in crate::engine) fn write(
         &mut self,
         body: ManifestBody,
@@ -83,10 +85,10 @@ impl ManifestStore {
         Ok(())
     }
 
-    /// Takes a completion.
+    /// Handles a disk completion.
     ///
     /// # Errors
-    /// When what was read back is not what was written; a sentence for the operator.
+    /// A message for the operator if the read-back still differs after all retries.
     pub(in crate::engine) fn on_done(
         &mut self,
         done: &DiskDone,

@@ -1,15 +1,19 @@
-//! Reading the journal after a start: what is whole, what is torn, what is rotten.
+//! Reconstructs the journal at startup, and distinguishes torn writes from corruption.
 //!
-//! Flushes are numbered without gaps and chained by hash. The last known barrier is the highest that any flush tells of,
-//! or the end that the manifest recorded at the start before.
+//! Flushes are numbered consecutively and chained by hash. The last known barrier is the highest
+//! one that any flush records, or the end that the previous boot recorded in the manifest.
 //!
-//! * Above it, the first flush that does not continue the chain is *torn*, and the journal ends before it. One that was
-//!   acknowledged before a later flush, or the idle mark, told of it, and that rotted since, cannot be told from a torn
-//!   one: it counts among what a node may lose whole.
-//! * At or below it, whatever is not whole is *rotten*: it may have been acknowledged, and is named by its own
-//!   directory or by the next flush, which repeats that. Its entries are faulty: their headers are known, their payloads
-//!   are to come from peers. The node refuses to go on only when nothing names what was lost, or when it lost the newest
-//!   promise of a group.
+//! * Above that barrier, the first flush that does not continue the chain is *torn*, and the
+//!   journal ends before it. An acknowledged flush that is corrupted before a later flush or
+//!   barrier mark records it as durable looks the same. The fault model counts that as data that
+//!   one node may lose entirely.
+//! * At or below the barrier, any damage is *corruption*, because the data may have been
+//!   acknowledged. The flush's own directory, or the copy in the next flush, identifies the
+//!   affected records. Their entries become faulty: the headers are known, and the payloads must
+//!   come from peers.
+//!
+//! Recovery fails only if it cannot identify the lost records, or if a group's newest hard state is
+//! lost.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -33,55 +37,55 @@ use crate::engine::recovery::recovered_log::{RecoveredLog, fold};
 use crate::engine::recovery::segment_reads::{ReadSpan, Span};
 use crate::types::{CommitIndex, GroupId, Mark, Marks, Ordinal, u64_of, usize_of};
 
-/// Takes the segments, oldest first, and puts together what they hold.
+/// A reader that takes the segments, oldest first, and reconstructs the journal from them.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct LogReader {
     groups: usize,
     /// The number that the oldest flush must have.
     first: u64,
-    /// Every flush up to this one was read at the start before, and may have been acknowledged.
+    /// The previous boot read every flush up to this one, so they may have been acknowledged.
     recorded: u64,
     scrutiny: Scrutiny,
     segments: Vec<Segment>,
-    /// In the order of segments and places.
+    /// The flushes found, ordered by segment and offset.
     flushes: Vec<Placed>,
 }
 
-/// What vouches for the payloads of a flush that was acknowledged.
+/// The method for verifying the payloads of an acknowledged flush.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::engine) enum Scrutiny {
-    /// The checksum of its body, where it has one that is right.
+    /// Trust the body checksum if it is present and valid.
     Checksums,
-    /// The hash of each.
+    /// Verify the hash of every payload.
     Hashes,
 }
 
 #[derive(Clone, Debug)]
 struct Segment {
     meta: SegmentMeta,
-    /// From where it begins in its file.
+    /// The file's bytes from the segment's start offset.
     bytes: Bytes,
-    /// Nothing of the journal lies behind this.
+    /// The offset past which there are no flushes.
     limit: usize,
-    /// Where blocks are that cannot be read; they are zeros here.
+    /// The offsets of unreadable blocks, which are zeros in `bytes`.
     unreadable: Vec<usize>,
 }
 
 impl Segment {
-    /// Where in its file a place of it is.
+    /// Converts an offset in the segment to an offset in its file.
     fn in_file(&self, at: usize) -> u64 {
         self.meta.from + u64_of(at)
     }
 }
 
-/// A flush with a whole head, in its place.
+/// A flush with an intact head, and its location.
 #[derive(Clone, Debug)]
 struct Placed {
     segment: usize,
     at: usize,
     head: FlushHead,
     body: Body,
-    /// Its payloads were not hashed.
+    /// True if only the body checksum was verified, not the payload hashes.
     is_summed: bool,
 }
 
@@ -91,22 +95,22 @@ impl Placed {
     }
 }
 
-/// What follows from what was read.
+/// The result of reconstructing the journal.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct Assembled {
-    /// What is not as it was written.
+    /// The torn and corrupt flushes.
     pub findings: Vec<Finding>,
-    /// The segment in which the chain ends, and where.
+    /// The segment index and offset at which the chain ends.
     pub end: (usize, usize),
-    /// A sentence for the operator when something durable is lost and nothing says what it was.
+    /// The journal, or a message for the operator if durable data is irrecoverably lost.
     pub read: Result<ReadLog, String>,
 }
 
-/// Everything that the journal held.
+/// The recovered contents of the journal.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct ReadLog {
     pub journal: JournalLog,
-    /// Where in its file each segment that was read ends; none when it holds nothing.
+    /// The end offset of each segment in its file, or `None` for an empty segment.
     pub ends: Vec<Option<u64>>,
     pub last_ordinal: Ordinal,
     pub groups: BTreeMap<GroupId, RecoveredLog>,
@@ -117,14 +121,15 @@ impl LogReader {
         Self { groups, first, recorded, scrutiny, segments: Vec::new(), flushes: Vec::new() }
     }
 
-    /// Takes the next segment, all of it: looks for the flushes in it, and verifies them while the next segment is being
-    /// read. At `unreadable` of the file blocks are that cannot be read.
+    /// Adds the next segment, and finds and verifies its flushes while the following one is being
+    /// read. `unreadable` lists the file offsets of unreadable blocks.
     pub(in crate::engine) fn segment(&mut self, meta: &SegmentMeta, bytes: Bytes, unreadable: &[usize]) {
         let footers = 2 * footer_bytes(self.groups);
         let from = usize_of(meta.from);
         let limit = if meta.end.is_some() { bytes.len() } else { bytes.len().saturating_sub(footers) };
         let (mut at, segment) = (0, self.segments.len());
-        // Searched whole: whatever is in it may tell that something before it was acknowledged.
+        // Scan the entire segment, because any flush may prove that an earlier one was
+        // acknowledged.
         while at < limit {
             match read_head(&bytes[at..limit], meta.generation, u64_of(from + at)) {
                 Ok(head) if head.flush_bytes <= limit - at => {
@@ -143,7 +148,7 @@ impl LogReader {
         self.segments.push(Segment { meta: *meta, bytes, limit, unreadable });
     }
 
-    /// Puts together what was read.
+    /// Reconstructs the journal from the segments added so far.
     pub(in crate::engine) fn assemble(&self, marks: &mut dyn Marks) -> Assembled {
         let mut chain = Chain::new(self.first, self.segments.iter().map(|segment| segment.meta));
         let followed = self.follow(&mut chain, marks);
@@ -152,9 +157,11 @@ impl LogReader {
         Assembled { findings, end, read: followed.and_then(|()| chain.finish()) }
     }
 
-    /// What is to be read a second time before `assembled` is believed: reads may lie, and what they make look torn or
-    /// lost must not be given up for it. Without a finding that is the place where the next flush would begin, and as far
-    /// behind it as a flush may reach, of no more than `flush_bytes`: that one may be rotten, and the one behind it name it.
+    /// Returns the spans to read again before trusting `assembled`, so that a bad read does not
+    /// discard data.
+    ///
+    /// Besides each finding, these cover the `flush_bytes` after the end of the chain. A flush
+    /// there may be corrupt, and the one after it may identify it.
     pub(in crate::engine) fn doubtful(&self, assembled: &Assembled, flush_bytes: usize) -> Vec<Span> {
         let span = |index: usize, from: usize, to: usize| {
             let segment = self.segments.get(index)?;
@@ -164,7 +171,8 @@ impl LogReader {
         if assembled.read.is_err() {
             return (0..self.segments.len()).filter_map(|index| span(index, 0, usize::MAX)).collect();
         }
-        // Up to where the next flush begins, or, if one begins there, to its end.
+        // The span runs to the start of the next flush, or to the end of a flush that starts at
+        // `at`.
         let flush = |index: usize, at: usize| {
             let mut after = self.flushes.iter().filter(|flush| flush.segment == index && flush.at >= at);
             let to = after.next().map(|flush| if flush.at == at { flush.end() } else { flush.at });
@@ -185,7 +193,7 @@ impl LogReader {
         found.chain(end).flatten().collect()
     }
 
-    /// What this reader holds of `span`.
+    /// Returns this reader's bytes for `span`.
     pub(in crate::engine) fn held(&self, span: &Span) -> ReadSpan {
         let held = self.segments.iter().find(|segment| segment.meta == span.meta);
         let place = usize_of(span.from - span.meta.from)..usize_of(span.to - span.meta.from);
@@ -195,7 +203,7 @@ impl LogReader {
         ReadSpan { span: *span, bytes, unreadable: unreadable.collect() }
     }
 
-    /// The same reader, had it read these spans as they are given.
+    /// Returns a new reader in which `spans` replace the bytes read before.
     pub(in crate::engine) fn with(&self, spans: &[ReadSpan]) -> Self {
         let mut reader = Self::new(self.groups, self.first, self.recorded, self.scrutiny);
         for Segment { meta, bytes, unreadable, .. } in &self.segments {
@@ -213,7 +221,7 @@ impl LogReader {
         reader
     }
 
-    /// Every flush with a whole head.
+    /// Describes every flush with an intact head.
     pub(in crate::engine) fn describe(&self) -> Vec<InspectedFlush> {
         let describe = |flush: &Placed| {
             let segment = &self.segments[flush.segment];
@@ -261,8 +269,8 @@ impl LogReader {
         Ok(())
     }
 
-    /// A block that cannot be read, of the flush that would go on behind the end of the chain: what is torn can be read,
-    /// so this may have been whole.
+    /// Finds an unreadable block in the flush that would follow the end of the chain. Torn writes
+    /// are readable, so that flush may have been complete.
     fn unreadable_after(&self, chain: &Chain) -> Option<(u32, u64)> {
         let (index, at) = chain.reached.unwrap_or_default();
         let within = |index: usize, at: usize| {
@@ -270,13 +278,14 @@ impl LogReader {
             let head = self.flushes.iter().find(|flush| (flush.segment, flush.at) == (index, at));
             let begins = segment.bytes.get(at..segment.limit);
             let begins = begins.is_some_and(|bytes| begins_flush(bytes, segment.meta.generation));
-            // How long a head is whose first block alone can be read nobody knows.
+            // If only the head's first block is readable, the flush's length is unknown.
             let end = head.map_or(if begins { segment.limit } else { at + BLOCK_BYTES }, Placed::end);
             let end = end.min(segment.limit);
             let block = segment.unreadable.iter().find(|block| (at..end).contains(*block))?;
             Some((segment.meta.slot, segment.in_file(*block)))
         };
-        // The next segment has a flush that was acknowledged only if this one was sealed, or ended by a start.
+        // The next segment can hold an acknowledged flush only if this one was sealed or ended by a
+        // restart.
         let ends = |segment: &Segment| segment.meta.end.is_some() || self.footer(segment).is_some();
         let is_sealed = self.segments.get(index).is_none_or(ends);
         within(index, at).or_else(|| within(index + 1, 0).filter(|_| is_sealed))
@@ -288,7 +297,8 @@ impl LogReader {
         chain.findings.push(Finding { slot, offset, flush, damage });
     }
 
-    /// Lets the chain go on with `flush`, and with one that is missing before it; false when it is torn there.
+    /// Appends `flush` to the chain, after a missing predecessor if there is one. Returns false if
+    /// the chain is torn here.
     fn extend(
         &self,
         chain: &mut Chain,
@@ -317,7 +327,8 @@ impl LogReader {
         }
         if *is_summed {
             marks.hit(Mark::FlushBodySummed);
-            // Clients choose payloads, and could choose one that has the same checksum when it is torn.
+            // Clients control payloads, and could craft one whose torn version has the same
+            // checksum.
             if !acknowledged && !head.body(&bytes).is_whole {
                 return Ok(false);
             }
@@ -349,8 +360,8 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Takes the flush before `next`, whose head is gone, as `directory` names it; its records, as far as their bytes
-    /// are found.
+    /// Appends the headless flush before `next` to the chain. `directory` identifies its records,
+    /// and their bytes are salvaged where possible.
     fn take_lost(&self, chain: &mut Chain, next: &Placed, directory: Vec<DirectoryLine>) {
         let (segment, gap) = self.gap_before(chain.reached, next);
         let guesses = self.guess_bodies(&directory, chain.tail.as_ref(), gap.bytes.len());
@@ -371,20 +382,21 @@ impl LogReader {
         chain.tail = Some(Tail { number, hash: next.head.previous, directory });
     }
 
-    /// Where the body of a flush may begin whose head is gone and whose length is at most `bytes`.
+    /// Returns the possible body offsets of a headless flush of at most `bytes` bytes.
     fn guess_bodies(&self, directory: &[DirectoryLine], before: Option<&Tail>, bytes: usize) -> Vec<usize> {
-        // Second copies begin at a block of their own, whatever the head was.
+        // Second copies are block-aligned, regardless of the head's length.
         if let Some(second) = second_copies(directory) {
             let blocks = (1..=bytes / BLOCK_BYTES).map(|block| block * BLOCK_BYTES);
             return blocks.filter_map(|block| block.checked_sub(second)).collect();
         }
-        // The head repeated the directory before it, which is known; how many commits it told of is not.
+        // The head's two directories are known, but its number of commit indexes is not.
         let Some(before) = before else { return Vec::new() };
         let lines = directory_bytes(directory) + directory_bytes(&before.directory);
         (0..=self.groups).map(|commits| HEAD_FIXED_BYTES + commits * COMMIT_BYTES + lines).collect()
     }
 
-    /// Where the flush before `next` lay: behind what the chain has reached, in its segment or in the next.
+    /// Locates the missing flush before `next`. It follows the end of the chain, in the same
+    /// segment or the next.
     fn gap_before(&self, reached: Option<(usize, usize)>, next: &Placed) -> (usize, Gap) {
         let (segment, at) = match reached {
             Some((segment, end)) if segment == next.segment => (segment, end),
@@ -398,7 +410,7 @@ impl LogReader {
         (segment, Gap { bytes: bytes.slice(at.min(end)..end), begin: at, end })
     }
 
-    /// Whether the bytes behind the last flush begin as one does.
+    /// Returns true if the bytes after the last flush look like the start of another.
     fn begins_after(&self, chain: &Chain) -> bool {
         let (segment, at) = chain.reached.unwrap_or_default();
         let begins = |segment: &Segment, at: usize| {
@@ -409,7 +421,8 @@ impl LogReader {
         here || self.segments.get(segment + 1).is_some_and(|next| begins(next, 0))
     }
 
-    /// Why the node cannot go on: nothing says what the flushes from the expected one up to `to` held.
+    /// Builds the fatal error for the case that the flushes from the expected one to `to` are lost
+    /// and unidentified.
     fn unnamed(&self, chain: &Chain, to: u64) -> String {
         let (segment, at) = chain.reached.unwrap_or_default();
         let reached = self.segments.get(segment);
@@ -424,7 +437,7 @@ impl LogReader {
         )
     }
 
-    /// The footer of a segment that was sealed.
+    /// Returns the footer of a sealed segment.
     fn footer(&self, segment: &Segment) -> Option<Footer> {
         if segment.meta.end.is_some() {
             return None;
@@ -436,7 +449,7 @@ impl LogReader {
             .find_map(|copy| Footer::from_layout(copy, segment.meta.generation))
     }
 
-    /// What the footer of a sealed segment says of it.
+    /// Describes a sealed segment's footer for an error message.
     fn footer_says(&self, segment: &Segment) -> String {
         let Some(footer) = self.footer(segment) else { return String::new() };
         let groups = footer.groups.iter().map(|(group, op, ..)| format!("group {group} up to op {op}"));
@@ -444,22 +457,22 @@ impl LogReader {
     }
 }
 
-/// Bytes between two flushes, and where they end in their segment.
+/// The bytes between two flushes, and their range in the segment.
 struct Gap {
     bytes: Bytes,
     begin: usize,
     end: usize,
 }
 
-/// What was put together so far.
+/// The part of the journal reconstructed so far.
 #[derive(Debug)]
 struct Chain {
-    /// The number of the flush that is to follow.
+    /// The number of the next flush.
     expected: u64,
     tail: Option<Tail>,
-    /// The segment of the last flush, and where that ends.
+    /// The segment index and end offset of the last flush.
     reached: Option<(usize, usize)>,
-    /// By segment: where its last flush ends, and what it holds.
+    /// The end offset of each segment's last flush.
     ends: Vec<usize>,
     contents: Vec<SegmentContents>,
     records: Vec<(Ordinal, Found)>,
@@ -482,12 +495,13 @@ impl Chain {
         }
     }
 
-    /// What came before the oldest flush was dropped, and with it the hash that it chains to.
+    /// Returns true if `head` is the next flush. The oldest flush's predecessor was freed, so that
+    /// hash is not checked.
     fn is_continued_by(&self, head: &FlushHead) -> bool {
         head.number == self.expected && self.tail.as_ref().is_none_or(|tail| head.previous == tail.hash)
     }
 
-    /// Takes the records of the next flush, which lies at this place and ends there in this segment.
+    /// Appends the records of the next flush, which ends at offset `end` of `segment`.
     fn take(
         &mut self,
         (segment, end): (usize, usize),

@@ -1,5 +1,7 @@
-//! Reads the manifest at a start: each of its copies alone and twice, so that one that cannot be read hides no other, and
-//! so that no single read that lies decides which version is in force.
+//! Reads the manifest at startup.
+//!
+//! Each copy is read separately, so that an unreadable copy hides no other. Each is read twice, so
+//! that a single bad read cannot decide which version is current.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -12,10 +14,10 @@ use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, File
 use crate::engine::manifest::{COPY_BYTES, Manifest, PLACES};
 use crate::types::{ClusterId, Marks, NodeId, u64_of};
 
-/// What is on its way, and what has come in.
+/// The pending and completed reads of the manifest.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct ManifestReads {
-    /// Reads on their way, and the place of the file that each asks for.
+    /// The reads in flight, each with the index of its copy.
     asked: Vec<(DiskOpId, usize)>,
     places: Vec<Vec<Bytes>>,
     is_missing: bool,
@@ -36,7 +38,7 @@ impl ManifestReads {
         Self { asked, places: vec![Vec::new(); PLACES], is_missing: false }
     }
 
-    /// Takes a completion; whether all have come in.
+    /// Handles a completion. Returns true once all reads have completed.
     pub(in crate::engine) fn take(&mut self, done: DiskDone) -> bool {
         if let Some(index) = self.asked.iter().position(|(id, _)| *id == done.id) {
             let (_, place) = self.asked.swap_remove(index);
@@ -49,10 +51,10 @@ impl ManifestReads {
         self.asked.is_empty()
     }
 
-    /// The manifest in force, if it is the one of this node.
+    /// Returns the current manifest after checking that it belongs to this node.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// A message for the operator if the manifest is missing, unusable or another node's.
     pub(in crate::engine) fn open(
         &self,
         (cluster, node): (ClusterId, NodeId),
@@ -81,5 +83,5 @@ impl ManifestReads {
     }
 }
 
-/// Times that each is read.
+/// Number of reads of each copy.
 const READS_EACH: usize = 2;

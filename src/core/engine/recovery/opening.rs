@@ -1,4 +1,5 @@
-//! From a start to a running engine: read everything, then record that it was read.
+//! The engine's startup sequence: read the manifest, the snapshots and the journal, then record the
+//! result in a new manifest.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -22,20 +23,21 @@ use crate::engine::snapshot::store::SnapshotStore;
 use crate::engine::{EngineConfig, EngineError, Opened};
 use crate::types::{ClusterId, Mark, NodeId, usize_of};
 
-/// An engine that is being opened.
+/// An engine during recovery.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct Opening {
     config: EngineConfig,
-    /// Names this start.
+    /// The random part of this boot's id.
     nonce: u64,
     step: Step,
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Nothing was asked yet.
+    /// Recovery has not started.
     Idle,
-    /// What the last process wrote and no barrier covered must not be read now and lost later.
+    /// Syncing the previous process's writes, so that recovery reads nothing that a later crash
+    /// could lose.
     Barrier {
         id: DiskOpId,
         owner: (ClusterId, NodeId),
@@ -49,9 +51,9 @@ enum Step {
         manifest: Manifest,
     },
     Segments(ReadingSegments),
-    /// The file is made in which the journal goes on.
+    /// Allocating the file in which the journal resumes.
     MakingRoom(MakingRoom),
-    /// The manifest that tells where the old tail ended and names the segment in which the journal goes on.
+    /// Writing the manifest that records the journal's recovered end and its new segment.
     Recording {
         manifest: ManifestStore,
         read: Read,
@@ -59,14 +61,14 @@ enum Step {
     Over,
 }
 
-/// All that was read, beside the manifest.
+/// Everything that recovery has read, apart from the manifest.
 #[derive(Clone, Debug)]
 struct Read {
     snapshots: FoundSnapshots,
     log: ReadLog,
-    /// Files of segments that hold nothing.
+    /// The files of empty segments.
     empty: Vec<SegmentMeta>,
-    /// There was no space for another one.
+    /// True if there was no space for a new segment.
     is_full: bool,
 }
 
@@ -78,19 +80,19 @@ struct ReadingSegments {
     journal: ReadingJournal,
 }
 
-/// The journal, read once, or as far as it is to be believed.
+/// The journal during its first read, or during read verification.
 #[derive(Clone, Debug)]
 enum ReadingJournal {
     Once(LogReader),
     Again(Box<SecondReads>),
 }
 
-/// There is no room in the files that there are.
+/// The allocation of a new segment file, needed if no existing file has space.
 #[derive(Clone, Debug)]
 struct MakingRoom {
     id: DiskOpId,
     what: Making,
-    /// The manifest of this start.
+    /// The manifest for this boot.
     body: ManifestBody,
     manifest: Manifest,
     read: Read,
@@ -99,7 +101,7 @@ struct MakingRoom {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Making {
     Segment,
-    /// The reserve is given back, for there is no space left.
+    /// Releasing the reserve, because the disk is full.
     Space,
 }
 
@@ -122,7 +124,7 @@ impl Opening {
         self.step = Step::Barrier { id, owner: (cluster, node) };
     }
 
-    /// Takes a completion; the running engine once all is read and recorded.
+    /// Handles a completion. Returns the running engine once recovery has finished.
     pub(in crate::engine) fn on_done(
         &mut self,
         done: DiskDone,
@@ -170,7 +172,7 @@ impl Opening {
         Ok(None)
     }
 
-    /// Asks for the next chunk of a snapshot, or goes on to the segments when all are read.
+    /// Reads the next snapshot chunk, or moves on to the segments after the last.
     fn read_snapshots(
         &mut self,
         mut reads: SnapshotReads,
@@ -189,7 +191,7 @@ impl Opening {
         self.read_on(ReadingSegments { manifest, snapshots, reads, journal }, ids, out)
     }
 
-    /// Reads segments, and again what is doubtful; goes on when all are read.
+    /// Reads the segments, re-reads the doubtful parts, and then resumes the journal.
     fn read_on(
         &mut self,
         mut reading: ReadingSegments,
@@ -232,8 +234,8 @@ impl Opening {
         }
     }
 
-    /// Finds a place in which the journal goes on: behind its end, or in a file that holds nothing. Only when there is
-    /// neither another file is made; and if there is no space for it, the journal waits for some with what is left.
+    /// Chooses the segment in which the journal resumes: the rest of the last file, or else an
+    /// empty file, or else a new one.
     fn go_on(
         &mut self,
         manifest: Manifest,
@@ -265,7 +267,7 @@ impl Opening {
         body.next_generation = generation + 1;
         let read = Read { snapshots, log, empty, is_full: false };
         if is_there {
-            // The end of the journal is told by what stands there, and it must be readable.
+            // Recovery finds the journal's end by reading this block, so it must be readable.
             let (id, file, data) = (ids(), FileId::Segment(meta.slot), vec![0; BLOCK_BYTES].into());
             out.push(DiskOp::Write { id, file, offset: meta.from, data });
             out.marks.hit(if meta.from > 0 { Mark::WentOnBehind } else { Mark::WentOnInSpare });
@@ -277,7 +279,7 @@ impl Opening {
         Ok(())
     }
 
-    /// What is left of the file of the last segment, if the largest flush fits there.
+    /// Returns the rest of the last segment's file as a new segment, if the largest flush fits.
     fn behind(&self, tail: &SegmentMeta, body: &ManifestBody, generation: u64) -> Option<SegmentMeta> {
         let groups = body.identity.groups.len();
         let from = tail.end?;
@@ -316,8 +318,8 @@ impl Opening {
         Ok(())
     }
 
-    /// There is no space for another file: the journal goes on behind its end, however little is left there. What does not
-    /// fit waits until segments were freed, or there is space.
+    /// Resumes in the rest of the last file, however small, because there is no space for a new
+    /// one. A flush that does not fit waits for a freed segment or for space.
     fn go_on_without_room(
         &mut self,
         making: MakingRoom,
@@ -340,7 +342,7 @@ impl Opening {
         self.record(manifest, body, read, ids, out)
     }
 
-    /// Writes the manifest of this start.
+    /// Writes the manifest for this boot.
     fn record(
         &mut self,
         manifest: Manifest,
@@ -395,8 +397,8 @@ impl Opening {
     }
 }
 
-/// The manifest of this start, but for the segment in which the journal goes on: old segments end where they were found to
-/// end, empty ones are let go, with their files where nothing else lies in them.
+/// Builds this boot's manifest, without the new segment. Records each old segment's recovered end
+/// and drops the empty ones. Also returns the files that are now unused.
 fn sealed(before: &ManifestBody, log: &ReadLog, nonce: u64) -> (ManifestBody, Vec<SegmentMeta>) {
     let mut body = before.clone();
     let ended = |(meta, end): (&SegmentMeta, &Option<u64>)| Some(SegmentMeta { end: Some((*end)?), ..*meta });

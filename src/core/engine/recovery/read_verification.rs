@@ -1,8 +1,8 @@
-//! Believes of the journal only what two reads say alike, where it matters.
+//! Re-reads journal blocks that look torn, corrupt or final, so that one bad read cannot truncate
+//! the log.
 //!
-//! A read may lie once: a bit flips on its way, or another block comes. Where the journal seems torn or rotten, and where
-//! it seems to end, it is read a second time. A segment of which that differs is read whole twice more, and of each block the
-//! majority counts.
+//! A read can return a flipped bit or the wrong block. If the second read of a span differs from
+//! the first, its entire segment is read twice more, and a majority vote decides each block.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -14,28 +14,28 @@ use crate::engine::recovery::log_reader::{Assembled, LogReader, ReadLog};
 use crate::engine::recovery::segment_reads::{ReadSpan, Span};
 use crate::types::{Mark, Marks, usize_of};
 
-/// A journal that was read, as far as it is to be believed.
+/// The state of verifying the journal's first read.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct SecondReads {
     reader: LogReader,
-    /// No flush is longer.
+    /// The maximum size of a flush.
     flush_bytes: usize,
-    /// What follows from it, unless something of it differs by now.
+    /// The cached reconstruction, cleared when the bytes change.
     assembled: Option<Assembled>,
-    /// Blocks of segments, by generation and offset, that were read often enough.
+    /// The verified blocks, by generation and offset.
     confirmed: BTreeSet<(u64, u64)>,
-    /// Segments of which something read a second time differs from the first.
+    /// The segments in which a second read differed from the first.
     distrusted: Vec<Span>,
-    /// While these are read twice more, what has come of them.
+    /// The results so far, while those segments are read twice more.
     twice_more: Option<Vec<ReadSpan>>,
 }
 
-/// What is to be done next.
+/// The next step of verification.
 #[derive(Debug)]
 pub(in crate::engine) enum Next {
-    /// Read these.
+    /// Read these spans.
     Read(Vec<Span>),
-    /// This is what the journal held.
+    /// Verification has finished with this result.
     Over(Result<ReadLog, alloc::string::String>),
 }
 
@@ -45,7 +45,7 @@ impl SecondReads {
         Self { reader, flush_bytes, assembled, confirmed, distrusted: Vec::new(), twice_more: None }
     }
 
-    /// Takes a span that was read.
+    /// Accepts a completed read.
     pub(in crate::engine) fn take(&mut self, read: ReadSpan) {
         match &mut self.twice_more {
             Some(taken) => taken.push(read),
@@ -53,7 +53,7 @@ impl SecondReads {
         }
     }
 
-    /// All that was asked for has been taken.
+    /// Decides the next step. Call it once all requested spans have arrived.
     pub(in crate::engine) fn next(&mut self, marks: &mut dyn Marks) -> Next {
         if let Some(taken) = self.twice_more.take() {
             self.settle(&taken, marks);
@@ -73,8 +73,8 @@ impl SecondReads {
         Next::Over(assembled.map_or_else(|| self.reader.assemble(marks).read, |assembled| assembled.read))
     }
 
-    /// Distrusts a segment of which something is not as it was the first time: whatever the first read told of it may be
-    /// wrong, and so may be what it did not tell.
+    /// Compares a second read with the first. Any difference makes the entire segment suspect,
+    /// because the first read may also have hidden flushes.
     fn compare(&mut self, second: &ReadSpan) {
         let first = self.reader.held(&second.span);
         let whole = Span::whole(&second.span.meta);
@@ -85,7 +85,7 @@ impl SecondReads {
         }
     }
 
-    /// Believes what two of three reads of a block say.
+    /// Replaces each block of the suspect segments with the majority of its three reads.
     fn settle(&mut self, twice_more: &[ReadSpan], marks: &mut dyn Marks) {
         marks.hit(Mark::ReadsDiffer);
         self.distrusted.clear();
@@ -101,20 +101,20 @@ impl SecondReads {
     }
 }
 
-/// One is compared while the next is read, and its memory serves a later one.
+/// Splits a span, so that one piece is compared while the next is read and buffers are reused.
 fn pieces(span: Span) -> impl Iterator<Item = Span> {
     const PIECE_BYTES: u64 = 2 << 20;
     let begins = (span.from..span.to).step_by(usize_of(PIECE_BYTES));
     begins.map(move |from| Span { from, to: span.to.min(from + PIECE_BYTES), ..span })
 }
 
-/// The blocks of a span.
+/// Iterates over a span's blocks, as (generation, offset).
 fn blocks(span: &Span) -> impl Iterator<Item = (u64, u64)> {
     let generation = span.meta.generation;
     (span.from..span.to).step_by(BLOCK_BYTES).map(move |at| (generation, at))
 }
 
-/// What at least two of three reads of each block say; where all differ, the first that says anything.
+/// Takes a majority vote on each block. If all three reads differ, the first successful one wins.
 fn majority(reads: [&ReadSpan; 3]) -> ReadSpan {
     let span = reads[0].span;
     let mut bytes = BytesMut::with_capacity(usize_of(span.to - span.from));
@@ -133,7 +133,7 @@ fn majority(reads: [&ReadSpan; 3]) -> ReadSpan {
     ReadSpan { span, bytes: bytes.freeze(), unreadable }
 }
 
-/// The block at `at` of its segment; none when it could not be read.
+/// Returns the block at offset `at`, or `None` if it was unreadable.
 fn block_of(read: &ReadSpan, at: u64) -> Option<Bytes> {
     let from = usize_of(at - read.span.from);
     (!read.unreadable.contains(&usize_of(at))).then(|| read.bytes.slice(from..from + BLOCK_BYTES))

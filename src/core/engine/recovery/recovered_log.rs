@@ -1,4 +1,4 @@
-//! What follows from the records of a journal: the log and the promise of each group.
+//! Replays the journal's records into each group's log and hard state.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -11,28 +11,28 @@ use crate::engine::journal::flush::Found;
 use crate::engine::journal::record::Record;
 use crate::types::{CommitIndex, Entry, EntryHeader, GroupId, Op, Ordinal};
 
-/// What the journal held for one group.
+/// One group's state, recovered from the journal.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct RecoveredLog {
-    /// The last promise recorded, and when.
+    /// The newest hard state and its ordinal.
     pub hard_state: Option<(Ordinal, Bytes)>,
-    /// The newest record of every op that was not truncated, and when it was recorded.
+    /// The newest record of each op that was not truncated, with its ordinal.
     pub entries: BTreeMap<Op, (Ordinal, RecoveredEntry)>,
-    /// At least this much is committed.
+    /// A lower bound on the commit index.
     pub commit: CommitIndex,
 }
 
-/// An entry that was recorded.
+/// A recovered log entry.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum RecoveredEntry {
-    /// As it was written.
+    /// The entry is intact.
     Whole(Entry),
-    /// It was durable, may have been acknowledged, and its payload is not readable any more.
+    /// The entry was durable and may have been acknowledged, but its payload is corrupt.
     Faulty(EntryHeader),
 }
 
 impl RecoveredEntry {
-    /// Its header.
+    /// Returns the entry's header.
     pub fn header(&self) -> &EntryHeader {
         match self {
             Self::Whole(entry) => entry.header(),
@@ -41,17 +41,17 @@ impl RecoveredEntry {
     }
 }
 
-/// What a start finds when all of these are whole.
+/// Returns the result of recovering these records if all are intact.
 #[cfg(test)]
 pub(crate) fn recovered(records: Vec<(Ordinal, Record)>) -> BTreeMap<GroupId, RecoveredLog> {
     let found = records.into_iter().map(|(ordinal, record)| (ordinal, Found::Whole(record)));
     fold(found.collect(), BTreeMap::new()).expect("nothing is lost")
 }
 
-/// The newest record of every op and the last promise of every group: the ordinal decides, not the place.
+/// Replays the records in ordinal order, regardless of their position on disk.
 ///
 /// # Errors
-/// When the newest promise of a group is lost.
+/// If a group's newest hard state is lost.
 pub(in crate::engine) fn fold(
     mut records: Vec<(Ordinal, Found)>,
     commits: BTreeMap<GroupId, CommitIndex>,

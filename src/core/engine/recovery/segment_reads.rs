@@ -1,4 +1,5 @@
-//! Reads spans of segments in order, a few pieces ahead of what has come in, and around what cannot be read.
+//! Reads spans of journal segments in order, with read-ahead. A failed read is split until only the
+//! unreadable blocks are missing.
 
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -11,20 +12,20 @@ use crate::engine::disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, Disk
 use crate::engine::manifest::SegmentMeta;
 use crate::types::{Mark, u64_of, usize_of};
 
-/// What is to be read, what is on its way, and what has come in.
+/// The queued, pending and completed reads.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct SegmentReads {
     spans: VecDeque<Span>,
-    /// What was not asked for yet.
+    /// The ranges that are not requested yet.
     unasked: VecDeque<Span>,
-    /// In the order of their places.
+    /// The requested pieces, in order.
     pieces: VecDeque<Piece>,
-    /// Of the first of the spans.
+    /// The bytes of the first span received so far.
     bytes: BytesMut,
     unreadable: Vec<usize>,
 }
 
-/// Bytes of a segment, from one block's beginning to another's.
+/// A block-aligned byte range of a segment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::engine) struct Span {
     pub meta: SegmentMeta,
@@ -38,7 +39,7 @@ struct Piece {
     slot: u32,
     offset: u64,
     bytes: u64,
-    /// Times that it could not be read.
+    /// Number of failed attempts.
     failures: u32,
     outcome: Option<DiskOutcome>,
 }
@@ -48,12 +49,13 @@ struct Piece {
 pub(in crate::engine) struct ReadSpan {
     pub span: Span,
     pub bytes: Bytes,
-    /// Blocks that could not be read, by their offset in the file; zeros are there instead.
+    /// The file offsets of unreadable blocks, which are zeros in `bytes`.
     pub unreadable: Vec<usize>,
 }
 
 impl Span {
-    /// All of a segment, with what lies behind it where it may still grow.
+    /// Returns the span of an entire segment. Without a recorded end, it runs to the end of the
+    /// file.
     pub(in crate::engine) fn whole(meta: &SegmentMeta) -> Self {
         Self { meta: *meta, from: meta.from, to: meta.end.unwrap_or(meta.bytes) }
     }
@@ -66,12 +68,12 @@ impl SegmentReads {
         Self { spans, unasked, pieces, bytes: BytesMut::new(), unreadable: Vec::new() }
     }
 
-    /// Whether every span was given.
+    /// Returns true once every span has been returned.
     pub(in crate::engine) fn is_over(&self) -> bool {
         self.spans.is_empty()
     }
 
-    /// Asks for pieces, until as many are on their way as may be.
+    /// Issues reads up to the read-ahead limit.
     pub(in crate::engine) fn read_ahead(
         &mut self,
         ids: &mut impl FnMut() -> DiskOpId,
@@ -90,17 +92,17 @@ impl SegmentReads {
         }
     }
 
-    /// Takes a completion, unless it belongs to somebody else.
+    /// Stores a completion, if it belongs to one of these reads.
     pub(in crate::engine) fn take(&mut self, done: DiskDone) {
         if let Some(piece) = self.pieces.iter_mut().find(|piece| piece.id == done.id) {
             piece.outcome = Some(done.outcome);
         }
     }
 
-    /// The next span, once all of it has come in.
+    /// Returns the next span once it is complete.
     ///
     /// # Errors
-    /// A sentence for the operator when it can never come.
+    /// A message for the operator if the span can never be read, such as when its file is missing.
     pub(in crate::engine) fn next_span(
         &mut self,
         ids: &mut impl FnMut() -> DiskOpId,
@@ -143,7 +145,7 @@ impl SegmentReads {
         Ok(None)
     }
 
-    /// Asks for a piece that cannot be read once more, in parts, and in the end for each block alone.
+    /// Retries a failed piece in smaller parts, and finally block by block.
     fn ask_in_parts(&mut self, piece: &Piece, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         let part = if piece.bytes > PART_BYTES { PART_BYTES } else { u64_of(BLOCK_BYTES) };
         for from in (0..piece.bytes).step_by(usize_of(part)).collect::<Vec<_>>().into_iter().rev() {
@@ -167,11 +169,11 @@ impl Piece {
     }
 }
 
-/// Bytes that are asked for at once: a long segment, so that nothing has to be put together.
+/// Maximum size of a read. It covers a large segment, so that no reassembly is needed.
 const PIECE_BYTES: u64 = 128 << 20;
-/// Parts of it that are asked for when it cannot be read.
+/// Size of the parts in which a failed read is retried.
 const PART_BYTES: u64 = 1 << 20;
-/// Pieces that are on their way at most, unless one cannot be read: two are read while one is looked at.
+/// Maximum number of pieces in flight, retries aside. Two are read while one is verified.
 const PIECES_AHEAD: usize = 3;
-/// A block that cannot be read is asked for this many times more.
+/// Number of retries for an unreadable block.
 const BLOCK_RETRIES_MAX: u32 = 2;

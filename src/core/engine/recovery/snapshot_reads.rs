@@ -1,4 +1,5 @@
-//! Reads snapshots at a start, chunk by chunk: those in force, and what there is of one that was coming from a peer.
+//! Reads the snapshots at startup, chunk by chunk: the current ones, and any that was partly
+//! received from a peer.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,26 +11,27 @@ use crate::engine::manifest::ManifestBody;
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::{Blob, GroupId, Mark, Marks, Op, u64_of};
 
-/// What was found of snapshots.
+/// The snapshots found on disk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct FoundSnapshots {
-    /// Those in force.
+    /// The intact current snapshots.
     pub bodies: BTreeMap<GroupId, Bytes>,
-    /// Those in force that are not as they were written: up to where they covered their groups.
+    /// The op of each current snapshot that is corrupt.
     pub lost: BTreeMap<GroupId, Op>,
-    /// The payloads of the chunks that are there of the one that was coming; none when its file is not there whole.
+    /// The chunk payloads of the partly received snapshot. `None` if its file is missing or
+    /// incomplete.
     pub incoming: Option<Vec<Option<Bytes>>>,
 }
 
-/// The reads, one after the other.
+/// The state of the sequential reads.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct SnapshotReads {
     id: DiskOpId,
-    /// Those that are to be read still, last one first.
+    /// The snapshots still to read, in reverse order.
     left: Vec<Sought>,
-    /// What is here of the one that is being read.
+    /// The payloads of the snapshot being read.
     payloads: Vec<Option<Bytes>>,
-    /// Times that the present chunk was read and was not as it was written.
+    /// Number of failed reads of the current chunk.
     failures: u32,
     found: FoundSnapshots,
 }
@@ -40,7 +42,7 @@ enum Sought {
     Incoming(SnapshotMeta),
 }
 
-/// Times that a chunk is read at most: a read may lie.
+/// Maximum number of reads of a chunk, because a read may return bad data.
 const READS_MAX: u32 = 3;
 
 impl SnapshotReads {
@@ -51,7 +53,7 @@ impl SnapshotReads {
         Self { id, left: incoming.chain(in_force).collect(), payloads: Vec::new(), failures: 0, found }
     }
 
-    /// Asks for the next chunk; what was found, when nothing is left.
+    /// Requests the next chunk, or returns the result if none is left.
     pub(in crate::engine) fn next(
         &mut self,
         ids: &mut impl FnMut() -> DiskOpId,
@@ -70,7 +72,7 @@ impl SnapshotReads {
         u32::try_from(self.payloads.len()).unwrap_or(u32::MAX)
     }
 
-    /// Takes a completion; whether it was one of these reads.
+    /// Handles a completion. Returns true if it belongs to these reads.
     pub(in crate::engine) fn take(&mut self, done: &DiskDone, marks: &mut dyn Marks) -> bool {
         let Some(sought) = self.left.last().copied().filter(|_| done.id == self.id) else { return false };
         let (Sought::InForce(meta) | Sought::Incoming(meta)) = sought;
@@ -105,7 +107,7 @@ impl SnapshotReads {
                     self.lose(&meta, marks);
                 }
             }
-            // Its file was not made yet.
+            // The file was not allocated yet.
             Sought::Incoming(_) if read.is_none() => drop(self.over()),
             Sought::Incoming(_) => {
                 self.payloads.push(payload);
@@ -117,14 +119,14 @@ impl SnapshotReads {
         true
     }
 
-    /// The present one is read, as far as it can be.
+    /// Finishes the snapshot being read and returns its payloads.
     fn over(&mut self) -> Vec<Option<Bytes>> {
         self.left.pop();
         self.failures = 0;
         core::mem::take(&mut self.payloads)
     }
 
-    /// A snapshot in force cannot be read.
+    /// Records that a current snapshot is unreadable.
     fn lose(&mut self, meta: &SnapshotMeta, marks: &mut dyn Marks) {
         marks.hit(Mark::SnapshotLost);
         self.found.lost.insert(meta.group, meta.name.op);

@@ -1,4 +1,5 @@
-//! Archives of a running engine: which chunk may be sealed or taken now, and what a manifest in force lets go of.
+//! Archive handling in a running engine: pacing chunk writes, and deleting chunks once the manifest
+//! has dropped them.
 
 use bytes::Bytes;
 
@@ -11,24 +12,26 @@ use crate::engine::manifest::ManifestBody;
 use crate::engine::manifest::store::ManifestStore;
 use crate::types::{Archiving, GroupId, Mark, Marks, NodeId, Op, u64_of};
 
-/// Chunks that the manifest which is written next may have more than the one before; and the same in a hurry.
+/// Maximum number of chunks that one manifest update adds, normally and in large-segment mode.
 const CHUNKS_AHEAD_MAX: u64 = 2;
 const HURRIED_CHUNKS_AHEAD_MAX: u64 = 16;
-/// In a hurry another chunk is sealed while those on their way are shorter than so many of the longest flushes.
+/// In large-segment mode, another chunk is sealed while those in flight total less than this many
+/// maximum-size flushes.
 const HURRIED_FLUSHES: u64 = 4;
 
-/// The archive is in a hurry while the journal has long segments: its chunks go to the disk several at once then, which makes them
-/// durable together, and a manifest names many.
+/// Returns true while the journal has large segments. Several chunks are then written concurrently,
+/// so that the disk syncs them together and one manifest update adds many.
 fn is_hurried(config: &EngineConfig, manifest: &ManifestBody) -> bool {
     manifest.segments.iter().any(|meta| meta.bytes > config.segment_bytes)
 }
 
-/// Chunks that the version behind `manifest` may have more.
+/// Returns the maximum number of chunks that the next manifest may add.
 fn chunks_ahead_max(config: &EngineConfig, manifest: &ManifestBody) -> u64 {
     if is_hurried(config, manifest) { HURRIED_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX }
 }
 
-/// What is durable of the archive of `group`, whether or not a manifest in force names all of it; changes newest first.
+/// Returns the durable archive of `group`, even if the current manifest does not list all of it
+/// yet. `changes` is newest first.
 pub(super) fn durable_archive<'a>(
     changes: [&'a Changes; 2],
     manifest: &'a ManifestStore,
@@ -48,7 +51,7 @@ impl Running {
         durable_archive([&self.pending, &self.installing], &self.manifest, group)
     }
 
-    /// The op up to which the archive in force of `group` reaches: a start finds so much.
+    /// Returns the last op that the current manifest lists as archived. It survives a restart.
     pub(in crate::engine) fn archived(&self, group: GroupId) -> Op {
         reaches(meta_of(&self.manifest.body().archives, group))
     }
@@ -58,32 +61,32 @@ impl Running {
         if self.archiving(group).is_some() { saved.min(self.archived(group)) } else { saved }
     }
 
-    /// The archive of `group` with the chunks that are on their way: the next one that is sealed follows it.
+    /// Returns the archive of `group` including its writes in flight. The next chunk follows it.
     fn coming_meta(&self, group: GroupId) -> Option<&ArchiveMeta> {
         self.archive.coming(group).or_else(|| self.archive_meta(group))
     }
 
-    /// The op behind which the next chunk of `group` begins.
+    /// Returns the op after which the next chunk of `group` starts.
     pub(in crate::engine) fn sealing(&self, group: GroupId) -> Op {
         reaches(self.coming_meta(group))
     }
 
-    /// The op up to which chunks of `group` are durable.
+    /// Returns the last op of the durable chunks of `group`.
     pub(in crate::engine) fn sealed(&self, group: GroupId) -> Op {
         reaches(self.archive_meta(group))
     }
 
-    /// The number of the chunk that the archive of `group` wants next.
+    /// Returns the number of the next chunk of `group`.
     pub(in crate::engine) fn next_chunk(&self, group: GroupId) -> u64 {
         self.archive_meta(group).map_or(1, |meta| meta.newest.number + 1)
     }
 
-    /// The number of the oldest chunk of `group` that is kept.
+    /// Returns the number of the oldest retained chunk of `group`.
     pub(in crate::engine) fn first_chunk(&self, group: GroupId) -> Option<u64> {
         self.archive_meta(group).map(|meta| meta.first)
     }
 
-    /// The next chunk behind `last` that rotted.
+    /// Returns the next corrupt chunk after `last`.
     pub(in crate::engine) fn rotten_chunk_behind(&self, last: (GroupId, u64)) -> Option<(GroupId, u64)> {
         self.archive.rotten_behind(last)
     }
@@ -92,13 +95,14 @@ impl Running {
         self.archive.is_rotten(chunk)
     }
 
-    /// A chunk of `group` rotted, and peers keep it no more: it goes, with all before it, unless the application refers to that.
+    /// Drops a corrupt chunk that no peer retains, and all older chunks, unless the application
+    /// refers to them.
     pub(in crate::engine) fn let_go_of_rotten_chunk(
         &mut self,
         (group, number): (GroupId, u64),
         marks: &mut dyn Marks,
     ) {
-        // What is being written says already with which chunk the archive begins.
+        // A write in flight has already fixed the archive's first chunk.
         let Some(meta) = self.archive_meta(group).copied().filter(|_| !self.archive.is_writing()) else {
             return;
         };
@@ -109,7 +113,7 @@ impl Running {
         }
     }
 
-    /// Has the next manifest drop the chunks below `first`, and returns the remaining archive.
+    /// Drops the chunks below `first` from the next manifest, and returns the remaining archive.
     pub(super) fn begin_archive_at(&mut self, first: u64, meta: ArchiveMeta) -> ArchiveMeta {
         let meta = ArchiveMeta { first, ..meta };
         self.pending.shortened.insert(meta.group);
@@ -124,8 +128,8 @@ impl Running {
     fn can_seal_chunk(&self) -> bool {
         let (chunks, bytes) = self.archive.on_their_way();
         let (config, manifest) = (&self.config, self.manifest.body());
-        // Where space is scarce, later chunks could take what an earlier one needs. And one that was given up is to be over
-        // before it is sealed again.
+        // If space is scarce, later chunks could take the space that an earlier one needs. An
+        // abandoned write must also finish before its chunk is sealed again.
         let may_overlap = || {
             let has_room = bytes < HURRIED_FLUSHES * u64::from(config.flush_bytes_max);
             has_room && is_hurried(config, manifest) && !self.space.is_scarce()
@@ -135,7 +139,7 @@ impl Running {
             && self.space.may_allocate()
     }
 
-    /// Whether a chunk of `group` can be sealed now; what is lacking for it is read.
+    /// Returns true if a chunk of `group` can be sealed now. Starts any reads that it needs first.
     pub(in crate::engine) fn archive_ready(
         &mut self,
         group: GroupId,
@@ -145,25 +149,25 @@ impl Running {
         let (meta, archiving) = (self.archive_meta(group).copied(), self.archiving(group));
         let coming = self.coming_meta(group).copied();
         let is_ready = self.can_seal_chunk() && self.archive.knows_names(group, coming.as_ref(), ids, out);
-        // For each chunk that is sealed once: what cannot be read would be read again and again.
+        // Only once per sealed chunk, or an unreadable head would be retried endlessly.
         if let Some(Archiving { chunks_max, .. }) = archiving.filter(|_| is_ready) {
             self.archive.look_for_ends(meta.as_ref(), chunks_max, ids, out);
         }
         is_ready
     }
 
-    /// From here on the application refers to the log of `group`; `None` when it refers to none.
+    /// Sets the oldest op that the application of `group` refers to, or `None` if there is none.
     pub(in crate::engine) fn need_log(&mut self, group: GroupId, from: Option<Op>) {
         self.archive.lengths.need(group, from);
     }
 
-    /// What the archive of `group` has beyond its length, for the application refers to it.
+    /// Returns the part of the archive that exceeds its limit because the application refers to it.
     pub(in crate::engine) fn overlong(&self, group: GroupId) -> Option<Overlong> {
         let Archiving { chunks_max, .. } = self.archiving(group)?;
         self.archive.lengths.overlong(self.archive_meta(group)?, chunks_max)
     }
 
-    /// Seals the next chunk of `group`; [`Running::archive_ready`] has said yes.
+    /// Seals the next chunk of `group`. [`Running::archive_ready`] must have returned true.
     pub(in crate::engine) fn seal_chunk(
         &mut self,
         group: GroupId,
@@ -176,7 +180,7 @@ impl Running {
         self.archive.seal((group, before.as_ref(), chunks_max), entries, id, out);
     }
 
-    /// Takes all bytes of a chunk that came from a peer; whether it was of use.
+    /// Accepts a complete chunk from a peer and returns true if it is used.
     pub(in crate::engine) fn take_chunk_file(
         &mut self,
         group: GroupId,
@@ -207,7 +211,7 @@ impl Running {
         }
     }
 
-    /// Looks an entry up that the archive reaches; whether that is begun.
+    /// Starts a lookup of an archived entry. Returns false if it cannot start.
     pub(in crate::engine) fn look_up(
         &mut self,
         token: u64,
@@ -220,19 +224,19 @@ impl Running {
         self.archive.look_up(token, &meta, sought, id, out)
     }
 
-    /// Whether the archive of `group` reaches the entry that `at` asks for.
+    /// Returns true if `at` is not past the end of the archive of `group`.
     pub(in crate::engine) fn archive_reaches(&self, group: GroupId, at: At) -> bool {
         self.archive_meta(group).is_some_and(|meta| at.is_within(&meta.newest))
     }
 
-    /// Sees to the chunks whose writes are over.
+    /// Processes the finished chunk writes.
     pub(super) fn take_written_chunks(&mut self, marks: &mut dyn Marks) {
         while let Some(meta) = self.archive.next_sealed(marks) {
             self.chunk_sealed(meta);
         }
     }
 
-    /// A chunk more is durable: the next manifest names it, and not those that it takes the place of.
+    /// Adds a durable chunk to the next manifest, and drops the chunks that it pushes out.
     fn chunk_sealed(&mut self, mut meta: ArchiveMeta) {
         let before = self.first_chunk(meta.group).unwrap_or(meta.first);
         if before < meta.first {
@@ -244,7 +248,7 @@ impl Running {
         self.pending.chunks += 1;
     }
 
-    /// A manifest with these changes is in force.
+    /// Deletes the dropped chunks once a manifest with these changes is current.
     pub(super) fn archives_installed(&mut self, changes: &Changes, marks: &mut dyn Marks) {
         changes.archives.values().for_each(|meta| self.archive.installed(meta));
         let shortened = changes.archives.values().filter(|meta| changes.shortened.contains(&meta.group));

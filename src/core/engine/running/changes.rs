@@ -1,4 +1,4 @@
-//! What the next manifest will say that the one before does not.
+//! The changes that accumulate for the next version of the manifest.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,27 +14,27 @@ use crate::types::GroupId;
 pub(super) struct Changes {
     pub spare: Option<SegmentMeta>,
     pub snapshot: Option<SnapshotMeta>,
-    /// The one that it takes the place of.
+    /// The snapshot that `snapshot` replaces.
     pub replaced: Option<SnapshotMeta>,
-    /// The snapshot that is coming from a peer, or that none is.
+    /// The new incoming snapshot. `Some(None)` clears it.
     pub incoming: Option<Option<SnapshotMeta>>,
-    /// Archives of which more chunks are durable.
+    /// The archives that have changed.
     pub archives: BTreeMap<GroupId, ArchiveMeta>,
-    /// How many chunks.
+    /// Number of chunks added.
     pub chunks: u64,
-    /// Those that begin with a later chunk than before.
+    /// The groups whose archive dropped its oldest chunks.
     pub shortened: BTreeSet<GroupId>,
-    /// The oldest segments, which go.
+    /// The oldest segments, which are being freed.
     pub freed: Vec<SegmentMeta>,
-    /// A copy of the manifest rotted: the next version writes every copy again.
+    /// True if a manifest copy is corrupt. Any new version rewrites all copies.
     pub rewrites: bool,
-    /// This start is to be announced to peers.
+    /// True if this boot is to be marked as announced.
     pub announces: bool,
-    /// A peer has disowned this disk.
+    /// A disk rollback that a peer detected.
     pub amnesia: Option<Amnesia>,
-    /// A peer has said something of its disk that is to be noted.
+    /// True if a peer's disk record has changed.
     pub witnessed: bool,
-    /// Bytes of the reserve: it was made, or is to be given back.
+    /// The reserve's new size: after its allocation, or 0 before its release.
     pub reserve: Option<u64>,
 }
 
@@ -52,7 +52,7 @@ impl Changes {
             && self.reserve.is_none()
     }
 
-    /// Snapshots whose files the next manifest names.
+    /// Returns the snapshots that these changes add to the manifest.
     pub(super) fn snapshots(&self) -> impl Iterator<Item = &SnapshotMeta> {
         self.snapshot.iter().chain(self.incoming.iter().flatten())
     }

@@ -1,4 +1,5 @@
-//! A running engine: which of its parts a completion belongs to, and what a manifest in force sets going.
+//! The engine after recovery. Routes disk completions to the journal, snapshots, archives and
+//! scrub, and batches their changes into manifest updates.
 
 mod archiving;
 mod changes;
@@ -31,7 +32,7 @@ use crate::engine::space::{Space, SpaceEvent};
 use crate::engine::{EngineConfig, EngineError, EngineEvent};
 use crate::types::{GroupId, Mark, Marks, Monotonic, Nanos, NodeId, Op, Ordinal};
 
-/// How far the disks of peers go is written so often, while they go on.
+/// Interval at which the peers' advancing flush numbers are written to the manifest.
 const WITNESSED_WRITTEN_EVERY: Nanos = Nanos::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -40,20 +41,21 @@ pub(in crate::engine) struct Running {
     pub manifest: ManifestStore,
     pub journal: Journal,
     pub writer: LogWriter,
-    /// The file of the next spare segment is being made, or made ready to be used again.
+    /// The spare segment being allocated or recycled.
     spare: Option<MakingSpare>,
-    /// Files of segments let go since the start: whole, written out, and in no manifest.
+    /// Segment files freed since boot. They are fully allocated and in no manifest.
     recycled: Vec<SegmentMeta>,
-    /// What the next manifest will say, and what the one being written says.
+    /// The changes for the next manifest. `installing` holds those of the one being written.
     pending: Changes,
     installing: Changes,
-    /// What peers said last of their disks.
+    /// The latest disk state that each peer has reported.
     witnessed: BTreeMap<NodeId, Witnessed>,
-    /// When that was written last.
+    /// The time at which that state was last written.
     witnessed_written_at: Monotonic,
-    /// Nobody needs what the journal has of a group up to here.
+    /// The op up to which each group no longer needs the journal.
     floors: BTreeMap<GroupId, Op>,
-    /// What is needed of the entries in the segment of this generation was staged again, up to this ordinal.
+    /// The generation of the segment whose live entries were staged again, and the last ordinal of
+    /// those copies.
     copied: Option<(u64, Ordinal)>,
     snapshots: SnapshotStore,
     archive: ArchiveStore,
@@ -61,9 +63,9 @@ pub(in crate::engine) struct Running {
     space: Space,
     calm: Calm,
     reclaiming: Reclaiming,
-    /// On a full disk it is a spare segment's turn to be made, and not a snapshot's.
+    /// True if, on a full disk, the spare segment has its turn to allocate before a snapshot.
     spare_comes_first: bool,
-    /// Files that earlier processes left in no manifest were given back.
+    /// True once the orphaned segment files of earlier boots were released.
     nameless_gone: bool,
 }
 
@@ -78,10 +80,11 @@ impl Running {
     ) -> Self {
         let mut space = Space::default();
         if manifest.body().reserve == 0 {
-            // A process may have died before it gave back what the manifest had let go of.
+            // The previous process may have died before truncating a reserve that the manifest had
+            // dropped.
             space.let_go(FileId::Reserve);
         }
-        // Nor may it have removed the chunks that are kept no more, however many these were.
+        // It may also have died before removing any number of dropped chunks.
         manifest
             .body()
             .archives
@@ -120,7 +123,7 @@ impl Running {
         out: &mut DiskOut<'_>,
     ) -> Result<Option<EngineEvent>, EngineError> {
         let event = if self.journal.awaits(done.id) {
-            // Most completions are of flushes, and half of those change nothing yet.
+            // Fast path: most completions belong to flushes, and half of those change nothing yet.
             fail_stop(done)?;
             let Some(through) = self.journal.on_done(now, done.id, out.marks) else {
                 return Ok(Some(EngineEvent::Written));
@@ -134,7 +137,8 @@ impl Running {
         Ok(event)
     }
 
-    /// Makes a spare segment, frees old ones, and writes the manifest that says so.
+    /// Advances an incoming snapshot, prepares a spare segment, frees old ones, and updates the
+    /// manifest.
     pub(in crate::engine) fn keep_house(
         &mut self,
         ids: &mut impl FnMut() -> DiskOpId,
@@ -146,7 +150,7 @@ impl Running {
         self.write_manifest(ids, out)
     }
 
-    /// Starts to save a snapshot of `group`, unless another one is on its way.
+    /// Starts to save a snapshot of `group`, unless [`Running::can_save`] is false.
     pub(in crate::engine) fn save_snapshot(
         &mut self,
         group: GroupId,
@@ -170,7 +174,8 @@ impl Running {
         self.manifest.body().free_snapshot_slot(is_used)
     }
 
-    /// Whether [`Running::save_snapshot`] would start: the one before is in force, and there may be space.
+    /// Returns true if [`Running::save_snapshot`] would start: the previous snapshot is current,
+    /// and there may be space.
     pub(in crate::engine) fn can_save(&self) -> bool {
         !self.is_saving() && self.space.may_allocate()
     }
@@ -179,13 +184,13 @@ impl Running {
         self.snapshots.is_saving() || self.pending.snapshot.is_some() || self.installing.snapshot.is_some()
     }
 
-    /// The snapshot in force of `group`, when it is as it was written, for all that is known.
+    /// Returns the current snapshot of `group`, unless it is known to be corrupt.
     pub(in crate::engine) fn snapshot(&self, group: GroupId) -> Option<SnapshotName> {
         let meta = self.manifest.body().snapshots.iter().find(|meta| meta.group == group);
         meta.filter(|_| !self.snapshots.rotten().contains(&group)).map(|meta| meta.name)
     }
 
-    /// Whether chunks of this snapshot can be read: it is in force, or lent.
+    /// Returns true if this snapshot is current, or retained for a peer that is fetching it.
     pub(in crate::engine) fn has_snapshot(&self, group: GroupId, name: &SnapshotName) -> bool {
         self.snapshot(group) == Some(*name) || self.snapshots.lends(group, name)
     }
@@ -201,17 +206,17 @@ impl Running {
         self.snapshots.read_for(asked, &self.manifest.body().snapshots, chunk, ids(), out);
     }
 
-    /// The start found no space.
+    /// Records that recovery found the disk full.
     pub(in crate::engine) fn lacks_space(&mut self, marks: &mut dyn Marks) {
         self.space.found_none(marks);
     }
 
-    /// Whether no space is left.
+    /// Returns true if the disk is full.
     pub(in crate::engine) fn is_full(&self) -> bool {
         self.space.is_full()
     }
 
-    /// Sees to the reserve; when no space is left, gives back what is not needed, and tries again.
+    /// Maintains the reserve. On a full disk, releases unneeded files and retries.
     pub(in crate::engine) fn keep_space(
         &mut self,
         now: Monotonic,
@@ -242,8 +247,8 @@ impl Running {
         self.try_for_reserve(ids, out);
     }
 
-    /// Starts the next change of a file's length. On a full disk the reserve goes first, once per
-    /// try: only it ends that state, and a busy node always has a cut or a snapshot to do.
+    /// Starts the next file resize. On a full disk the reserve goes first, once per retry: only its
+    /// allocation ends that state, and a busy node always has a truncation or a snapshot to do.
     fn resize_next(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         if self.space.owes_reserve() {
             self.try_for_reserve(ids, out);
@@ -263,13 +268,13 @@ impl Running {
         }
     }
 
-    /// So long the reserve should be: for a segment, and for the largest snapshot beside the one that it follows.
+    /// Returns the target size of the reserve: one segment plus two copies of the largest snapshot.
     fn reserve_wanted(&self) -> u64 {
         let largest = self.manifest.body().snapshots.iter().map(|meta| meta.name.file_bytes()).max();
         (self.config.segment_bytes + 2 * largest.unwrap_or(0)).next_multiple_of(self.config.segment_bytes)
     }
 
-    /// Lets the scrub read on.
+    /// Advances the scrub.
     pub(in crate::engine) fn scrub(
         &mut self,
         now: Monotonic,
@@ -280,12 +285,12 @@ impl Running {
         self.scrub.go_on(now, live, ids, out);
     }
 
-    /// Whether the snapshot in force of `group` is not as it was written.
+    /// Returns true if the current snapshot of `group` is corrupt.
     pub(in crate::engine) fn is_snapshot_rotten(&self, group: GroupId) -> bool {
         self.snapshots.rotten().contains(&group)
     }
 
-    /// The op up to which a snapshot in force covers `group`.
+    /// Returns the op of the current snapshot of `group`.
     pub(in crate::engine) fn saved(&self, group: GroupId) -> Op {
         let meta = self.manifest.body().snapshots.iter().find(|meta| meta.group == group);
         meta.map_or(Op::GENESIS, |meta| meta.name.op)
@@ -349,7 +354,8 @@ impl Running {
         Ok(None)
     }
 
-    /// Whether the operation with this id was to make a file: nothing is there yet that would have to be undone.
+    /// Handles an out-of-space error. Returns true if it was for creating a file, which leaves
+    /// nothing to undo.
     fn finds_no_space(&mut self, id: DiskOpId, marks: &mut dyn Marks) -> bool {
         if self.snapshots.finds_no_space(id) || self.archive.finds_no_space(id) {
             self.space.found_none(marks);
@@ -359,7 +365,8 @@ impl Running {
         self.spare_finds_no_space(id, marks)
     }
 
-    /// A snapshot of this node's own is durable. One of a peer that goes farther may have come to be in force meanwhile.
+    /// Handles a local snapshot that became durable. A newer one from a peer may have become
+    /// current meanwhile.
     fn saved_own(&mut self, meta: SnapshotMeta) {
         if meta.name.op > self.saved(meta.group) || self.is_snapshot_rotten(meta.group) {
             self.pending.snapshot = Some(meta);
@@ -368,7 +375,7 @@ impl Running {
         }
     }
 
-    /// Sees to what the scrub found; what the owners of records have to write again.
+    /// Handles the scrub's findings. Returns an event if journal records must be rewritten.
     fn take_rotten(&mut self, found: Vec<Rotten>) -> Option<EngineEvent> {
         let (mut records, mut nameless) = (Vec::new(), Vec::new());
         for rotten in found {
@@ -392,7 +399,7 @@ impl Running {
         is_anything.then_some(EngineEvent::Rotten { records, nameless })
     }
 
-    /// A new manifest is in force: what it changed may be relied on.
+    /// Acts on the changes of a manifest that has just become current.
     fn installed(&mut self, marks: &mut dyn Marks) -> Option<EngineEvent> {
         let changes = core::mem::take(&mut self.installing);
         let received = changes.snapshot.and_then(|meta| {
@@ -422,7 +429,7 @@ impl Running {
         received
     }
 
-    /// Lets peers know of this start, once that is durable.
+    /// Marks this boot as announced in the next manifest.
     pub(in crate::engine) fn announce(
         &mut self,
         ids: &mut impl FnMut() -> DiskOpId,
@@ -432,7 +439,7 @@ impl Running {
         self.write_manifest(ids, out)
     }
 
-    /// Writes down that a peer has disowned this disk.
+    /// Records in the manifest that a peer has detected a rollback of this disk.
     pub(in crate::engine) fn disown(
         &mut self,
         amnesia: Amnesia,
@@ -443,8 +450,8 @@ impl Running {
         self.write_manifest(ids, out)
     }
 
-    /// Takes note of what a peer says of its disk. Another start is written at once, how far it goes now and then, or with
-    /// whatever else there is to write.
+    /// Records a peer's disk state. A new boot is written at once. A new flush number is written
+    /// periodically, or with the next manifest update.
     pub(in crate::engine) fn witness(
         &mut self,
         now: Monotonic,
@@ -456,7 +463,8 @@ impl Running {
         let noted = self.manifest.body().witnessed(peer);
         let is_late = now.since(self.witnessed_written_at) >= WITNESSED_WRITTEN_EVERY;
         let is_news = noted.boot != witnessed.boot || (is_late && noted.flush != witnessed.flush);
-        // What comes while another version is being written is said again.
+        // A report that arrives while an earlier one is being written can wait, because the peer
+        // repeats it.
         if is_news && !self.installing.witnessed {
             self.witnessed_written_at = now;
             self.pending.witnessed = true;
@@ -464,7 +472,7 @@ impl Running {
         self.write_manifest(ids, out)
     }
 
-    /// The manifest need not hold what is known of other peers any more.
+    /// Drops the records of peers that fail `is_kept` from the next manifest.
     pub(in crate::engine) fn keep_witnessed(&mut self, is_kept: impl Fn(NodeId) -> bool) {
         self.witnessed.retain(|peer, _| is_kept(*peer));
     }
@@ -500,7 +508,8 @@ impl Running {
     }
 }
 
-/// A write, a barrier or an allocation that failed ends the engine: what is durable is unknown from there on.
+/// Turns a failed write, barrier or allocation into a fatal error, because the durable state is
+/// unknown afterwards.
 fn fail_stop(done: &DiskDone) -> Result<(), EngineError> {
     let id = done.id.0;
     match done.outcome {

@@ -1,4 +1,4 @@
-//! Snapshots that come from a peer: chunk by chunk into a file, and then in force like one of this node's own.
+//! Receives a snapshot from a peer, chunk by chunk, and installs it like a local one.
 
 use alloc::vec::Vec;
 
@@ -10,14 +10,15 @@ use crate::engine::snapshot::incoming::IncomingSnapshot;
 use crate::types::GroupId;
 
 impl Running {
-    /// The snapshot that is coming from a peer, and the first of its chunks that are not here, `most` at most.
+    /// Returns the snapshot being received, with the indexes of up to `most` missing chunks.
     pub(in crate::engine) fn incoming(&self, most: usize) -> Option<(GroupId, SnapshotName, Vec<u32>)> {
         let incoming = self.snapshots.incoming().filter(|incoming| !incoming.is_forsaken())?;
         let SnapshotMeta { group, name, .. } = *incoming.meta();
         Some((group, name, incoming.wanted(most)))
     }
 
-    /// Takes a chunk that came from a peer; the first one of a snapshot begins it. Whether it was news.
+    /// Accepts a chunk from a peer, starting a transfer if there is none. Returns true if the chunk
+    /// was new.
     pub(in crate::engine) fn take_chunk(&mut self, chunk: SnapshotChunk) -> bool {
         let SnapshotChunk { group, name, index, bytes } = chunk;
         let begins = self.snapshots.incoming().is_none() && self.is_wanted(group, &name);
@@ -34,13 +35,14 @@ impl Running {
         self.snapshots.incoming_mut().filter(named).is_some_and(|incoming| incoming.take(index, bytes))
     }
 
-    /// Whether a snapshot of a peer would be of use: it covers more than the one in force, or that one rotted.
+    /// Returns true if a peer's snapshot is newer than the current one, or can replace a corrupt
+    /// one at the same op.
     fn is_wanted(&self, group: GroupId, name: &SnapshotName) -> bool {
         let saved = self.saved(group);
         name.op > saved || (name.op == saved && self.is_snapshot_rotten(group))
     }
 
-    /// Nobody wants the snapshot that is coming from a peer any more.
+    /// Abandons the incoming transfer, unless its snapshot is already being installed.
     pub(in crate::engine) fn forsake_incoming(&mut self) {
         let coming_in_force = [self.pending.snapshot, self.installing.snapshot];
         if let Some(incoming) = self.snapshots.incoming_mut()
@@ -50,7 +52,7 @@ impl Running {
         }
     }
 
-    /// Goes on with the snapshot that is coming from a peer.
+    /// Advances the incoming transfer.
     pub(super) fn see_to_incoming(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         let is_busy = self.is_saving();
         let Some(incoming) = self.snapshots.incoming_mut() else { return };
@@ -64,7 +66,7 @@ impl Running {
             self.pending.incoming = Some(None);
             self.space.let_go(meta.file());
         } else if incoming.whole().is_some() && !is_busy {
-            // One of this node's own may have come to be in force meanwhile.
+            // A local snapshot may have become current meanwhile.
             if self.is_wanted(group, &name) {
                 self.pending.snapshot = Some(meta);
                 self.pending.incoming = Some(None);

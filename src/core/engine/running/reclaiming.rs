@@ -1,4 +1,4 @@
-//! Returns space that nothing refers to: archive chunks, spare files, outdated snapshots.
+//! Reclaims the disk space of unreferenced archive chunks, spare files and outdated snapshots.
 //!
 //! See docs/disk-space.md.
 
@@ -14,26 +14,27 @@ use crate::types::{GroupId, Monotonic, Op};
 
 /// Unreferenced chunks that an archive may keep during the grace period.
 const SPARE_CHUNKS: u64 = 8;
-/// The same after an allocation has found no space.
+/// The same limit after an allocation has run out of space.
 const SCARCE_SPARE_CHUNKS: u64 = 2;
 /// A snapshot is outdated once its archive has dropped this share of the snapshot's length.
 const OUTDATED_SHARE: u64 = 4;
-/// Snapshot slots in use beyond one for each group: one being saved, one incoming, one lent.
+/// Snapshot slots in use beyond one per group: one being saved, one being received, and one
+/// retained for a peer.
 const SNAPSHOT_SLOTS_MORE: usize = 3;
 
-/// Bookkeeping of the space that is still to be returned.
+/// Bookkeeping of the space that is still to be reclaimed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reclaiming {
     /// Bytes that each archive has dropped since its group's last snapshot.
     dropped_bytes: BTreeMap<GroupId, u64>,
     /// The chunk that was removed last, while the disk may hold removed chunks for reuse.
     removed: Option<FileId>,
-    /// Files that earlier processes left outside the manifest have been cut.
+    /// True once the orphaned files of earlier boots were truncated.
     has_swept: bool,
 }
 
 impl Reclaiming {
-    /// Notes that a manifest with these changes is in force.
+    /// Records that a manifest with these changes is current.
     pub(super) fn installed(&mut self, changes: &Changes) {
         if let Some(meta) = changes.snapshot {
             self.dropped_bytes.remove(&meta.group);
@@ -75,13 +76,14 @@ impl Running {
         self.archive.look_for_boundary(&meta, needed, ids, out);
     }
 
-    /// Lists prefixes of the archive of `group` that only references keep, shortest first.
+    /// Lists the archive's prefixes that are retained only because of references, shortest first.
     pub(in crate::engine) fn archive_cuts(&self, group: GroupId, needed: Op) -> Vec<Overlong> {
         self.archive_meta(group).map(|meta| self.archive.cuts(meta, needed)).unwrap_or_default()
     }
 
-    /// Lists groups whose snapshot is long and describes much that has been dropped since. The
-    /// dropped bytes pay for the new snapshot, so a state that stays large is rarely written again.
+    /// Lists the groups whose snapshot is large and describes much data that has since been
+    /// dropped. The dropped bytes amortise the new snapshot, so a state that stays large is rarely
+    /// rewritten.
     pub(in crate::engine) fn outdated_snapshots(&self) -> impl Iterator<Item = GroupId> {
         let is_outdated = |meta: &&SnapshotMeta| {
             let dropped = self.reclaiming.dropped_bytes.get(&meta.group).copied().unwrap_or_default();
@@ -91,7 +93,7 @@ impl Running {
         self.manifest.body().snapshots.iter().filter(is_outdated).map(|meta| meta.group)
     }
 
-    /// Cuts the files that only speed up a busy node.
+    /// Truncates the files that only speed up a busy node.
     pub(super) fn release_spare_files(&mut self) {
         if !self.calm.is_on() && !self.space.is_full() {
             return;
@@ -108,7 +110,7 @@ impl Running {
         for meta in self.recycled.drain(..) {
             self.space.let_go(FileId::Segment(meta.slot));
         }
-        // While a manifest or a snapshot is being written, more files are in use than are named.
+        // While a manifest or a snapshot is being written, some files in use are not listed yet.
         if self.calm.is_on() && !self.reclaiming.has_swept && !self.manifest.is_writing() && !self.is_saving()
         {
             self.reclaiming.has_swept = true;

@@ -1,4 +1,5 @@
-//! Segments are made before they are needed, and let go of once nothing pins them.
+//! The life cycle of journal segments: allocated ahead of need, and freed for reuse once nothing
+//! pins them.
 
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -10,18 +11,18 @@ use crate::engine::journal::retention::{Pins, SegmentContents};
 use crate::engine::manifest::SegmentMeta;
 use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 
-/// Slots behind the highest one in use that may have been used before.
+/// Number of slots above the highest live one that may hold orphaned files.
 const NAMELESS_BEHIND: u32 = 8;
-/// Sealed segments that the journal aims for once an allocation has found no space.
+/// Target number of sealed segments after an allocation has run out of space.
 const SCARCE_SEALED_TARGET: u32 = 2;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MakingSpare {
     id: DiskOpId,
     meta: SegmentMeta,
-    /// It is a new file, and needs space.
+    /// True if the file is newly allocated rather than recycled.
     is_new: bool,
-    /// It takes the place of one that was yet to be cut.
+    /// True if the slot's old file was waiting to be truncated.
     was_let_go: bool,
 }
 
@@ -30,7 +31,7 @@ impl Running {
         self.floors.extend(floors);
     }
 
-    /// What pins the oldest segment, once it is to go; and groups that want another snapshot.
+    /// Returns the groups that pin a surplus oldest segment, and those whose snapshot is corrupt.
     pub(in crate::engine) fn pins(&self) -> Option<Pins> {
         let oldest = self.journal.sealed().front().filter(|_| self.surplus() > 0);
         let mut pins = oldest
@@ -40,7 +41,7 @@ impl Running {
         (pins != Pins::default()).then_some(pins)
     }
 
-    /// Whether the oldest segment cannot go because of its entries, or a snapshot is wanted.
+    /// Returns true if entries pin a surplus oldest segment, or a snapshot is corrupt.
     fn is_pinned_by_entries(&self) -> bool {
         let oldest = self.journal.sealed().front().filter(|_| self.surplus() > 0);
         let is_pinned =
@@ -48,7 +49,7 @@ impl Running {
         oldest.is_some_and(is_pinned) || !self.snapshots.rotten().is_empty()
     }
 
-    /// Cuts the segment files that an earlier process freed and did not reuse. No manifest names them.
+    /// Truncates orphaned segment files, which an earlier process freed and did not reuse.
     pub(super) fn let_go_of_nameless_segments(&mut self) {
         let body = self.manifest.body();
         let is_named = |slot: u32| body.segments.iter().any(|meta| meta.slot == slot);
@@ -58,19 +59,21 @@ impl Running {
         nameless.for_each(|slot| self.space.let_go(FileId::Segment(slot)));
     }
 
-    /// Starts to make a spare segment when one is wanted, so that rolling never waits for the disk.
+    /// Starts to prepare a spare segment if there is none, so that rolling never waits for the
+    /// disk.
     pub(super) fn make_spare(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         let coming = self.spare.is_some() || self.pending.spare.is_some() || self.installing.spare.is_some();
-        // While a manifest is being written it is not sure which files are in use.
+        // The set of files in use is uncertain while a manifest is being written.
         if coming || !self.journal.wants_spare() || self.manifest.is_writing() {
             return;
         }
 
         let (bytes, generation) = (self.spare_bytes(), self.manifest.body().next_generation);
-        // Where space is scarce a longer file that is there is better than one that would have to be made.
+        // If space is scarce, an existing larger file is better than a new allocation.
         let fits = |meta: &SegmentMeta| meta.bytes == bytes || (meta.bytes > bytes && self.space.is_scarce());
-        // A recycled file is used as it is, for what it holds is of an older generation, but for its first block: one that
-        // cannot be read might later be that of a flush with which the journal went on there.
+        // A recycled file needs no zeroing, because its content has an older generation. Only its
+        // first block is rewritten: if that were unreadable, recovery could not rule out a durable
+        // flush there.
         if let Some(index) = self.recycled.iter().position(fits) {
             let SegmentMeta { slot, bytes, .. } = self.recycled.swap_remove(index);
             let id = ids();
@@ -81,14 +84,16 @@ impl Running {
             out.marks.hit(Mark::SegmentRecycled);
             return;
         }
-        // On a full disk what little there is serves snapshots and archives first: they free segments, and no segment frees
-        // anything. But nothing can be saved that waits for the journal, and what pins a segment may not be there to be
-        // saved: an entry that was never committed, of a group that takes no new ones.
+        // On a full disk, snapshots and archives get space first, because they free segments and a
+        // new segment frees nothing. There are two exceptions. A blocked journal comes first,
+        // because nothing that waits for it can be saved. The spare also gets every other turn,
+        // because no snapshot can release an uncommitted entry of a group that accepts no new ones.
         let goes_on = self.space.is_full() && !self.journal.is_blocked() && !self.spare_comes_first;
         if !self.space.may_allocate() || (goes_on && self.is_pinned_by_entries()) {
             return;
         }
-        // Files of another length stay until this one is made: there may be no space for it.
+        // Keep the files of other sizes until this allocation succeeds, because it may run out of
+        // space.
         let slot = self.manifest.body().free_segment_slot(&self.recycled);
         let was_let_go = self.space.keep(FileId::Segment(slot));
         let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
@@ -100,12 +105,14 @@ impl Running {
         }
     }
 
-    /// Long segments are for speed alone, and take no space that anything else may lack.
+    /// Returns the spare's size. Large segments are only an optimisation, so they are not used if
+    /// space is scarce.
     fn spare_bytes(&self) -> u64 {
         if self.space.is_scarce() { self.config.segment_bytes } else { self.journal.spare_bytes() }
     }
 
-    /// Whether the operation with this id, which is over, made the spare segment. Files of another length are of no more use then.
+    /// Returns true if the completed operation prepared the spare segment. Then releases the
+    /// recycled files of an unwanted size.
     pub(super) fn spare_made(&mut self, id: DiskOpId) -> bool {
         let Some(MakingSpare { meta, .. }) = self.spare.take_if(|spare| spare.id == id) else { return false };
         self.pending.spare = Some(meta);
@@ -117,7 +124,8 @@ impl Running {
         true
     }
 
-    /// The operation with this id found no space: whether it was to make the spare segment. The disk is not full for a long one.
+    /// Handles an out-of-space error. Returns true if it was for the spare segment. Failing to
+    /// allocate a large segment does not mark the disk as full.
     pub(super) fn spare_finds_no_space(&mut self, id: DiskOpId, marks: &mut dyn Marks) -> bool {
         let Some(spare) = self.spare.take_if(|spare| spare.is_new && spare.id == id) else { return false };
         if spare.was_let_go {
@@ -135,7 +143,7 @@ impl Running {
         true
     }
 
-    /// Lets go of the oldest segments that nothing pins, as far as the journal is longer than it should be.
+    /// Frees the oldest surplus segments that nothing pins.
     pub(super) fn free_segments(&mut self) {
         if !self.pending.freed.is_empty() || !self.installing.freed.is_empty() {
             return;
@@ -154,8 +162,8 @@ impl Running {
         self.pending.freed = self.manifest.body().segments[..count].to_vec();
     }
 
-    /// How many of the oldest segments are to go: those beyond what the journal should hold, and all up to the last one
-    /// in which something rotted; every one when no space is left.
+    /// Returns the number of oldest segments to free: those beyond the target length, and all up to
+    /// the last corrupt one. On a full disk, all sealed segments are surplus.
     fn surplus(&self) -> usize {
         let sealed = self.journal.sealed();
         if self.space.is_full() {
@@ -167,7 +175,8 @@ impl Running {
         self.sealed_beyond(target).max(rotten).max(self.calm_surplus())
     }
 
-    /// Counts the segments that a calm node frees. Those in the open file would return no space.
+    /// Counts the segments that a nearly idle node frees. Those in the open file would release no
+    /// space.
     fn calm_surplus(&self) -> usize {
         if !self.calm.is_on() {
             return 0;
@@ -176,7 +185,8 @@ impl Running {
         oldest.take_while(|segment| segment.meta.slot != self.journal.open_slot()).count()
     }
 
-    /// How many of the oldest segments could go, and leave so many usual ones. A long one counts for as many as it could hold.
+    /// Counts the oldest segments that could be freed while retaining `usual` normal-size ones. A
+    /// large segment counts as several.
     fn sealed_beyond(&self, usual: u64) -> usize {
         let mut kept = 0;
         let is_kept = |segment: &&SegmentContents| {
@@ -189,20 +199,22 @@ impl Running {
         sealed.len() - sealed.iter().rev().take_while(is_kept).count()
     }
 
-    /// Segments as long as all snapshots in force. Until the journal is, to save them again would write more than it: so what
-    /// snapshots take is never more than what is appended, however much they hold.
+    /// Returns the total size of the current snapshots, in segments.
+    ///
+    /// Snapshots are not rewritten until the journal is that long. Snapshot writes therefore never
+    /// exceed journal writes, however large the state is.
     fn segments_a_snapshot(&self) -> u64 {
         let snapshots = self.manifest.body().snapshots.iter().map(|meta| meta.name.bytes);
         snapshots.sum::<u64>() / self.config.segment_bytes
     }
 
-    /// Sealed segments to keep at most, whoever lags behind.
+    /// Returns the maximum number of sealed segments, regardless of lagging replicas.
     fn most_sealed(&self) -> u64 {
         let EngineConfig { sealed_segments_target, sealed_segments_max, .. } = self.config;
         u64::from(sealed_segments_max.max(sealed_segments_target)).max(2 * self.segments_a_snapshot())
     }
 
-    /// Bytes of a journal that is as long as it may be.
+    /// Returns the journal's size limit, in bytes.
     pub(in crate::engine) fn journal_bytes_max(&self) -> u64 {
         self.config.segment_bytes * self.most_sealed()
     }
@@ -217,14 +229,16 @@ impl Running {
         self.journal.sealed().iter().map(|segment| segment.meta.bytes).sum()
     }
 
-    /// The highest op of each group of which the oldest segment has entries that are needed, when that is to go.
+    /// Returns each group's highest needed op in the oldest segment, if the journal is over its
+    /// limit or has corruption.
     pub(in crate::engine) fn oldest_entries(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         let is_too_long = self.sealed_beyond(self.most_sealed()) > 0;
         let has_rotten = self.journal.sealed().iter().any(SegmentContents::is_rotten);
         (is_too_long || has_rotten).then(|| self.needed_of_oldest())?
     }
 
-    /// The same when the journal is within its limit and should shrink all the same.
+    /// Like [`Self::oldest_entries`], for a journal that is within its limit and should still
+    /// shrink.
     pub(in crate::engine) fn entries_to_compact(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         let should_shrink = (self.space.is_scarce() || self.calm.is_on()) && self.surplus() > 0;
         (should_shrink && !self.is_copying() && !self.journal.is_blocked())
@@ -234,7 +248,8 @@ impl Running {
     /// Returns true if copying `bytes` of entries to the journal's end gains space.
     pub(in crate::engine) fn may_compact(&self, bytes: u64) -> bool {
         let is_due = if self.space.is_full() {
-            // The copies must fit, with their directories: a blocked journal takes no deletion.
+            // The copies and their directories must fit, because a blocked journal cannot log a
+            // deletion.
             3 * bytes <= self.journal.room()
         } else {
             // A snapshot may release the entries without a copy.
@@ -250,7 +265,7 @@ impl Running {
         Some((live, oldest.last_ordinal()))
     }
 
-    /// Whether what the oldest segment holds may be written again.
+    /// Returns true if the oldest segment's live entries may be copied to the journal's end.
     pub(in crate::engine) fn may_copy_forward(&self) -> bool {
         !self.is_copying() && !self.space.is_full() && !self.journal.is_blocked()
     }
@@ -265,7 +280,8 @@ impl Running {
         self.copied = oldest.map(|segment| (segment.meta.generation, self.writer.last()));
     }
 
-    /// Whether the journal is longer than it may be: only what no snapshot of this node covers is kept then.
+    /// Returns true if the journal exceeds its limit or the disk is full. Only entries that no
+    /// local snapshot covers are then retained.
     pub(in crate::engine) fn is_too_long(&self) -> bool {
         self.space.is_full() || self.sealed_beyond(self.most_sealed()) > 0
     }

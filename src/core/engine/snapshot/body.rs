@@ -1,4 +1,5 @@
-//! What a snapshot holds, cut into chunks while it is being written: nothing of it is looked at as a whole.
+//! An in-memory snapshot that is chunked and hashed incrementally, so that no step has to process
+//! all of it.
 
 use alloc::vec::Vec;
 
@@ -7,24 +8,24 @@ use bytes::Bytes;
 use crate::engine::snapshot::file::{SnapshotName, payload_bytes_of};
 use crate::types::{Hasher, Op, u64_of};
 
-/// A snapshot that grows, or is on its way to the disk.
+/// The content of a snapshot that is being built or written.
 #[derive(Clone, Debug)]
 pub struct SnapshotBody {
     chunk_bytes: u32,
-    /// Of full chunks.
+    /// The payloads of the full chunks.
     payloads: Vec<Bytes>,
-    /// Of the chunk that is not full yet.
+    /// The payload of the last, partial chunk.
     open: Vec<u8>,
     hasher: Hasher,
 }
 
 impl SnapshotBody {
-    /// An empty one, to be cut into chunks of so many bytes: those of the engine's configuration.
+    /// Creates an empty body. `chunk_bytes` must match the engine's configuration.
     pub fn new(chunk_bytes: u32) -> Self {
         Self { chunk_bytes, payloads: Vec::new(), open: Vec::new(), hasher: Hasher::default() }
     }
 
-    /// Goes on with `piece`.
+    /// Appends `piece`.
     pub fn put(&mut self, mut piece: &[u8]) {
         self.hasher.update(piece);
         let most = payload_bytes_of(self.chunk_bytes);
@@ -39,14 +40,14 @@ impl SnapshotBody {
         }
     }
 
-    /// Its name, as the snapshot of all that was applied up to `op`.
+    /// Returns the identity of this body as the snapshot at `op`.
     pub(in crate::engine) fn name(&self, op: Op) -> SnapshotName {
         let full = self.payloads.len() * payload_bytes_of(self.chunk_bytes);
         let bytes = u64_of(full + self.open.len());
         SnapshotName { op, bytes, chunk_bytes: self.chunk_bytes, hash: self.hasher.finish() }
     }
 
-    /// The payload of the chunk at `index`; the last one may be empty.
+    /// Returns the payload of the chunk at `index`. The last one may be empty.
     pub(in crate::engine) fn payload(&self, index: usize) -> &[u8] {
         self.payloads.get(index).map_or(self.open.as_slice(), |payload| payload.as_ref())
     }

@@ -1,10 +1,10 @@
-//! A snapshot as a file: chunks, each of which tells what it belongs to and is verified by itself.
+//! The snapshot file format: a sequence of self-describing chunks that are verified independently.
 //!
-//! So a snapshot can be fetched chunk by chunk, from whoever has it, and go on after a crash with the chunks that are
-//! there: nothing has to remember which they were.
+//! A node can therefore fetch each chunk from any peer, and resume a transfer after a crash without
+//! recording its progress.
 //!
 //! ```text
-//! chunk, at index * chunk_bytes; the last one ends with the block in which its payload does
+//! each chunk starts at index * chunk_bytes; the last one ends with its payload's last block
 //! 0    magic "CHRNSNAP"        8
 //! 8    snapshot                32   blake3 of all payloads
 //! 40   op                      u64
@@ -30,28 +30,28 @@ const MAGIC: [u8; 8] = *b"CHRNSNAP";
 const HASHED_HEAD_BYTES: usize = 96;
 const HEAD_BYTES: usize = 128;
 
-/// Which snapshot of a group: the same everywhere that it lies.
+/// The identity of a group's snapshot. It is the same on every node that stores the snapshot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct SnapshotName {
-    /// What the snapshot holds was applied up to here.
+    /// The last op that the snapshot includes.
     pub op: Op,
-    /// Its length, without the heads of chunks.
+    /// The length of the content, excluding chunk headers.
     pub bytes: u64,
-    /// Length of a chunk in the file, but for the last one; a multiple of the block.
+    /// The size of each chunk in the file except the last. A multiple of the block size.
     pub chunk_bytes: u32,
-    /// Blake3 of these bytes.
+    /// BLAKE3 hash of the content.
     pub hash: Hash,
 }
 
 notation_struct!("snapshot-name" => SnapshotName { op, bytes, chunk_bytes, hash });
 
-/// A snapshot as the manifest names it.
+/// The manifest's record of a snapshot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::engine) struct SnapshotMeta {
     pub group: GroupId,
-    /// The file.
+    /// The slot of its file.
     pub slot: u32,
     pub name: SnapshotName,
 }
@@ -63,7 +63,7 @@ impl SnapshotMeta {
 }
 
 impl SnapshotName {
-    /// Whether it is one that a node could have written; what peers say is not believed before.
+    /// Returns true if all fields are in range. Check this before using a name from a peer.
     pub(in crate::engine) fn is_sound(&self) -> bool {
         let chunk = usize_of(u64::from(self.chunk_bytes));
         chunk >= BLOCK_BYTES
@@ -76,37 +76,37 @@ impl SnapshotName {
         payload_bytes_of(self.chunk_bytes)
     }
 
-    /// How many chunks it has; one at least.
+    /// Returns the number of chunks, which is at least 1.
     pub fn chunks(&self) -> u32 {
         let chunks = self.bytes.div_ceil(u64_of(self.payload_bytes_max())).max(1);
         u32::try_from(chunks).unwrap_or(u32::MAX)
     }
 
-    /// Where the payload of a chunk lies in the body.
+    /// Returns the range of a chunk's payload in the content.
     fn payload(&self, index: u32) -> core::ops::Range<usize> {
         let (most, bytes) = (self.payload_bytes_max(), usize_of(self.bytes));
         let from = (usize_of(u64::from(index)) * most).min(bytes);
         from..(from + most).min(bytes)
     }
 
-    /// Where a chunk begins in the file.
+    /// Returns a chunk's offset in the file.
     pub(in crate::engine) fn offset(&self, index: u32) -> u64 {
         u64::from(index) * u64::from(self.chunk_bytes)
     }
 
-    /// Length of a chunk in the file.
+    /// Returns a chunk's length in the file.
     pub(in crate::engine) fn length(&self, index: u32) -> u32 {
         let meant = HEAD_BYTES + self.payload(index).len();
         u32::try_from(meant.next_multiple_of(BLOCK_BYTES)).unwrap_or(self.chunk_bytes)
     }
 
-    /// Length of the file.
+    /// Returns the length of the file.
     pub(in crate::engine) fn file_bytes(&self) -> u64 {
         let last = self.chunks() - 1;
         self.offset(last) + u64::from(self.length(last))
     }
 
-    /// The chunk with this payload, as it lies in the file.
+    /// Encodes a chunk with this payload.
     pub(in crate::engine) fn seal(&self, group: GroupId, index: u32, payload: &[u8]) -> Blob {
         let mut head = ByteWriter::with_capacity(HASHED_HEAD_BYTES);
         head.put(&MAGIC).put(self.hash.as_bytes()).u64(self.op.get()).u32(group.get()).u32(index);
@@ -119,7 +119,8 @@ impl SnapshotName {
         Blob(chunk.into_bytes())
     }
 
-    /// The payload of a chunk, when it is the one of this snapshot at this index, and as it was sealed.
+    /// Returns a chunk's payload if the chunk is intact and belongs to this snapshot, group and
+    /// index.
     pub fn open(&self, group: GroupId, index: u32, chunk: &Bytes) -> Option<Bytes> {
         if index >= self.chunks() {
             return None;
@@ -140,7 +141,8 @@ impl SnapshotName {
         is_whole.then(|| chunk.slice(HEAD_BYTES..HEAD_BYTES + payload.len()))
     }
 
-    /// Puts the payloads of all chunks together; none when they are not those of this snapshot after all.
+    /// Concatenates the payloads of all chunks. Returns `None` if the result does not match the
+    /// snapshot's length and hash.
     pub fn join(&self, payloads: Vec<Bytes>) -> Option<Bytes> {
         let body = match <[Bytes; 1]>::try_from(payloads) {
             Ok([only]) => only,
@@ -154,12 +156,12 @@ impl SnapshotName {
     }
 }
 
-/// What a chunk of so many bytes holds of the snapshot.
+/// Returns the payload capacity of a chunk of `chunk_bytes` bytes.
 pub(in crate::engine) fn payload_bytes_of(chunk_bytes: u32) -> usize {
     usize_of(u64::from(chunk_bytes)) - HEAD_BYTES
 }
 
-/// A chunk is one message between nodes: no larger than this.
+/// Maximum size of a chunk, which must fit one message between nodes.
 pub(in crate::engine) const CHUNK_BYTES_MAX: u64 = 1 << 20;
-/// No snapshot is larger than this many chunks of 1 MiB would be.
+/// Maximum number of chunks in a snapshot.
 const CHUNKS_MAX: u32 = 1 << 20;

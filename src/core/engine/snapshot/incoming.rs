@@ -1,10 +1,11 @@
-//! A snapshot of a peer on its way to this disk, chunk by chunk.
+//! Writes a snapshot from a peer to disk as its chunks arrive.
 //!
 //! ```text
-//! the manifest names the file -> the file is made -> chunks as they come -> barrier -> the manifest puts it in force
+//! manifest lists the file -> file allocated -> chunks written -> barrier -> made current
 //! ```
 //!
-//! A start finds the file by the manifest, and in it the chunks that are there: they need not come again.
+//! After a restart, recovery finds the file through the manifest and keeps the chunks that it
+//! already holds.
 
 use alloc::collections::VecDeque;
 use alloc::vec;
@@ -16,43 +17,43 @@ use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut};
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::{Blob, Mark, u64_of, usize_of};
 
-/// One at a time.
+/// An incoming snapshot transfer. A node runs one at a time.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct IncomingSnapshot {
     meta: SnapshotMeta,
-    /// The payloads of the chunks that are here.
+    /// The payloads of the received chunks.
     payloads: Vec<Option<Bytes>>,
-    /// Chunks that are here, and not on their way to the disk yet.
+    /// Received chunks that wait to be written.
     unwritten: VecDeque<(u32, Blob)>,
     step: Step,
-    /// Nobody wants it any more.
+    /// True if the transfer was abandoned.
     is_forsaken: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// The manifest does not name the file yet.
+    /// The manifest does not list the file yet.
     Naming,
     Making(DiskOpId),
-    /// Nothing is on its way.
+    /// No disk operation is in flight.
     Idle,
     Writing(DiskOpId),
     Barrier(DiskOpId),
-    /// All of it is durable, and this is it.
+    /// The snapshot is complete and durable, with this content.
     Whole(Bytes),
-    /// What the peer sent is not the snapshot that it named, or nobody wants it, and nothing is on its way.
+    /// The transfer failed or was abandoned, and no disk operation is in flight.
     Over,
 }
 
 impl IncomingSnapshot {
-    /// One of which nothing is here; the manifest is to name it.
+    /// Starts a transfer. The manifest must list it before its file is allocated.
     pub(in crate::engine) fn new(meta: SnapshotMeta) -> Self {
         let payloads = vec![None; usize_of(u64::from(meta.name.chunks()))];
         Self { meta, payloads, unwritten: VecDeque::new(), step: Step::Naming, is_forsaken: false }
     }
 
-    /// One that the manifest named before the start; `payloads` are those of the chunks that its file holds, none when the
-    /// file is not there as long as it should be: it is made again then.
+    /// Resumes a transfer after a restart, with the `payloads` found in its file. For `None`, the
+    /// file is missing or too short and is allocated again.
     pub(in crate::engine) fn resumed(
         meta: SnapshotMeta,
         payloads: Option<Vec<Option<Bytes>>>,
@@ -80,7 +81,7 @@ impl IncomingSnapshot {
         self.is_forsaken
     }
 
-    /// The manifest names it: the file can be made.
+    /// Allocates the file, now that the manifest lists it.
     pub(in crate::engine) fn named(&mut self, id: DiskOpId, out: &mut DiskOut<'_>) {
         if matches!(self.step, Step::Naming) {
             self.make_file(id, out);
@@ -92,18 +93,18 @@ impl IncomingSnapshot {
         self.step = Step::Making(id);
     }
 
-    /// Whether the file is still being made, by the operation with this id.
+    /// Returns true if this operation is the pending allocation of the file.
     pub(in crate::engine) fn is_making_its_file(&self, done: DiskOpId) -> bool {
         matches!(self.step, Step::Making(id) if id == done)
     }
 
-    /// Indexes of the first chunks that are not here, `most` at most.
+    /// Returns the indexes of up to `most` missing chunks, lowest first.
     pub(in crate::engine) fn wanted(&self, most: usize) -> Vec<u32> {
         let missing = (0_u32..).zip(&self.payloads).filter(|(_, payload)| payload.is_none());
         missing.map(|(index, _)| index).take(most).collect()
     }
 
-    /// Takes a chunk; whether it was one that was wanted.
+    /// Accepts a chunk. Returns true if it is valid and was missing.
     pub(in crate::engine) fn take(&mut self, index: u32, chunk: Blob) -> bool {
         let length = u64_of(chunk.as_slice().len());
         let SnapshotMeta { group, name, .. } = self.meta;
@@ -119,7 +120,7 @@ impl IncomingSnapshot {
         is_taken
     }
 
-    /// Nobody wants it any more: it is over once nothing is on its way.
+    /// Abandons the transfer. It ends once no disk operation is in flight.
     pub(in crate::engine) fn forsake(&mut self) {
         self.is_forsaken = true;
         self.unwritten.clear();
@@ -128,12 +129,12 @@ impl IncomingSnapshot {
         }
     }
 
-    /// There is no space for its file.
+    /// Ends the transfer because there is no space for its file.
     pub(in crate::engine) fn no_space(&mut self) {
         self.step = Step::Over;
     }
 
-    /// Takes a completion; whether it was for this.
+    /// Handles a completion. Returns true if it belongs to this transfer.
     pub(in crate::engine) fn on_done(&mut self, done: &DiskDone) -> bool {
         match self.step {
             Step::Making(id) | Step::Writing(id) if id == done.id => self.step = Step::Idle,
@@ -150,7 +151,7 @@ impl IncomingSnapshot {
         true
     }
 
-    /// Writes the next chunk; once all of them are written, the barrier.
+    /// Writes the next chunk, or issues the barrier after the last.
     pub(in crate::engine) fn go_on(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         if !matches!(self.step, Step::Idle) {
             return;
@@ -167,7 +168,7 @@ impl IncomingSnapshot {
         }
     }
 
-    /// All of it, once it is durable.
+    /// Returns the snapshot's content once it is complete and durable.
     pub(in crate::engine) fn whole(&self) -> Option<&Bytes> {
         match &self.step {
             Step::Whole(body) => Some(body),

@@ -1,11 +1,12 @@
-//! A snapshot of this node's own on its way to the disk.
+//! Writes a locally taken snapshot to disk.
 
 use crate::engine::disk::{DiskDone, DiskOp, DiskOpId, DiskOut};
 use crate::engine::snapshot::body::SnapshotBody;
 use crate::engine::snapshot::file::SnapshotMeta;
 use crate::types::usize_of;
 
-/// One at a time. Its chunks go to the disk one by one, so that they do not hold up the journal.
+/// A snapshot being saved. A node saves one at a time, and writes one chunk at a time so as not to
+/// delay the journal.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct SavingSnapshot {
     meta: SnapshotMeta,
@@ -17,7 +18,7 @@ pub(in crate::engine) struct SavingSnapshot {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Step {
     Making,
-    /// The chunk with this index is on its way.
+    /// The chunk with this index is being written.
     Writing(u32),
     Barrier,
 }
@@ -37,12 +38,12 @@ impl SavingSnapshot {
         &self.meta
     }
 
-    /// Whether the file is still being made, by the operation with this id.
+    /// Returns true if this operation is the pending allocation of the file.
     pub(in crate::engine) fn is_making_its_file(&self, id: DiskOpId) -> bool {
         self.step == Step::Making && id == self.awaited
     }
 
-    /// Takes a completion; the meta once all of it is durable.
+    /// Handles a completion. Returns the metadata once the snapshot is durable.
     pub(in crate::engine) fn on_done(
         &mut self,
         done: &DiskDone,

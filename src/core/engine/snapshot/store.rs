@@ -1,9 +1,10 @@
-//! Snapshots on disk: each is a file of its own, visible once the manifest names it.
+//! Manages snapshot files. Each snapshot has its own file and becomes current once the manifest
+//! lists it.
 //!
 //! ```text
-//! its own      file made -> chunks, barrier -> the manifest names it -> in force; the one before goes
-//! of a peer    the manifest names the file as coming -> file made -> chunks as they come, barrier -> in force
-//! to a peer    a chunk is read, verified and handed out; a file that is being fetched outlives its being replaced
+//! local        file allocated -> chunks, barrier -> listed in the manifest; the old one is freed
+//! from a peer  listed as incoming -> file allocated -> chunks as they arrive, barrier -> current
+//! to a peer    chunk read, verified and sent; a replaced file is retained while it is fetched
 //! ```
 
 use alloc::collections::BTreeSet;
@@ -19,18 +20,18 @@ use crate::engine::snapshot::saving::SavingSnapshot;
 use crate::engine::{EngineEvent, SnapshotChunk};
 use crate::types::{Blob, GroupId, Mark, Monotonic, Nanos, NodeId};
 
-/// What happens to snapshots, beside what the manifest says of them.
+/// The in-memory state of snapshots: writes, transfers and known corruption.
 #[derive(Clone, Debug, Default)]
 pub(in crate::engine) struct SnapshotStore {
     saving: Option<SavingSnapshot>,
     incoming: Option<IncomingSnapshot>,
-    /// Chunks that are being read for peers.
+    /// Chunk reads in flight for peers.
     reads: Vec<ChunkRead>,
-    /// The snapshot in force that a peer asked for last, and when.
+    /// The current snapshot that a peer requested most recently.
     fetched: Option<Fetched>,
-    /// One that was, when another came to be in force.
+    /// A replaced snapshot, retained because a peer was fetching it.
     lent: Option<Fetched>,
-    /// Groups whose snapshot in force rotted, and which want another one.
+    /// The groups whose current snapshot is corrupt and must be replaced.
     rotten: BTreeSet<GroupId>,
 }
 
@@ -38,7 +39,7 @@ pub(in crate::engine) struct SnapshotStore {
 struct Fetched {
     meta: SnapshotMeta,
     asked_at: Monotonic,
-    /// A chunk of it is not as it was written: whoever asks for it by its name would wait for ever.
+    /// True if a chunk is corrupt. A peer that kept requesting this snapshot would wait forever.
     is_rotten: bool,
 }
 
@@ -48,31 +49,32 @@ struct ChunkRead {
     to: NodeId,
     meta: SnapshotMeta,
     index: u32,
-    /// It was read before, and was not as it was written.
+    /// True if this is a retry after a failed verification.
     again: bool,
 }
 
-/// What a completion meant to the snapshots.
+/// The effect of a disk completion on the snapshots.
 #[derive(Debug, Eq, PartialEq)]
 pub(in crate::engine) enum SnapshotEvent {
     NotMine,
     Step,
-    /// One of this node's own is durable: the manifest can name it.
+    /// A local snapshot is durable, so the manifest can list it.
     Saved(SnapshotMeta),
 }
 
-/// Chunks that are read for peers at once; what is asked for beyond that is asked for again.
+/// Maximum number of concurrent chunk reads for peers. Peers retry requests beyond it.
 const READS_MAX: usize = 8;
-/// A snapshot that nobody has asked for any more for so long is not being fetched.
+/// Time without a request after which a snapshot no longer counts as being fetched.
 const FETCHED_FOR: Nanos = Nanos::from_secs(5);
 
 impl SnapshotStore {
-    /// What a start begins with: a snapshot that was coming, and the groups whose snapshot is lost.
+    /// Creates the store after recovery, from any interrupted transfer and the groups with a
+    /// corrupt snapshot.
     pub(in crate::engine) fn opened(incoming: Option<IncomingSnapshot>, rotten: BTreeSet<GroupId>) -> Self {
         Self { incoming, rotten, ..Self::default() }
     }
 
-    /// Whether `slot` has a file that the manifest may not name.
+    /// Returns true if `slot` is in use by a file that the manifest may not list.
     pub(in crate::engine) fn uses(&self, slot: u32) -> bool {
         let saving = self.saving.iter().map(SavingSnapshot::meta);
         let incoming = self.incoming.iter().map(IncomingSnapshot::meta);
@@ -106,12 +108,13 @@ impl SnapshotStore {
         self.incoming = Some(incoming);
     }
 
-    /// The incoming one is over.
+    /// Forgets the incoming transfer.
     pub(in crate::engine) fn drop_incoming(&mut self) {
         self.incoming = None;
     }
 
-    /// `meta` is in force: all of it, if it is the one that came from a peer.
+    /// Ends the incoming transfer and returns its content, if it is the newly current snapshot
+    /// `meta`.
     pub(in crate::engine) fn take_received(&mut self, meta: &SnapshotMeta) -> Option<Bytes> {
         let received = self.incoming.take_if(|incoming| incoming.meta() == meta)?;
         received.whole().cloned()
@@ -125,17 +128,17 @@ impl SnapshotStore {
         self.rotten.insert(group);
     }
 
-    /// The snapshot of `group` that is in force now was written after anything rotted.
+    /// Clears the corruption flag of `group`, which has a new current snapshot.
     pub(in crate::engine) fn renewed(&mut self, group: GroupId) {
         self.rotten.remove(&group);
     }
 
-    /// Whether this one is in force no more, but kept for a peer that fetches it.
+    /// Returns true if this snapshot was replaced but is retained for a peer.
     pub(in crate::engine) fn lends(&self, group: GroupId, name: &SnapshotName) -> bool {
         self.lent.is_some_and(|lent| lent.meta.group == group && lent.meta.name == *name)
     }
 
-    /// Reads a chunk for a peer, of one of the snapshots in force or of the one lent.
+    /// Reads a chunk of a current or retained snapshot for a peer.
     pub(in crate::engine) fn read_for(
         &mut self,
         (now, to): (Monotonic, NodeId),
@@ -167,7 +170,8 @@ impl SnapshotStore {
         self.reads.push(read);
     }
 
-    /// `meta` is in force no more: the snapshot whose file can go now. While `meta` is being fetched that is another one.
+    /// Handles the replacement of `meta` and returns the snapshot whose file can be freed. If
+    /// `meta` is being fetched, it is retained in place of the previously retained one.
     pub(in crate::engine) fn replaced(&mut self, meta: SnapshotMeta) -> Option<SnapshotMeta> {
         match self.fetched.take_if(|fetched| fetched.meta == meta) {
             Some(fetched) => self.lent.replace(fetched).map(|before| before.meta),
@@ -175,13 +179,14 @@ impl SnapshotStore {
         }
     }
 
-    /// The snapshot that was lent, once nobody fetches it any more or it has rotted, or at once.
+    /// Releases the retained snapshot if it is no longer fetched, if it is corrupt, or if `at_once`
+    /// is set.
     pub(in crate::engine) fn take_back(&mut self, now: Monotonic, at_once: bool) -> Option<SnapshotMeta> {
         let is_useless = |lent: &Fetched| lent.is_rotten || now.since(lent.asked_at) >= FETCHED_FOR;
         self.lent.take_if(|lent| at_once || is_useless(lent)).map(|lent| lent.meta)
     }
 
-    /// Takes a completion.
+    /// Handles a completion.
     pub(in crate::engine) fn on_done(
         &mut self,
         done: &DiskDone,
@@ -202,8 +207,8 @@ impl SnapshotStore {
         SnapshotEvent::NotMine
     }
 
-    /// Takes the completion of a read, which may have failed: `None` when it is somebody else's, else the chunk for a peer, once
-    /// it is as it was written.
+    /// Handles a completed or failed read. Returns `None` if the read is not the store's, otherwise
+    /// the chunk for the peer if it is intact.
     pub(in crate::engine) fn on_read(
         &mut self,
         done: &DiskDone,
@@ -233,7 +238,8 @@ impl SnapshotStore {
         Some(None)
     }
 
-    /// An allocation found no space: whether it was for a snapshot, which is given up.
+    /// Handles an out-of-space error. Returns true if it was for a snapshot, which is then
+    /// abandoned.
     pub(in crate::engine) fn finds_no_space(&mut self, id: DiskOpId) -> bool {
         let saving = self.saving.take_if(|saving| saving.is_making_its_file(id));
         let is_incoming = self.incoming.as_ref().is_some_and(|incoming| incoming.is_making_its_file(id));

@@ -1,4 +1,5 @@
-//! Archives: chunks as files, what is believed of them, finding entries in them, and their way from one disk to another.
+//! Tests of archives: the chunk format, verification, lookups, retention and transfer between
+//! nodes.
 
 use super::*;
 use crate::engine::archive::{Sealed, archive_file, open};
@@ -6,7 +7,7 @@ use crate::types::{Archiving, usize_of};
 
 const CHUNK_BYTES: u32 = 1 << 10;
 
-/// A disk of a group that archives, and keeps so many chunks.
+/// Formats a disk for a group whose archive retains `chunks_max` chunks.
 fn archiving(chunks_max: u32) -> PerfectDisk {
     let mut identity = identity();
     identity.groups[0].archive = Some(Archiving { chunk_bytes: CHUNK_BYTES, chunks_max });
@@ -21,7 +22,7 @@ fn bench(disk: PerfectDisk) -> Bench {
     Bench::open(disk).expect("it opens").0
 }
 
-/// A log of so many entries, ten units of time apart, of lengths that differ.
+/// Builds a log of `count` entries of varying size, 10 ns apart.
 fn log(count: u64) -> Vec<Entry> {
     let mut parent = identity().groups[0].genesis();
     let entry = |op: u64| {
@@ -35,7 +36,7 @@ fn log(count: u64) -> Vec<Entry> {
     (1..=count).map(entry).collect()
 }
 
-/// What of a log goes to a chunk, one after the other.
+/// Splits a log into full chunks.
 fn chunks(log: &[Entry]) -> Vec<Vec<Sealed>> {
     let (mut chunks, mut chunk, mut bytes) = (Vec::new(), Vec::new(), 0);
     for entry in log {
@@ -57,7 +58,7 @@ impl Bench {
         result
     }
 
-    /// Seals what can be sealed of these; what is known of the chunks before is read where it must be.
+    /// Seals these chunks, first reading the previous head if necessary.
     fn seal(&mut self, chunks: &[Vec<Sealed>]) {
         for chunk in chunks {
             if !self.act(|engine, out| engine.archive_ready(GROUP, out)) {
@@ -73,7 +74,7 @@ impl Bench {
         self.found.pop().expect("a perfect disk answers at once")
     }
 
-    /// A whole chunk, as a peer would get it.
+    /// Reads an entire chunk as a peer would receive it.
     fn file(&mut self, number: u64) -> Bytes {
         let length = self.disk.0[&archive_file(GROUP, number)].len();
         let mut file = Vec::new();
@@ -96,7 +97,7 @@ impl Bench {
         self.engine.rotten_chunk_behind((GROUP, 0))
     }
 
-    /// The chunks whose files take space.
+    /// Returns the numbers of the chunks whose files take space.
     fn stored_chunks(&self) -> Vec<u64> {
         let stored = self.disk.0.iter().filter_map(|(file, bytes)| match file {
             FileId::Archive { number, .. } if !bytes.is_empty() => Some(*number),
@@ -105,7 +106,7 @@ impl Bench {
         stored.collect()
     }
 
-    /// A bit of a chunk is another one on the disk.
+    /// Flips a bit of a chunk on disk.
     fn rot_chunk(&mut self, number: u64, at: usize) {
         self.disk.0.get_mut(&archive_file(GROUP, number)).expect("it is there")[at] ^= 1;
     }
@@ -179,7 +180,7 @@ fn what_rotted_is_told_and_taken_from_a_peer() {
     let chunks = chunks(&log);
     let mut peer = bench(archiving(1000));
     peer.seal(&chunks);
-    // In its head, its index, and an entry.
+    // Corrupt the head, the index and an entry in turn.
     for at in [60, 4100, 5000] {
         let mut bench = bench(archiving(1000));
         bench.seal(&chunks);
@@ -223,7 +224,7 @@ fn chunks_come_from_a_peer_in_order_or_begin_later_where_it_keeps_no_others() {
     assert!(bench.take_file(&file, true), "peers have no earlier ones");
     assert_eq!(bench.engine.first_chunk(GROUP), Some(oldest));
     assert_eq!(bench.look_up(At::Op(Op::new(1))), Found::Gone);
-    // From here on it seals for itself what is the same elsewhere.
+    // The chunks that it seals from here on match the peer's.
     bench.seal(&chunks[usize_of(oldest)..]);
     let newest = u64_of(chunks.len());
     assert_eq!(bench.file(newest), peer.file(newest));
@@ -275,7 +276,7 @@ fn chunks_that_no_manifest_came_to_name_are_dropped_as_well() {
     let chunks = chunks(&log(60));
     let mut bench = bench(archiving(1));
     bench.seal(&chunks[..1]);
-    // The manifest that names the second one is being written while the next two are sealed.
+    // Hold back the manifest for the second chunk while the next two are sealed.
     let mut held = Vec::new();
     for chunk in &chunks[1..4] {
         let mut ops = Vec::new();
@@ -305,14 +306,14 @@ fn a_start_removes_a_whole_archive_that_was_skipped_right_before_a_crash() {
     bench.seal(&chunks[..20]);
     let before = bench.disk.clone();
     assert!(bench.take_file(&peer.file(newest), true));
-    // The manifest is in force, and none of the old files has gone.
+    // Simulate a crash after the manifest update, before any old file is removed.
     bench.disk.0.extend(before.0.into_iter().filter(|(file, _)| matches!(file, FileId::Archive { .. })));
     bench = self::bench(bench.disk);
     bench.act(|engine, out| engine.keep_space(Monotonic::default(), out)).expect("the disk is perfect");
     assert_eq!(bench.stored_chunks(), [newest]);
 }
 
-/// An engine with a long segment, and the writes of these chunks, none of which the disk has seen.
+/// Returns an engine in large-segment mode, and the unsubmitted writes of these chunks.
 fn sealing_at_once(chunks: &[Vec<Sealed>]) -> (Bench, Vec<DiskOp>) {
     let (mut bench, _) = Bench::open_with(super::large_segments::hurrying(), archiving(1000));
     bench.write_entries(40);
@@ -385,7 +386,8 @@ fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
     assert!(matches!(bench.look_up(At::Op(last_of(3))), Found::Entries(_)));
     assert_eq!(bench.look_up(At::Op(last_of(2))), Found::Gone);
 
-    // A start knows the newest chunk alone, and learns where the others end before it lets any go.
+    // After a restart only the newest chunk is known. The engine reads the other ends before it
+    // drops any.
     let mut bench = self::bench(core::mem::take(&mut bench.disk));
     bench.engine.need_log(GROUP, Some(last_of(10)));
     bench.seal(&chunks[20..21]);
@@ -394,7 +396,7 @@ fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
     assert_eq!(bench.engine.first_chunk(GROUP), Some(10));
     assert!(matches!(bench.look_up(At::Op(last_of(10))), Found::Entries(_)));
 
-    // Once nothing is needed it grows shorter again.
+    // The archive shrinks again once nothing is referenced.
     bench.engine.need_log(GROUP, None);
     bench.seal(&chunks[40..chunks.len().min(80)]);
     assert_eq!(bench.engine.overlong(GROUP), None);

@@ -1,4 +1,4 @@
-//! What rots is named, and read as far as it is whole.
+//! Tests that recovery identifies corrupt records and salvages the intact ones.
 
 use super::*;
 
@@ -90,7 +90,7 @@ fn open_failing(
     panic!("a start ends in one way or the other")
 }
 
-/// Whether a read takes in the block with this number of the first segment.
+/// Returns true if a read covers this block of the first segment.
 fn takes_in(block: usize, slot: u32, offset: u64, bytes: u32) -> bool {
     let at = crate::types::u64_of(block * BLOCK_BYTES);
     slot == 0 && (offset..offset + u64::from(bytes)).contains(&at)
@@ -118,7 +118,7 @@ fn a_block_at_the_end_that_cannot_be_read_is_not_taken_for_a_torn_one() {
     };
     assert!(what.contains("the block at offset 12288 cannot be read"), "{what}");
 
-    // The first flush of a new run, behind the end that the start recorded.
+    // The unreadable block is now a new boot's first flush, after the recorded end.
     let (mut bench, _) = Bench::open(with_entries(3)).expect("it opens again");
     bench.append(Record::Truncation { group: GROUP, above: Op::new(2) });
     bench.flush();
@@ -205,7 +205,7 @@ fn what_nothing_names_stops_the_engine() {
 #[test]
 fn a_flush_in_another_place_is_none() {
     let mut disk = with_entries(4);
-    // A write of the first flush went over the second: its place tells.
+    // A misdirected write put the first flush over the second. The offset in its head reveals that.
     disk.0.get_mut(&segment(0)).expect("it exists").copy_within(..BLOCK_BYTES, BLOCK_BYTES);
     let (_, opened) = Bench::open(disk).expect("the third flush names the second");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));

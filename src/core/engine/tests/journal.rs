@@ -1,4 +1,4 @@
-//! What a journal promises while its disk does what it is told.
+//! Tests of the journal's durability and ordering guarantees.
 
 use super::*;
 use crate::types::{CommitIndex, Incarnation};
@@ -135,7 +135,8 @@ fn a_flush_tells_no_commit_before_the_record_it_speaks_of() {
     bench.engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
     bench.drain(core::mem::take(&mut ops)).expect("the engine is open");
     {
-        // Other groups have staged more than a flush takes; then this group takes op 2 as another view committed it.
+        // Another group stages more than one flush holds. This group then replaces op 2 with the
+        // entry that a later view committed.
         let other = GroupInit { group: GroupId::new(9), ..init.clone() };
         let mut parent = other.genesis();
         let w = bench.engine.writer().expect("the engine is open");
@@ -150,7 +151,7 @@ fn a_flush_tells_no_commit_before_the_record_it_speaks_of() {
     }
     bench.engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
     let writes: Vec<_> = ops.iter().filter(|op| matches!(op, DiskOp::Write { .. })).cloned().collect();
-    // The first of the flushes reaches the disk, then the power goes.
+    // Only the first flush reaches the disk before a power failure.
     bench.disk.run(writes[0].clone());
     let (_, opened) = Bench::open(bench.disk).expect("opens");
     assert_eq!(self::ops(&opened), [1, 2]);
@@ -163,7 +164,7 @@ fn a_blocked_journal_does_not_spin() {
     let mut parent = opened.identity.groups[0].genesis();
     let mut spare_wanted = Vec::new();
     let mut flushes = VecDeque::new();
-    // Files are slow to be made, flushes are not.
+    // Allocations never complete here, but flushes do.
     for step in 0..40_u64 {
         let now = Monotonic::from_nanos(step * 1000);
         for _ in 0..(if step == 0 { 1 } else { 2 }) {

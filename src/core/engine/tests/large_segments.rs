@@ -1,4 +1,5 @@
-//! A journal at the disk's full speed: long flushes wait for none, and segments are long for as long as it lasts.
+//! Tests of the journal under full load: large flushes overlap, and segments are large while the
+//! load lasts.
 
 use super::*;
 use crate::engine::SnapshotBody;
@@ -6,17 +7,18 @@ use crate::engine::SnapshotBody;
 const USUAL: usize = 64 << 10;
 const LONG: usize = 4 * USUAL;
 
-/// A segment holds 14 flushes of one block.
+/// Returns a configuration with large-segment mode enabled. A normal segment holds 14 one-block
+/// flushes.
 pub(super) fn hurrying() -> EngineConfig {
     EngineConfig { segment_hurried_within: Nanos::from_millis(100), ..config() }
 }
 
-/// A journal that is appended to at some pace, and that lets go of all that it may.
+/// A journal that is appended to at a given rate and frees every segment that it can.
 struct Paced {
     bench: Bench,
     last: EntryHeader,
     now: Monotonic,
-    /// No longer file finds space.
+    /// Allocations larger than this fail.
     room: u64,
 }
 
@@ -58,11 +60,11 @@ impl Paced {
         };
         let before: Vec<FileId> = self.bench.disk.0.keys().copied().collect();
         self.bench.drain_lying(ops, &mut lacks_room).expect("it goes on");
-        // The disk has made them all the same.
+        // The test disk created those files anyway, so remove them.
         self.bench.disk.0.retain(|file, bytes| u64_of(bytes.len()) <= room || before.contains(file));
     }
 
-    /// Lengths of the journal's files that take space.
+    /// Returns the sizes of the non-empty segment files.
     fn files(&self) -> Vec<usize> {
         let segments = self.bench.disk.0.iter().filter(|(file, _)| matches!(file, FileId::Segment(_)));
         segments.map(|(_, bytes)| bytes.len()).filter(|bytes| *bytes > 0).collect()
@@ -77,7 +79,7 @@ fn segments_are_long_while_the_hurry_lasts_and_the_journal_is_no_longer_for_it()
     assert_eq!((paced.files(), paced.bench.engine.sealed_bytes()), (vec![USUAL; 7], kept));
     paced.append(500, 1);
     assert_eq!((paced.files(), paced.bench.engine.sealed_bytes()), (vec![LONG; 4], kept));
-    // Between the two spans nothing changes.
+    // A rate between the two thresholds keeps the mode.
     paced.append(500, 10);
     assert_eq!(paced.files(), [LONG; 4]);
     paced.append(500, 50);
@@ -100,7 +102,7 @@ fn a_start_finds_all_in_segments_of_both_lengths_and_is_still_in_a_hurry() {
 fn a_disk_without_space_for_a_long_segment_is_not_full() {
     let mut paced = Paced::new();
     paced.append(200, 10);
-    // Not even for a usual one: those that are there serve.
+    // Not even a normal segment fits, so the existing files are recycled.
     paced.room = 8 << 10;
     for _ in 0..200 {
         paced.append(1, 1);

@@ -1,4 +1,4 @@
-//! The layouts: flushes, manifests, freshly made directories.
+//! Tests of the on-disk formats of flushes, manifests and newly formatted directories.
 
 use alloc::string::String;
 
@@ -119,7 +119,7 @@ fn built(records: &[(Ordinal, Record)]) -> BuiltFlush {
 
 const LONG_PAYLOAD_BYTES: usize = 2 * BLOCK_BYTES;
 
-/// Lengths of payloads, of which many end at a block or next to one; `None` stands for a hard state.
+/// Generates payload lengths, many of them near a block boundary. `None` stands for a hard state.
 fn lengths() -> impl Strategy<Value = Vec<Option<usize>>> {
     let near_a_block = (1..5_usize, 0..10_usize).prop_map(|(blocks, more)| blocks * BLOCK_BYTES + more - 5);
     let length = prop_oneof![0..5 * BLOCK_BYTES, near_a_block];
@@ -199,7 +199,7 @@ proptest! {
     #[test]
     fn a_flipped_bit_of_a_flush_is_noticed(at in 0_usize..4096, bit in 0_u8..8) {
         let mut bytes = sample_flush();
-        // Behind the first copy of the hard state nothing is said before the second, in the next block.
+        // Skip the padding between the two copies of the hard state, which is not verified.
         let first_copy = bytes.windows(7).position(|window| window == b"promise").expect("it holds one");
         bytes[at % (first_copy + 7)] ^= 1 << bit;
         let bytes = Bytes::from(bytes);

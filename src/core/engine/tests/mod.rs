@@ -1,4 +1,4 @@
-//! The engine on a disk that does at once what it is asked, and on one whose bytes were changed.
+//! The harness for the engine's tests, which run on an in-memory disk with injected faults.
 
 mod archive;
 mod corruption;
@@ -63,19 +63,19 @@ fn formatted() -> PerfectDisk {
     disk
 }
 
-/// An engine on a disk that does at once what it is asked.
+/// An engine on an in-memory disk, and the events that it has emitted.
 struct Bench {
     engine: Engine,
     disk: PerfectDisk,
     durable: Ordinal,
-    /// What the scrub found.
+    /// The corrupt records that the scrub found.
     rotten: Vec<RecordName>,
     nameless: Vec<(Ordinal, Ordinal)>,
-    /// What peers would be sent, and what was received of them.
+    /// The snapshot chunks read for peers.
     chunks: Vec<SnapshotChunk>,
     received: Vec<Bytes>,
     pieces: Vec<ChunkPiece>,
-    /// What became of lookups.
+    /// The results of lookups.
     found: Vec<Found>,
 }
 
@@ -160,7 +160,7 @@ impl Bench {
         self.drain(ops).expect("the disk is perfect");
     }
 
-    /// Lets the scrub read until it has read everything once more, at a disk that lies as `lies` wants.
+    /// Runs the scrub over all data. `lies` may alter each completion.
     fn scrub(&mut self, mut lies: impl FnMut(&DiskOp, DiskDone) -> DiskDone) {
         for pass in 1..=2 {
             let mut ops = Vec::new();
@@ -170,7 +170,7 @@ impl Bench {
         }
     }
 
-    /// Entries 1..=count, a flush each; the last of them.
+    /// Writes entries `1..=count`, one per flush, and returns the last.
     fn write_entries(&mut self, count: u64) -> Entry {
         let mut entry = first_entry();
         for op in 1..=count {
@@ -200,18 +200,18 @@ fn follow(entry: &Entry) -> Entry {
     follow_with(entry.header(), 1, 4)
 }
 
-/// What comes after `parent`, of that many bytes.
+/// Builds the entry after `parent`, with a payload of `bytes` bytes.
 fn follow_with(parent: &EntryHeader, view: u64, bytes: usize) -> Entry {
     let payload = Bytes::from(vec![7; bytes]);
     Entry::next(parent, EntryKind::Commands, View::new(view), parent.timestamp().next(), payload)
 }
 
-/// The ops that a start found whole.
+/// Returns the ops that recovery found intact.
 fn ops(opened: &Opened) -> Vec<u64> {
     entries(opened, |entry| matches!(entry, RecoveredEntry::Whole(_)))
 }
 
-/// Those that it found faulty.
+/// Returns the ops that recovery found faulty.
 fn faulty(opened: &Opened) -> Vec<u64> {
     entries(opened, |entry| matches!(entry, RecoveredEntry::Faulty(_)))
 }
@@ -232,5 +232,6 @@ fn with_entries(count: u64) -> PerfectDisk {
     bench.disk
 }
 
-/// Where the payload of an entry's flush begins on this disk: a head with a directory of one line, or of two.
+/// The payload's offset in the first flush: the fixed head and one directory line. Later flushes
+/// have a second line.
 const FIRST_PAYLOAD: usize = 136 + 200;

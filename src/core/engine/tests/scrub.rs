@@ -1,4 +1,4 @@
-//! The scrub finds what rots under a running engine, and believes no single read.
+//! Tests that the scrub finds corruption in a running engine and tolerates a single bad read.
 
 use super::*;
 use crate::engine::SnapshotBody;
@@ -54,7 +54,7 @@ fn what_is_not_durable_yet_or_followed_by_nothing_is_left_alone() {
 #[test]
 fn a_read_that_lies_once_is_not_believed_and_one_that_fails_for_good_is() {
     let mut bench = running(5);
-    // What cannot be read is one block: those beside it are read by themselves.
+    // Only one block is unreadable, so its neighbours must be read separately.
     let is_bad = |op: &DiskOp| match op {
         DiskOp::Read { file: FileId::Segment(0), offset, bytes, .. } => {
             (*offset..offset + u64::from(*bytes)).contains(&8192)
@@ -138,7 +138,7 @@ fn two_rotten_heads_in_a_row_are_told_by_the_ordinals_that_they_held() {
         flip(&mut bench, segment(0), flush * BLOCK_BYTES + 50);
     }
     bench.scrub(|_, done| done);
-    // The second one is named by the flush behind it, the first one by nobody.
+    // The next flush identifies the second corrupt flush. Nothing identifies the first.
     assert_eq!(bench.rotten, [entry(4)]);
     assert_eq!(bench.nameless, [(Ordinal::new(2), Ordinal::new(3))]);
     bench.scrub(|_, done| done);

@@ -1,4 +1,4 @@
-//! Snapshots as files: chunks, what is believed of them, and their way from one disk to another.
+//! Tests of snapshot files: the chunk format, verification and transfer between nodes.
 
 use super::*;
 use crate::engine::SnapshotBody;
@@ -10,7 +10,7 @@ fn body(bytes: usize) -> Bytes {
     (0..bytes).map(|at| u8::try_from(at % 251).expect("below 251")).collect()
 }
 
-/// An engine with a snapshot in force of three chunks.
+/// Returns an engine whose current snapshot has three chunks.
 fn with_snapshot(op: u64) -> Bench {
     let (mut bench, _) = Bench::open(formatted()).expect("it opens");
     bench.save(op, body(9_000));
@@ -32,7 +32,7 @@ impl Bench {
         });
     }
 
-    /// A chunk of the snapshot in force, as a peer would get it.
+    /// Reads a snapshot chunk as a peer would receive it.
     fn chunk(&mut self, name: SnapshotName, index: u32) -> Option<SnapshotChunk> {
         self.run(|engine, out| {
             engine.read_chunk(Monotonic::default(), NodeId::new(2), (GROUP, name, index), out);
@@ -52,7 +52,7 @@ fn what_was_sealed_is_opened_and_nothing_else() {
     for bytes in [0, 1, 3_967, 3_968, 3_969, 20_000] {
         let body = body(bytes);
         let mut whole = SnapshotBody::new(4096);
-        // In pieces that end anywhere.
+        // Append in pieces that do not align with the chunks.
         body.chunks(1_000).for_each(|piece| whole.put(piece));
         let name = whole.name(Op::new(7));
         let seal = |index: u32| name.seal(GROUP, index, whole.payload(usize_of(u64::from(index)))).0;

@@ -1,10 +1,10 @@
-//! A disk on which no space is left stops neither a start nor the journal.
+//! Tests that a full disk stops neither recovery nor the journal.
 
 use super::*;
 use crate::engine::SnapshotBody;
 use crate::engine::disk::DiskOutcome;
 
-/// Completes allocations that would need space as a full disk does.
+/// Fails every allocation that needs space, as a full disk would.
 fn full(op: &DiskOp, done: DiskDone) -> DiskDone {
     match op {
         DiskOp::Allocate { id, bytes: 1.., .. } => DiskDone { id: *id, outcome: DiskOutcome::Full },
@@ -12,7 +12,7 @@ fn full(op: &DiskOp, done: DiskDone) -> DiskDone {
     }
 }
 
-/// Opens a disk on which no space is left: the allocation that finds none leaves its file as it was.
+/// Opens a full disk. A failed allocation leaves its file unchanged.
 fn open_full(disk: PerfectDisk) -> Result<(Bench, Opened), EngineError> {
     let mut bench = Bench::unopened(disk);
     let mut ops = Vec::new();
@@ -40,7 +40,8 @@ impl Bench {
         opened
     }
 
-    /// Entries, a flush each, on a disk without space, until nothing fits any more: no spare segment can be made.
+    /// Appends entries on a full disk, one per flush, until the journal blocks for lack of a spare
+    /// segment.
     fn fill(&mut self) {
         let mut entry = first_entry();
         for _ in 0..64 {
@@ -53,7 +54,7 @@ impl Bench {
         assert!(self.engine.is_full());
     }
 
-    /// A second goes by on a full disk.
+    /// Runs the periodic space maintenance at this second on a full disk.
     fn wait_full(&mut self, second: u64) {
         let mut ops = Vec::new();
         let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
@@ -67,7 +68,7 @@ impl Bench {
 fn the_journal_goes_on_behind_its_end() {
     let mut disk = with_entries(2);
     let files = disk.0.len();
-    // The largest flush fits behind the end once, and then the empty file.
+    // The first restart resumes in the rest of the last file, and the second in the empty file.
     for start in 2..=3 {
         let (mut bench, opened) = Bench::open(disk).expect("it opens");
         assert_eq!(ops(&opened).len(), 2, "start {start}");
@@ -92,7 +93,7 @@ fn a_start_needs_no_space_however_often_and_however_full_the_journal_is() {
         assert_eq!(crate::types::u64_of(ops(&opened).len()), written);
         disk = bench.disk;
     }
-    // With space again it goes on where it stood.
+    // The journal resumes once there is space again.
     let (mut bench, _) = Bench::open(disk).expect("it opens");
     bench.append(Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") });
     bench.flush();
@@ -148,7 +149,7 @@ fn a_first_start_without_space_is_refused_by_name() {
 #[test]
 fn segments_that_no_manifest_names_are_given_back_when_no_space_is_left() {
     let (mut bench, _) = Bench::open(formatted()).expect("it opens");
-    // A process let go of it, and died before it used it again.
+    // An earlier process freed this file and died before reusing it.
     let nameless = segment(5);
     bench.disk.0.insert(nameless, vec![1; 64 << 10]);
     bench.fill();
