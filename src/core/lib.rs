@@ -1,8 +1,12 @@
 //! A complete Chronon node as deterministic state machines that perform no I/O.
 //!
-//! This crate uses no clock, thread, socket, file or system randomness. Everything enters through [`node::Node::step`] as a [`node::Input`] and leaves as a [`node::Effect`]. Two drivers run it: the production server and the simulator. To write an application, start at [`kernel::ChrApplication`].
+//! This crate uses no clock, thread, socket, file or system randomness. Everything enters through
+//! [`node::Node::step`] as a [`node::Input`] and leaves as a [`node::Effect`]. Two drivers run it:
+//! the production server and the simulator. To write an application, start at
+//! [`kernel::ChrApplication`].
 //!
-//! The modules form layers, and each imports only from lower layers. The test in `tests/layering/` enforces this.
+//! The modules form layers, and each imports only from lower layers. The test in `tests/layering/`
+//! enforces this.
 //!
 //! ```text
 //! 7  node         one node: composes storage, consensus and kernel for any application

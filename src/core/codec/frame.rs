@@ -10,7 +10,8 @@
 //! 20  body
 //! ```
 //!
-//! The header is the same in all protocol versions. A reader verifies its checksum before it trusts the length, so that a flipped bit cannot make it wait for bytes that never arrive.
+//! The header is the same in all protocol versions. A reader verifies its checksum before it trusts
+//! the length, so that a flipped bit cannot make it wait for bytes that never arrive.
 
 use alloc::vec::Vec;
 
@@ -122,7 +123,7 @@ pub fn write_frame(version: ProtocolVersion, kind: u16, body: &[u8], out: &mut V
 /// If the body is longer than [`BODY_BYTES_MAX`], or `frame` is shorter than a header.
 pub fn seal_frame(version: ProtocolVersion, kind: u16, frame: &mut [u8]) {
     let (header, body) = frame.split_at_mut(FRAME_HEADER_BYTES);
-    assert!(body.len() <= BODY_BYTES_MAX, "a sender bounds its bodies");
+    assert!(body.len() <= BODY_BYTES_MAX, "a frame body must not exceed {BODY_BYTES_MAX} bytes");
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
     header[..4].copy_from_slice(&MAGIC);
     header[4..6].copy_from_slice(&version.number().to_le_bytes());

@@ -64,7 +64,7 @@ const CONFIG: Configuration<LittleEndian, Fixint, Limit<BODY_BYTES_MAX>> =
 pub fn encode<T: wire::Encode>(value: &T) -> Vec<u8> {
     match bincode::encode_to_vec(value, CONFIG) {
         Ok(bytes) => bytes,
-        Err(error) => panic!("encoding is total for our types: {error}"),
+        Err(error) => panic!("the value cannot be encoded: {error}"),
     }
 }
 
@@ -74,7 +74,7 @@ pub fn encode<T: wire::Encode>(value: &T) -> Vec<u8> {
 /// As [`encode`].
 pub fn encode_to<T: wire::Encode>(value: &T, out: &mut Vec<u8>) {
     if let Err(error) = bincode::encode_into_writer(value, Appender(out), CONFIG) {
-        panic!("encoding is total for our types: {error}");
+        panic!("the value cannot be encoded: {error}");
     }
 }
 
@@ -93,7 +93,7 @@ impl wire::Writer for Appender<'_> {
 /// # Errors
 /// [`CodecError`] if the input is too long, is malformed or has trailing bytes.
 pub fn decode<T: wire::Decode<()>>(bytes: &[u8]) -> Result<T, CodecError> {
-    whole(bytes, |bytes| bincode::decode_from_slice(bytes, CONFIG))
+    decode_exact(bytes, |bytes| bincode::decode_from_slice(bytes, CONFIG))
 }
 
 /// Decodes like [`decode`], but borrows strings and byte slices from the input.
@@ -101,7 +101,7 @@ pub fn decode<T: wire::Decode<()>>(bytes: &[u8]) -> Result<T, CodecError> {
 /// # Errors
 /// As [`decode`].
 pub fn decode_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, CodecError> {
-    whole(bytes, |bytes| bincode::borrow_decode_from_slice(bytes, CONFIG))
+    decode_exact(bytes, |bytes| bincode::borrow_decode_from_slice(bytes, CONFIG))
 }
 
 /// Decodes a borrowed value from the front of `bytes` and advances `bytes` past it.
@@ -115,7 +115,7 @@ pub fn take_in_place<'a, T: wire::BorrowDecode<'a, ()>>(bytes: &mut &'a [u8]) ->
     Ok(value)
 }
 
-fn whole<'a, T>(
+fn decode_exact<'a, T>(
     bytes: &'a [u8],
     read: impl Fn(&'a [u8]) -> Result<(T, usize), wire::error::DecodeError>,
 ) -> Result<T, CodecError> {

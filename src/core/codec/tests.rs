@@ -59,7 +59,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_told_by_the_part_it_is_in(
+    fn a_flipped_bit_gives_the_error_of_its_section(
         body in prop::collection::vec(any::<u8>(), 1..64),
         place in any::<prop::sample::Index>(),
         bit in 0..8_u8,
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn any_header_with_a_right_checksum_is_believed_only_within_the_limits(
+    fn a_header_with_a_valid_checksum_is_still_range_checked(
         version in 0..6_u16,
         length in prop_oneof![0..8_u32, any::<u32>()],
         checksum in any::<u32>(),
@@ -144,7 +144,7 @@ proptest! {
 }
 
 #[test]
-fn who_greets_is_answered_in_the_latest_version_that_both_speak() {
+fn a_handshake_uses_the_newest_shared_version() {
     let answered_in = |version| {
         let bytes = sealed_header(version, 0, crc32c::crc32c(&[]));
         read_timeless_frame(&mut BytesMut::from(&bytes[..])).map(|frame| frame.map(|frame| frame.version))

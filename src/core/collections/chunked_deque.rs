@@ -82,13 +82,13 @@ impl<T> ChunkedDeque<T> {
         while count > 0
             && let Some(first) = self.chunks.front_mut()
         {
-            let goes = count.min(first.len());
-            first.drain(..goes);
+            let removed = count.min(first.len());
+            first.drain(..removed);
             if first.is_empty() {
                 self.chunks.pop_front();
             }
-            self.len -= goes;
-            count -= goes;
+            self.len -= removed;
+            count -= removed;
         }
     }
 
@@ -97,12 +97,12 @@ impl<T> ChunkedDeque<T> {
         while self.len > len
             && let Some(last) = self.chunks.back_mut()
         {
-            let goes = (self.len - len).min(last.len());
-            last.truncate(last.len() - goes);
+            let removed = (self.len - len).min(last.len());
+            last.truncate(last.len() - removed);
             if last.is_empty() {
                 self.chunks.pop_back();
             }
-            self.len -= goes;
+            self.len -= removed;
         }
     }
 

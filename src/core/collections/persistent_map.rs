@@ -250,7 +250,7 @@ fn insert<K: Ord + Clone, V: Clone>(
             if children.len() <= NODE_MAX {
                 return (before, None);
             }
-            let half = half_behind(place + 1, children.len());
+            let half = split_point(place + 1, children.len());
             let upper = children.split_off(half);
             let mut upper_keys = keys.split_off(half - 1);
             // The separator moves up to the parent.
@@ -263,21 +263,21 @@ fn insert<K: Ord + Clone, V: Clone>(
 /// Inserts into a leaf's vector, growing it by a few slots at a time.
 fn put<T>(entries: &mut Vec<T>, place: usize, entry: T) {
     if entries.len() == entries.capacity() {
-        entries.reserve_exact(ROOM_STEP - entries.len() % ROOM_STEP);
+        entries.reserve_exact(CAPACITY_STEP - entries.len() % CAPACITY_STEP);
     }
     entries.insert(place, entry);
 }
 
 /// Shrinks a leaf's vector once it is less than half full.
-fn give_room_back<T>(entries: &mut Vec<T>) {
+fn shrink<T>(entries: &mut Vec<T>) {
     if entries.capacity() > 2 * entries.len() {
-        entries.shrink_to(entries.len().next_multiple_of(ROOM_STEP));
+        entries.shrink_to(entries.len().next_multiple_of(CAPACITY_STEP));
     }
 }
 
 /// Returns the split point of a branch with `len` children after an insertion at `place`: the end
 /// after an append, otherwise the middle.
-fn half_behind(place: usize, len: usize) -> usize {
+fn split_point(place: usize, len: usize) -> usize {
     if place + 1 == len { len - 1 } else { len / 2 }
 }
 
@@ -290,8 +290,8 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Arc<Node<K, V>>, key: &K) -> Opti
             // Do not shrink a leaf that is consumed from the front like a queue. It will be freed
             // soon.
             if place > 0 {
-                give_room_back(keys);
-                give_room_back(values);
+                shrink(keys);
+                shrink(values);
             }
             Some(value)
         }
@@ -411,4 +411,4 @@ const NODE_MAX: usize = 32;
 const NODE_SMALL: usize = NODE_MAX / 4;
 /// Step by which a leaf's capacity grows. It keeps reallocations rare, and wastes nothing with an
 /// allocator that has four size classes per power of two.
-const ROOM_STEP: usize = 4;
+const CAPACITY_STEP: usize = 4;

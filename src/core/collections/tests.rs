@@ -128,13 +128,13 @@ fn last(map: &RadixMap<Spread, u32>) -> Option<(&Spread, &u32)> {
 
 proptest! {
     #[test]
-    fn a_map_is_the_map_that_it_is_told_to_be_and_clones_stay_as_they_were(acts in acts()) {
+    fn a_persistent_map_matches_its_model_and_clones_are_isolated(acts in acts()) {
         let map = PersistentMap::<u16, u32>::default();
         follow_the_model!(map, acts, |key: u16| key, PersistentMap::last);
     }
 
     #[test]
-    fn a_radix_map_is_the_map_that_it_is_told_to_be_and_clones_stay_as_they_were(acts in acts()) {
+    fn a_radix_map_matches_its_model_and_clones_are_isolated(acts in acts()) {
         let map = RadixMap::<Spread, u32>::default();
         follow_the_model!(map, acts, Spread::of, last);
     }
@@ -186,7 +186,7 @@ proptest! {
     }
 
     #[test]
-    fn a_set_of_intervals_is_the_set_that_it_is_told_to_be(
+    fn an_interval_set_matches_its_model(
         acts in prop::collection::vec((0_u8..5, 0_u64..60), 0..400),
     ) {
         let (mut set, mut model) = (IntervalSet::default(), BTreeSet::new());
@@ -213,7 +213,7 @@ proptest! {
     }
 
     #[test]
-    fn a_queue_in_pieces_is_the_queue_that_it_is_told_to_be(acts in moves()) {
+    fn a_chunked_deque_matches_its_model(acts in moves()) {
         let (mut queue, mut model) = (ChunkedDeque::default(), VecDeque::new());
         for act in acts {
             match act {
@@ -252,7 +252,7 @@ proptest! {
     }
 
     #[test]
-    fn a_range_begins_where_it_is_told(keys in prop::collection::btree_set(0_u16..300, 0..200), from in 0_u16..300) {
+    fn a_range_starts_at_its_bound(keys in prop::collection::btree_set(0_u16..300, 0..200), from in 0_u16..300) {
         let mut map = PersistentMap::default();
         for key in &keys {
             map.insert(*key, ());

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_counts_alike_is_told_by_what_it_drew() {
+    fn boots_with_equal_incarnations_differ_by_nonce() {
         for start in [30, 38] {
             let mut other = heard(start, 0);
             other.boot.nonce += 1;
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_that_nobody_heard_of_lead_nowhere() {
+    fn unannounced_boots_do_not_hide_a_rollback() {
         let mut old = started(3);
         for start in 4..100 {
             old.begin(nonce(start) + 1, 10 * start);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn starts_as_nobody_writes_them_are_judged_as_well() {
+    fn a_malformed_boot_history_is_checked_without_a_panic() {
         let nonsense = Boots { kept: Vec::new(), has_dropped: true };
         assert!(judge(&nonsense, heard(1, 0)).is_err());
         assert_eq!(judge(&nonsense, Witnessed::default()), Ok(()));

@@ -31,13 +31,13 @@ pub enum FormatError {
     #[error("groups must be listed once each, in ascending order")]
     GroupOrder,
     /// A group's configuration has another cluster id.
-    #[error("group {group} is founded for another cluster")]
+    #[error("group {group} is configured for another cluster; all groups must use the node's cluster id")]
     OtherCluster {
         /// The group.
         group: u32,
     },
     /// The manifest could outgrow its fixed size.
-    #[error("{groups} groups are too many for one node: with all that may come to be in it, {what}")]
+    #[error("{groups} groups are too many for one node: in the worst case {what}; use fewer groups")]
     TooLarge {
         /// The number of groups.
         groups: usize,

@@ -13,7 +13,7 @@ use crate::engine::disk::ReadFile;
 use crate::engine::identity::Identity;
 use crate::engine::journal::findings::{Finding, InspectedFlush};
 use crate::engine::manifest::{Manifest, damaged_copies, places};
-use crate::engine::recovery::log_reader::{LogReader, Scrutiny};
+use crate::engine::recovery::log_reader::{LogReader, Verification};
 use crate::engine::recovery::recovered_log::RecoveredLog;
 use crate::engine::recovery::segment_reads::Span;
 use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, usize_of};
@@ -102,7 +102,7 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
     let snapshots = snapshots.collect();
     let chunks = body.archives.iter().flat_map(|meta| inspect_archive(meta, &mut read)).collect();
     let mut reader =
-        LogReader::new(body.identity.groups.len(), body.first_flush, body.last_flush, Scrutiny::Hashes);
+        LogReader::new(body.identity.groups.len(), body.first_flush, body.last_flush, Verification::Hashes);
     let mut segments = Vec::new();
     for meta in &body.segments {
         let ReadFile { bytes, unreadable } = read(FileId::Segment(meta.slot)).unwrap_or_default();

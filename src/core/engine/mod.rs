@@ -264,7 +264,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         running.set_floors(floors);
-        self.keep_house(out)
+        self.maintain(out)
     }
 
     /// Returns the groups that keep the journal above its target length or need a new snapshot, or
@@ -337,7 +337,7 @@ impl Engine {
     pub fn take_chunk(&mut self, chunk: SnapshotChunk, out: &mut DiskOut<'_>) -> Result<bool, EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(false) };
         let is_news = running.take_chunk(chunk);
-        self.keep_house(out).map(|()| is_news)
+        self.maintain(out).map(|()| is_news)
     }
 
     /// Abandons the incoming snapshot transfer.
@@ -347,12 +347,12 @@ impl Engine {
     pub fn forsake_incoming(&mut self, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         running.forsake_incoming();
-        self.keep_house(out)
+        self.maintain(out)
     }
 
-    fn keep_house(&mut self, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
+    fn maintain(&mut self, out: &mut DiskOut<'_>) -> Result<(), EngineError> {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
-        let result = running.keep_house(&mut || next_id(&mut self.ids), out);
+        let result = running.maintain(&mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
     }
 
@@ -518,7 +518,7 @@ impl Engine {
                 let Some((opened, mut running)) = opening.on_done(done, &mut ids, out)? else {
                     return Ok(None);
                 };
-                running.keep_house(&mut ids, out)?;
+                running.maintain(&mut ids, out)?;
                 self.phase = EnginePhase::Running(Box::new(running));
                 Ok(Some(EngineEvent::Opened(opened)))
             }

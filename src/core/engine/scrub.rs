@@ -36,7 +36,7 @@ pub(in crate::engine) struct Scrub {
     next: Place,
     reading: Option<Reading>,
     /// Flushes with a corrupt head, by generation and index in the segment.
-    unnamed: Vec<(u64, usize)>,
+    headless: Vec<(u64, usize)>,
     /// The position up to which flushes are read one at a time, to isolate an unreadable block.
     alone_to: Option<Place>,
     /// The next chunks to read in the current archive, newest first.
@@ -57,7 +57,7 @@ pub(in crate::engine) struct Live<'a> {
 
 /// A corrupt item that the scrub found.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(in crate::engine) enum Rotten {
+pub(in crate::engine) enum Corruption {
     /// A copy of the current manifest.
     Manifest,
     /// A group's current snapshot.
@@ -68,7 +68,7 @@ pub(in crate::engine) enum Rotten {
     Flush { generation: u64, from: u64, lost: Vec<RecordName> },
     /// A flush whose records cannot be identified, and their ordinal range (exclusive start,
     /// inclusive end).
-    Nameless { generation: u64, from: u64, ordinals: (Ordinal, Ordinal) },
+    Unidentified { generation: u64, from: u64, ordinals: (Ordinal, Ordinal) },
 }
 
 /// A position within a pass.
@@ -115,15 +115,15 @@ enum Version {
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     id: DiskOpId,
-    what: Sought,
+    what: ReadKind,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Sought {
+enum ReadKind {
     /// The first verification of a unit.
-    Whole(Unit),
+    Verify(Unit),
     /// The second verification, after the first failed.
-    WholeAfterAll(Unit),
+    VerifyAgain(Unit),
     /// Reading the flush after `index` to identify that flush's records. `again` marks a retry.
     Names { generation: u64, index: usize, again: bool },
 }
@@ -143,7 +143,7 @@ impl Scrub {
             allowed_at: None,
             next: START,
             reading: None,
-            unnamed: Vec::new(),
+            headless: Vec::new(),
             alone_to: None,
             chunks: Vec::new(),
             began: None,
@@ -152,7 +152,7 @@ impl Scrub {
     }
 
     /// Refills the budget and continues reading. Call it periodically.
-    pub(in crate::engine) fn go_on(
+    pub(in crate::engine) fn advance(
         &mut self,
         now: Monotonic,
         live: Live<'_>,
@@ -171,7 +171,7 @@ impl Scrub {
             self.began = Some(now);
             self.is_over = false;
         }
-        self.read_on(live, ids, out);
+        self.read_next(live, ids, out);
     }
 
     /// Handles a completion. Returns `None` if it is not the scrub's, otherwise the corruption
@@ -182,7 +182,7 @@ impl Scrub {
         live: Live<'_>,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
-    ) -> Option<Vec<Rotten>> {
+    ) -> Option<Vec<Corruption>> {
         let Reading { what, .. } = self.reading.take_if(|reading| reading.id == done.id)?;
         let bytes = match &done.outcome {
             DiskOutcome::Read(bytes) => bytes.0.clone(),
@@ -190,55 +190,55 @@ impl Scrub {
                 Bytes::new()
             }
         };
-        let rotten = match what {
-            Sought::Names { generation, index, again } => match live.names(generation, index, &bytes) {
+        let corrupt = match what {
+            ReadKind::Names { generation, index, again } => match live.names(generation, index, &bytes) {
                 Err(NoHead) if !again => {
                     self.name(generation, index, true, live, ids, out);
                     Vec::new()
                 }
-                Err(NoHead) => live.nameless(generation, index).into_iter().collect(),
-                Ok(rotten) => rotten.into_iter().collect(),
+                Err(NoHead) => live.unidentified(generation, index).into_iter().collect(),
+                Ok(corrupt) => corrupt.into_iter().collect(),
             },
-            Sought::Whole(unit) | Sought::WholeAfterAll(unit) if !live.still_has(&unit) => {
+            ReadKind::Verify(unit) | ReadKind::VerifyAgain(unit) if !live.still_has(&unit) => {
                 // If a chunk was dropped, all older chunks of its archive were too.
                 self.chunks.clear();
                 let is_chunk = matches!(unit.version, Version::Chunk(_));
                 self.next = if is_chunk { unit.next } else { Place { at: 0, ..unit.place } };
                 Vec::new()
             }
-            Sought::Whole(unit) => {
-                let rotten = self.judge(&unit, &bytes, live);
-                if !rotten.is_empty() || !self.unnamed.is_empty() {
-                    self.unnamed.clear();
-                    self.ask(&unit, Sought::WholeAfterAll(unit), ids, out);
+            ReadKind::Verify(unit) => {
+                let corrupt = self.verify(&unit, &bytes, live);
+                if !corrupt.is_empty() || !self.headless.is_empty() {
+                    self.headless.clear();
+                    self.ask(&unit, ReadKind::VerifyAgain(unit), ids, out);
                     return Some(Vec::new());
                 }
                 self.next = unit.next;
-                self.note_chunk(&unit, &bytes, rotten.is_empty());
-                rotten
+                self.note_chunk(&unit, &bytes, corrupt.is_empty());
+                corrupt
             }
-            Sought::WholeAfterAll(unit) => {
+            ReadKind::VerifyAgain(unit) => {
                 if bytes.is_empty() && unit.is_several() {
                     self.alone_to = Some(unit.next);
                     Vec::new()
                 } else {
-                    let rotten = self.judge(&unit, &bytes, live);
+                    let corrupt = self.verify(&unit, &bytes, live);
                     self.next = unit.next;
-                    self.note_chunk(&unit, &bytes, rotten.is_empty());
-                    rotten
+                    self.note_chunk(&unit, &bytes, corrupt.is_empty());
+                    corrupt
                 }
             }
         };
-        if !rotten.is_empty() {
+        if !corrupt.is_empty() {
             out.marks.hit(Mark::ScrubFound);
         }
-        self.read_on(live, ids, out);
-        Some(rotten)
+        self.read_next(live, ids, out);
+        Some(corrupt)
     }
 
-    fn read_on(&mut self, live: Live<'_>, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+    fn read_next(&mut self, live: Live<'_>, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         while self.reading.is_none()
-            && let Some((generation, index)) = self.unnamed.pop()
+            && let Some((generation, index)) = self.headless.pop()
         {
             self.name(generation, index, false, live, ids, out);
         }
@@ -259,15 +259,15 @@ impl Scrub {
             self.owed += unit.bytes.saturating_sub(self.allowance);
             self.allowance = self.allowance.saturating_sub(unit.bytes);
             self.next = unit.place;
-            self.ask(&unit, Sought::Whole(unit), ids, out);
+            self.ask(&unit, ReadKind::Verify(unit), ids, out);
         }
     }
 
     /// Selects the next chunk from this chunk's links, or from a newer chunk's links if this one is
     /// corrupt.
-    fn note_chunk(&mut self, unit: &Unit, bytes: &Bytes, is_whole: bool) {
+    fn note_chunk(&mut self, unit: &Unit, bytes: &Bytes, is_intact: bool) {
         let Version::Chunk(name) = unit.version else { return };
-        match ChunkHead::read(bytes).filter(|_| is_whole) {
+        match ChunkHead::read(bytes).filter(|_| is_intact) {
             Some(head) => self.chunks = head.earlier,
             None if unit.place.at == 0 => self.chunks.clear(),
             None => self.chunks.retain(|earlier| earlier.number < name.number),
@@ -285,51 +285,59 @@ impl Scrub {
         out: &mut DiskOut<'_>,
     ) {
         if let Some(next) = live.behind(generation, index) {
-            self.ask(&next, Sought::Names { generation, index, again }, ids, out);
+            self.ask(&next, ReadKind::Names { generation, index, again }, ids, out);
         }
     }
 
-    fn ask(&mut self, unit: &Unit, what: Sought, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+    fn ask(
+        &mut self,
+        unit: &Unit,
+        what: ReadKind,
+        ids: &mut impl FnMut() -> DiskOpId,
+        out: &mut DiskOut<'_>,
+    ) {
         let (id, bytes) = (ids(), u32::try_from(unit.bytes).unwrap_or(u32::MAX));
         out.push(DiskOp::Read { id, file: unit.file, offset: unit.offset, bytes });
         self.reading = Some(Reading { id, what });
     }
 
     /// Verifies a unit and returns the corrupt items. `bytes` is empty if the read failed.
-    fn judge(&mut self, unit: &Unit, bytes: &Bytes, live: Live<'_>) -> Vec<Rotten> {
+    fn verify(&mut self, unit: &Unit, bytes: &Bytes, live: Live<'_>) -> Vec<Corruption> {
         match (unit.version, unit.place.target) {
             (Version::Manifest(_), _) if live.is_superseded => Vec::new(),
             (Version::Manifest(_), _) => {
-                let is_whole = live.manifest.to_area().is_ok_and(|area| area.starts_with(bytes));
-                if is_whole && !bytes.is_empty() { Vec::new() } else { Vec::from([Rotten::Manifest]) }
+                let is_intact = live.manifest.to_area().is_ok_and(|area| area.starts_with(bytes));
+                if is_intact && !bytes.is_empty() { Vec::new() } else { Vec::from([Corruption::Manifest]) }
             }
             (Version::Snapshot(SnapshotMeta { group, name, .. }, index), _) => {
-                let is_whole = name.open(group, index, bytes).is_some();
-                if is_whole { Vec::new() } else { Vec::from([Rotten::Snapshot(group)]) }
+                let is_intact = name.open(group, index, bytes).is_some();
+                if is_intact { Vec::new() } else { Vec::from([Corruption::Snapshot(group)]) }
             }
             (Version::Chunk(name), Target::Archive(group)) => {
-                let is_whole = open(group, bytes).is_some_and(|head| head.name == name);
-                if is_whole { Vec::new() } else { Vec::from([Rotten::Chunk(group, name)]) }
+                let is_intact = open(group, bytes).is_some_and(|head| head.name == name);
+                if is_intact { Vec::new() } else { Vec::from([Corruption::Chunk(group, name)]) }
             }
             (Version::Chunk(_), _) => Vec::new(),
             (Version::Segment(first, behind), _) => {
-                let mut rotten = Vec::new();
-                let Some(contents) = live.segment(unit.place.target) else { return rotten };
+                let mut corrupt = Vec::new();
+                let Some(contents) = live.segment(unit.place.target) else { return corrupt };
                 let generation = contents.meta.generation;
                 for index in first..behind {
                     let FlushPlace { from, to, .. } = contents.flushes[index];
                     let place = usize_of(from - unit.offset)..usize_of(to - unit.offset);
                     let bytes = if place.end <= bytes.len() { bytes.slice(place) } else { Bytes::new() };
                     match lost_of(contents, index, &bytes) {
-                        Ok(lost) => rotten.extend(lost.map(|lost| Rotten::Flush { generation, from, lost })),
+                        Ok(lost) => {
+                            corrupt.extend(lost.map(|lost| Corruption::Flush { generation, from, lost }))
+                        }
                         Err(NoHead) if index + 1 == contents.flushes.len() => {
                             let lost = contents.last_records.clone();
-                            rotten.push(Rotten::Flush { generation, from, lost });
+                            corrupt.push(Corruption::Flush { generation, from, lost });
                         }
-                        Err(NoHead) => self.unnamed.push((generation, index)),
+                        Err(NoHead) => self.headless.push((generation, index)),
                     }
                 }
-                rotten
+                corrupt
             }
         }
     }
@@ -416,20 +424,22 @@ impl<'a> Live<'a> {
 
     /// Identifies the records of the flush at `index` from `bytes`, which hold the next flush.
     /// Returns `None` if the segment was freed.
-    fn names(&self, generation: u64, index: usize, bytes: &Bytes) -> Result<Option<Rotten>, NoHead> {
+    fn names(&self, generation: u64, index: usize, bytes: &Bytes) -> Result<Option<Corruption>, NoHead> {
         let Some(contents) = self.segment(Target::Segment(generation)) else { return Ok(None) };
         let Some(FlushPlace { from, .. }) = contents.flushes.get(index).copied() else { return Ok(None) };
-        let Some(next) = self.behind(generation, index) else { return Ok(self.nameless(generation, index)) };
+        let Some(next) = self.behind(generation, index) else {
+            return Ok(self.unidentified(generation, index));
+        };
         let lines = read_head(bytes, generation, next.offset)?.previous_directory(bytes)?;
         let lost = lines.iter().map(RecordName::of_line).collect();
-        Ok(Some(Rotten::Flush { generation, from, lost }))
+        Ok(Some(Corruption::Flush { generation, from, lost }))
     }
 
     /// Reports the flush at `index` as corrupt with unidentified records.
-    fn nameless(&self, generation: u64, index: usize) -> Option<Rotten> {
+    fn unidentified(&self, generation: u64, index: usize) -> Option<Corruption> {
         let contents = self.segment(Target::Segment(generation))?;
         let from = contents.flushes.get(index)?.from;
-        Some(Rotten::Nameless { generation, from, ordinals: contents.ordinals_of(index) })
+        Some(Corruption::Unidentified { generation, from, ordinals: contents.ordinals_of(index) })
     }
 
     /// Returns the unit for one copy of the current manifest.
@@ -450,11 +460,11 @@ impl<'a> Live<'a> {
     fn flushes(&self, contents: &SegmentContents, at: u64, most: u64) -> Option<Unit> {
         let target = Target::Segment(contents.meta.generation);
         let flushes = &contents.flushes;
-        let first = flushes.iter().position(|flush| flush.from >= at && !flush.is_rotten)?;
+        let first = flushes.iter().position(|flush| flush.from >= at && !flush.is_corrupt)?;
         let from = flushes[first].from;
         let mut behind = first;
         while let Some(flush) = flushes.get(behind)
-            && !flush.is_rotten
+            && !flush.is_corrupt
             && contents.number_of(behind) < self.journal.barrier()
             && u64_of(behind - first) < most
             && (behind == first || flush.to - from <= UNIT_BYTES)
@@ -511,5 +521,5 @@ fn lost_of(
         return Err(NoHead);
     }
     let body = head.body(bytes);
-    Ok((!body.is_whole).then(|| RecordName::lost(&body.records)))
+    Ok((!body.is_intact).then(|| RecordName::lost(&body.records)))
 }

@@ -27,7 +27,7 @@ pub(in crate::engine) struct Space {
     tried_at: Option<Monotonic>,
     /// True if the current retry has not allocated the reserve yet.
     reserve_is_due: bool,
-    on_its_way: Option<(DiskOpId, Sizing)>,
+    resizing: Option<(DiskOpId, Sizing)>,
     /// Unused files that wait to be truncated.
     unused: Vec<FileId>,
 }
@@ -74,12 +74,12 @@ impl Space {
 
     /// Returns true if a file may be allocated now.
     pub(in crate::engine) fn may_allocate(&self) -> bool {
-        !self.waits && self.on_its_way.is_none()
+        !self.waits && self.resizing.is_none()
     }
 
     /// Returns true if no resize is in flight or waiting.
     pub(in crate::engine) fn is_idle(&self) -> bool {
-        self.on_its_way.is_none() && self.unused.is_empty()
+        self.resizing.is_none() && self.unused.is_empty()
     }
 
     /// Records that an allocation ran out of space.
@@ -111,7 +111,7 @@ impl Space {
     }
 
     /// Returns true if the disk is full and the current retry has not allocated the reserve yet.
-    pub(in crate::engine) fn owes_reserve(&self) -> bool {
+    pub(in crate::engine) fn needs_reserve(&self) -> bool {
         self.is_full && self.reserve_is_due
     }
 
@@ -126,7 +126,7 @@ impl Space {
     }
 
     /// Queues an unused file for truncation.
-    pub(in crate::engine) fn let_go(&mut self, file: FileId) {
+    pub(in crate::engine) fn release(&mut self, file: FileId) {
         if !self.unused.contains(&file) {
             self.unused.push(file);
         }
@@ -139,7 +139,7 @@ impl Space {
 
     /// Truncates the next unused file.
     pub(in crate::engine) fn shrink(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
-        if self.on_its_way.is_none()
+        if self.resizing.is_none()
             && !self.cuts_wait
             && let Some(file) = self.unused.pop()
         {
@@ -161,11 +161,11 @@ impl Space {
     /// Handles a completion.
     pub(in crate::engine) fn on_done(&mut self, done: &DiskDone, marks: &mut dyn Marks) -> SpaceEvent {
         let done_with =
-            self.on_its_way.take_if(|(id, _)| *id == done.id && done.outcome != DiskOutcome::Failed);
+            self.resizing.take_if(|(id, _)| *id == done.id && done.outcome != DiskOutcome::Failed);
         match (done_with, &done.outcome) {
             (None, _) => SpaceEvent::NotMine,
             (Some((_, Sizing::Nothing(file))), DiskOutcome::Full) => {
-                self.let_go(file);
+                self.release(file);
                 self.cuts_wait = true;
                 SpaceEvent::Step
             }
@@ -186,6 +186,6 @@ impl Space {
 
     fn size(&mut self, file: FileId, bytes: u64, what: Sizing, id: DiskOpId, out: &mut DiskOut<'_>) {
         out.push(DiskOp::Allocate { id, file, bytes });
-        self.on_its_way = Some((id, what));
+        self.resizing = Some((id, what));
     }
 }

@@ -84,7 +84,7 @@ impl Cursor {
         }
         match codec::decode(&self.0) {
             Ok(last) => Some(last),
-            Err(error) => panic!("a cursor of another application: {error}"),
+            Err(error) => panic!("Cursor::get must use the type that was passed to Cursor::after: {error}"),
         }
     }
 }
@@ -129,7 +129,10 @@ pub type Chunk = alloc::vec::Vec<u8>;
 /// |---|---|
 /// | `apply`, `migrate` | Halts this replica of the group. The node's other groups keep running. |
 /// | `query`, `is_query_ready` | Fails that query. |
-/// | any other method | Stops the node, because there is no event that an operator could skip. These methods must not panic on any input. |
+/// | any other method | Stops the node. |
+///
+/// The other methods must not panic on any input, because they belong to no event that an operator
+/// could skip.
 pub trait ChrApplication: Clone {
     /// The newest schema that this build supports. The build must also support all earlier ones.
     ///

@@ -120,7 +120,7 @@ impl Batch {
     /// If the body's length does not fit a `u32`. The node enforces a much lower limit.
     pub fn push(&mut self, command: &Command) {
         let Ok(length) = u32::try_from(command.body.as_slice().len()) else {
-            panic!("a command's body is bounded far below 4 GiB");
+            panic!("a command's body must be smaller than 4 GiB");
         };
         self.writer.u128(command.client.get()).u64(command.session.get()).u64(command.number.get());
         self.writer.u32(length).put(command.body.as_slice());

@@ -1,4 +1,5 @@
-//! The dead-letter queue for side effects that failed permanently. Operators can inspect, redrive or discard them.
+//! The dead-letter queue for side effects that failed permanently. Operators can inspect, redrive
+//! or discard them.
 //!
 //! ```text
 //! pending -> dead --redrive----> pending, with the same key and a full set of attempts
@@ -6,7 +7,10 @@
 //!             '-----queue full-> the oldest is dropped and counted
 //! ```
 //!
-//! Dropping breaks no guarantee, because the application has already received the outcome. Retaining every dead letter and rejecting commands instead would let one vanished receiver block a group. The limits are constants, because every replica must drop the same dead letter at the same op.
+//! Dropping breaks no guarantee, because the application has already received the outcome.
+//! Retaining every dead letter and rejecting commands instead would let one vanished receiver block
+//! a group. The limits are constants, because every replica must drop the same dead letter at the
+//! same op.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -278,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_or_too_long_ones_push_out_those_that_have_been_dead_for_longest() {
+    fn a_full_queue_drops_its_oldest_dead_letters() {
         let mut all = DeadSideEffects::default();
         (1..=DEAD_MAX + 2).for_each(|number| all.put(dead(number, 1), &mut NoMarks));
         assert_eq!((u64_of(all.len()), all.dropped()), (DEAD_MAX, 2));
@@ -292,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_out_is_there_no_more() {
+    fn a_removed_dead_letter_is_gone() {
         let mut all = DeadSideEffects::default();
         all.put(dead(1, 10), &mut NoMarks);
         assert_eq!(all.take(id(1)), Some(dead(1, 10)));

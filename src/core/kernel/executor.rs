@@ -121,7 +121,7 @@ impl<A: ChrApplication> Executor<A> {
             EntryKind::Membership => self.apply_membership(op, entry.payload()),
             EntryKind::Redrive => self.apply_redrive(op, entry.payload(), marks),
             EntryKind::Discard => self.apply_discard(op, entry.payload(), marks),
-            EntryKind::Genesis => panic!("the genesis has no slot"),
+            EntryKind::Genesis => panic!("the genesis entry (op 0) is never stored or applied"),
         }
         self.applied = op;
         self.extend_digest(op, &executed[first..]);
@@ -151,7 +151,7 @@ impl<A: ChrApplication> Executor<A> {
     fn apply_membership(&mut self, op: Op, payload: &Bytes) {
         match codec::decode(payload) {
             Ok(membership) => self.membership = membership,
-            Err(error) => panic!("group {} op {op} is no membership: {error}", self.init.group),
+            Err(error) => panic!("group {} op {op}: invalid membership entry: {error}", self.init.group),
         }
     }
 
@@ -160,7 +160,7 @@ impl<A: ChrApplication> Executor<A> {
     fn apply_skip(&self, op: Op, payload: &Bytes) -> Result<(), Halt> {
         let place: EventPlace = match codec::decode(payload) {
             Ok(place) => place,
-            Err(error) => panic!("group {} op {op} names no event: {error}", self.init.group),
+            Err(error) => panic!("group {} op {op}: invalid skip entry: {error}", self.init.group),
         };
         if self.skipped.contains(&place) {
             return Ok(());
@@ -177,7 +177,7 @@ impl<A: ChrApplication> Executor<A> {
     fn apply_activation(&mut self, op: Op, payload: &Bytes, marks: &mut dyn Marks) -> Result<(), Halt> {
         let to: Schema = match codec::decode(payload) {
             Ok(to) => to,
-            Err(error) => panic!("group {} op {op} names no schema: {error}", self.init.group),
+            Err(error) => panic!("group {} op {op}: invalid activation entry: {error}", self.init.group),
         };
         let place = EventPlace { op, index: 0 };
         if self.skips.contains(&place) {
@@ -210,7 +210,7 @@ impl<A: ChrApplication> Executor<A> {
     ) -> Result<(), Halt> {
         let reports: Vec<Report> = match codec::decode(payload) {
             Ok(reports) => reports,
-            Err(error) => panic!("group {} op {op} is no list of outcomes: {error}", self.init.group),
+            Err(error) => panic!("group {} op {op}: invalid side-effect results: {error}", self.init.group),
         };
         for (index, report) in (0_u32..).zip(reports) {
             let id = SideEffectId::of(&self.init, report.place);
@@ -238,7 +238,7 @@ impl<A: ChrApplication> Executor<A> {
     fn side_effect_id(&self, op: Op, payload: &Bytes) -> SideEffectId {
         match codec::decode(payload) {
             Ok(id) => id,
-            Err(error) => panic!("group {} op {op} names no side effect: {error}", self.init.group),
+            Err(error) => panic!("group {} op {op}: invalid side-effect id: {error}", self.init.group),
         }
     }
 
@@ -263,7 +263,7 @@ impl<A: ChrApplication> Executor<A> {
         });
         ran.map(|()| match response {
             Some(response) => response,
-            None => panic!("a guard runs what it is given, once"),
+            None => panic!("a Guard must call its argument exactly once"),
         })
     }
 
@@ -437,7 +437,7 @@ impl<A: ChrApplication> Executor<A> {
             Some(Err(error)) => {
                 Ok(Outcome::Refused(bounded(Blob::from(codec::encode(&error))).map_err(halt)?))
             }
-            None => panic!("a guard runs what it is given"),
+            None => panic!("a Guard must call its argument"),
         }
     }
 

@@ -7,9 +7,11 @@
 //!    '--- backoff <---' lease expires: a failed attempt
 //! ```
 //!
-//! An unclaimed side effect waits without using an attempt. It still counts as pending, so a queue without workers blocks its group once the outbox is full.
+//! An unclaimed side effect waits without using an attempt. It still counts as pending, so a queue
+//! without workers blocks its group once the outbox is full.
 //!
-//! Leases are not replicated. The next primary grants new ones under a higher fencing token and rejects workers that present the old token.
+//! Leases are not replicated. The next primary grants new ones under a higher fencing token and
+//! rejects workers that present the old token.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;

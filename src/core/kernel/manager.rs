@@ -93,11 +93,11 @@ pub struct SideEffectManager {
     /// The last op scanned. Side effects of later ops are not scheduled yet.
     seen: Op,
     /// Side effects that wait for a push attempt, ordered by the earliest start time.
-    resting: BTreeSet<(Monotonic, Place)>,
-    under_way: BTreeMap<Place, UnderWay>,
+    backing_off: BTreeSet<(Monotonic, Place)>,
+    in_flight: BTreeMap<Place, InFlight>,
     leases: Leases,
     /// Pending replies to workers that reported a result.
-    told: Vec<(Caller, Recorded)>,
+    replies: Vec<(Caller, Recorded)>,
     /// Results that are not in a log entry yet.
     reports: Vec<Report>,
 }
@@ -112,7 +112,7 @@ pub enum Recorded {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct UnderWay {
+struct InFlight {
     number: u32,
     state: State,
 }
@@ -137,70 +137,70 @@ impl SideEffectManager {
         marks: &mut dyn Marks,
     ) {
         // Fast path: this runs after every step, and usually there is nothing to do.
-        if self.token == token && outbox.is_empty() && self.has_nothing_in_hand() {
+        if self.token == token && outbox.is_empty() && self.is_idle() {
             return;
         }
         if self.token != token {
-            if !self.under_way.is_empty() {
+            if !self.in_flight.is_empty() {
                 marks.hit(Mark::SideEffectsForsaken);
             }
-            let mut told = core::mem::take(&mut self.told);
-            told.extend(self.leases.waiting().map(|caller| (caller, Recorded::Unknown)));
-            *self = Self { token, told, ..Self::default() };
+            let mut replies = core::mem::take(&mut self.replies);
+            replies.extend(self.leases.waiting().map(|caller| (caller, Recorded::Unknown)));
+            *self = Self { token, replies, ..Self::default() };
         }
         let Some(token) = token else { return };
-        self.take_up(now, outbox);
-        self.give_up_on_silent(now, pace.attempt, marks);
+        self.scan_outbox(now, outbox);
+        self.expire_attempts(now, pace.attempt, marks);
         self.leases.expire(now, &mut self.reports, marks);
-        while self.has_room(pace)
-            && let Some((at, place)) = self.resting.first().copied()
+        while self.has_capacity(pace)
+            && let Some((at, place)) = self.backing_off.first().copied()
             && at <= now
         {
-            self.resting.pop_first();
+            self.backing_off.pop_first();
             let Some(intent) = outbox.get(place) else { continue };
             let attempt = Attempt::next(init, place, intent, token);
-            self.under_way.insert(place, UnderWay { number: attempt.number, state: State::Tried(now) });
+            self.in_flight.insert(place, InFlight { number: attempt.number, state: State::Tried(now) });
             attempts.push(attempt);
         }
     }
 
-    fn has_nothing_in_hand(&self) -> bool {
-        self.resting.is_empty() && self.under_way.is_empty() && self.leases.is_empty()
+    fn is_idle(&self) -> bool {
+        self.backing_off.is_empty() && self.in_flight.is_empty() && self.leases.is_empty()
     }
 
     /// Schedules the side effects that were emitted, failed or redriven since the last call.
-    fn take_up(&mut self, now: Monotonic, outbox: &Outbox) {
+    fn scan_outbox(&mut self, now: Monotonic, outbox: &Outbox) {
         let seen = self.seen;
         for place in outbox.above(seen) {
             self.seen = place.op;
             // A backoff from an earlier primary restarts, because the elapsed time is unknown.
             if let Some(intent) = outbox.get(place) {
-                self.put_off(now, place, intent);
+                self.schedule(now, place, intent);
             }
         }
         for (at, place) in outbox.redriven_above(seen) {
             self.seen = self.seen.max(at);
             // An attempt that is still tracked here has a result by now. The code below handles it.
-            if self.under_way.contains_key(&place) || self.leases.is_leased(place) {
+            if self.in_flight.contains_key(&place) || self.leases.is_leased(place) {
                 continue;
             }
             if let Some(intent) = outbox.get(place) {
-                self.put_off(now, place, intent);
+                self.schedule(now, place, intent);
             }
         }
         let (mut recorded, mut again) = (Vec::new(), Vec::new());
         self.leases.settle(outbox, &mut recorded, &mut again);
-        self.told.extend(recorded.into_iter().map(|caller| (caller, Recorded::Yes)));
+        self.replies.extend(recorded.into_iter().map(|caller| (caller, Recorded::Yes)));
         for place in again {
             if let Some(intent) = outbox.get(place) {
-                self.put_off(now, place, intent);
+                self.schedule(now, place, intent);
             }
         }
-        let Self { under_way, resting, .. } = self;
-        under_way.retain(|place, under_way| match outbox.get(*place) {
-            Some(intent) if intent.failures < under_way.number => true,
+        let Self { in_flight, backing_off, .. } = self;
+        in_flight.retain(|place, in_flight| match outbox.get(*place) {
+            Some(intent) if intent.failures < in_flight.number => true,
             Some(intent) => {
-                resting.insert((now.after(intent.rest), *place));
+                backing_off.insert((now.after(intent.rest), *place));
                 false
             }
             None => false,
@@ -208,12 +208,12 @@ impl SideEffectManager {
     }
 
     /// Schedules the next attempt for the end of the intent's backoff.
-    fn put_off(&mut self, now: Monotonic, place: Place, intent: &Intent) {
+    fn schedule(&mut self, now: Monotonic, place: Place, intent: &Intent) {
         let at = now.after(intent.rest);
         match intent.side_effect.queue() {
             Some(queue) => self.leases.offer(queue, at, place),
             None => {
-                self.resting.insert((at, place));
+                self.backing_off.insert((at, place));
             }
         }
     }
@@ -281,22 +281,22 @@ impl SideEffectManager {
 
     /// Drains the pending replies to workers that reported a result.
     pub fn take_told(&mut self) -> impl Iterator<Item = (Caller, Recorded)> + use<'_> {
-        self.told.drain(..)
+        self.replies.drain(..)
     }
 
-    fn has_room(&self, pace: Pace) -> bool {
-        u64_of(self.under_way.len()) < u64::from(pace.in_flight_max)
+    fn has_capacity(&self, pace: Pace) -> bool {
+        u64_of(self.in_flight.len()) < u64::from(pace.in_flight_max)
     }
 
-    fn give_up_on_silent(&mut self, now: Monotonic, patience: Nanos, marks: &mut dyn Marks) {
-        for (place, under_way) in &mut self.under_way {
-            let State::Tried(since) = under_way.state else { continue };
-            if now.since(since) >= patience {
+    fn expire_attempts(&mut self, now: Monotonic, timeout: Nanos, marks: &mut dyn Marks) {
+        for (place, in_flight) in &mut self.in_flight {
+            let State::Tried(since) = in_flight.state else { continue };
+            if now.since(since) >= timeout {
                 marks.hit(Mark::AttemptTimedOut);
-                under_way.state = State::Ended;
+                in_flight.state = State::Ended;
                 let result =
                     AttemptResult::Failed { why: Blob::from(TIMED_OUT.to_vec()), rest: Nanos::default() };
-                self.reports.push(Report { place: *place, attempt: under_way.number, result });
+                self.reports.push(Report { place: *place, attempt: in_flight.number, result });
             }
         }
     }
@@ -304,13 +304,13 @@ impl SideEffectManager {
     /// Accepts an executor's result. Ignores one that is late or carries another token.
     pub fn ended(&mut self, done: AttemptDone, pace: Pace, marks: &mut dyn Marks) {
         let AttemptDone { place, number, token, result } = done;
-        let under_way = self.under_way.get_mut(&place);
-        let is_awaited = |under_way: &&mut UnderWay| {
-            under_way.number == number && matches!(under_way.state, State::Tried(_))
+        let in_flight = self.in_flight.get_mut(&place);
+        let is_awaited = |in_flight: &&mut InFlight| {
+            in_flight.number == number && matches!(in_flight.state, State::Tried(_))
         };
-        match under_way.filter(is_awaited) {
-            Some(under_way) if self.token == Some(token) => {
-                under_way.state = State::Ended;
+        match in_flight.filter(is_awaited) {
+            Some(in_flight) if self.token == Some(token) => {
+                in_flight.state = State::Ended;
                 self.reports.push(Report {
                     place,
                     attempt: number,
@@ -341,12 +341,12 @@ impl SideEffectManager {
 
     /// Returns the time at which [`Self::attend`] must next run if no input arrives earlier.
     pub fn deadline(&self, pace: Pace) -> Option<Monotonic> {
-        let tried = |under_way: &UnderWay| match under_way.state {
+        let tried = |in_flight: &InFlight| match in_flight.state {
             State::Tried(since) => Some(since.after(pace.attempt)),
             State::Ended => None,
         };
-        let next = self.resting.first().map(|(at, _)| *at).filter(|_| self.has_room(pace));
-        self.under_way.values().filter_map(tried).chain(next).chain(self.leases.deadline()).min()
+        let next = self.backing_off.first().map(|(at, _)| *at).filter(|_| self.has_capacity(pace));
+        self.in_flight.values().filter_map(tried).chain(next).chain(self.leases.deadline()).min()
     }
 }
 

@@ -7,7 +7,9 @@
 //!           '------------------------- redrive by an operator -----------------------'
 //! ```
 //!
-//! The failure count and the length of the backoff are replicated. The primary decides when a backoff has elapsed, using its monotonic clock. Attempt numbers keep increasing across a redrive, so a late result of an old attempt never matches a new one.
+//! The failure count and the length of the backoff are replicated. The primary decides when a
+//! backoff has elapsed, using its monotonic clock. Attempt numbers keep increasing across a
+//! redrive, so a late result of an old attempt never matches a new one.
 
 use alloc::vec::Vec;
 use core::ops::Bound;

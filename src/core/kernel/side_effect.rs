@@ -15,7 +15,7 @@ pub const QUEUE_BYTES_MAX: usize = 128;
 /// Upper limit for [`Retry::attempts_max`].
 pub const ATTEMPTS_MAX: u32 = 100_000;
 /// Minimum backoff. Every failure is a log entry, so fast retries would flood the log.
-const REST_MIN: Nanos = Nanos::from_millis(50);
+const BACKOFF_MIN: Nanos = Nanos::from_millis(50);
 /// Length to which the log truncates an executor's response, in bytes.
 pub const SIDE_EFFECT_ANSWER_BYTES_MAX: usize = 4 << 10;
 
@@ -118,7 +118,7 @@ impl Retry {
     /// Returns the backoff after `failures` failures, counted from 1.
     pub(in crate::kernel) fn rest(self, failures: u32) -> Nanos {
         let factor = 1_u64.checked_shl(failures.saturating_sub(1)).unwrap_or(u64::MAX);
-        self.first.times(factor).min(self.most).max(REST_MIN)
+        self.first.times(factor).min(self.most).max(BACKOFF_MIN)
     }
 }
 

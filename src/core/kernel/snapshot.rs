@@ -77,7 +77,7 @@ impl<A: ChrApplication> Executor<A> {
     pub fn snapshot(&self, last: EntryHeader) -> SnapshotWriter<A> {
         assert!(
             last.op() == self.applied,
-            "a snapshot tells what was applied: {} is not {}",
+            "the snapshot's header is for op {}, but the last applied op is {}",
             last.op(),
             self.applied
         );
@@ -213,7 +213,7 @@ fn put_some<K>(bytes: usize, out: &mut ByteWriter, pieces: impl Iterator<Item = 
 
 fn put_piece(writer: &mut ByteWriter, piece: &[u8]) {
     let Ok(length) = u32::try_from(piece.len()) else {
-        panic!("a slice is bounded far below 4 GiB");
+        panic!("a snapshot slice must be smaller than 4 GiB; aim for 64 KiB");
     };
     writer.u32(length).put(piece);
 }

@@ -168,7 +168,7 @@ fn side_effects_are_numbered_by_entry_and_those_of_a_refused_command_are_none() 
 }
 
 #[test]
-fn the_application_hears_of_the_end_and_only_of_the_end() {
+fn the_application_receives_only_final_outcomes() {
     let mut applied = Applied::new();
     applied.emit(1, &[[3, 0]]);
     applied.report(place(2, 0), 1, AttemptResult::Done(Blob::from(b"done".to_vec())));
@@ -192,7 +192,7 @@ fn the_application_hears_of_the_end_and_only_of_the_end() {
 }
 
 #[test]
-fn what_was_given_up_is_tried_again_as_often_under_the_same_key_once_an_operator_says_so() {
+fn a_redrive_keeps_the_key_and_resets_the_attempt_limit() {
     let mut applied = Applied::new();
     applied.emit(1, &[[1, 0]]);
     applied.report(place(2, 0), 1, AttemptResult::Refused(Blob::from(b"never".to_vec())));
@@ -229,7 +229,7 @@ fn what_is_discarded_is_never_tried_again() {
 }
 
 #[test]
-fn a_redriven_side_effect_rests_as_after_its_first_failure() {
+fn a_redrive_resets_the_backoff() {
     let mut applied = Applied::new();
     applied.emit(1, &[[1, 0]]);
     (1..=3).for_each(|attempt| applied.report(place(2, 0), attempt, failed(0)));
@@ -241,7 +241,7 @@ fn a_redriven_side_effect_rests_as_after_its_first_failure() {
 
 #[test]
 #[should_panic(expected = "attempt 2 is said to have ended")]
-fn an_end_that_nobody_waits_for_stops_the_group() {
+fn an_unexpected_attempt_result_panics() {
     let mut applied = Applied::new();
     applied.emit(1, &[[1, 0]]);
     applied.report(place(2, 0), 2, failed(0));
@@ -339,7 +339,7 @@ fn a_primary_tries_each_side_effect_once_at_a_time_and_few_at_once() {
 }
 
 #[test]
-fn who_says_nothing_in_time_has_failed_and_who_failed_rests_longer_each_time() {
+fn a_timeout_fails_the_attempt_and_the_backoff_doubles() {
     let mut acting = Acting { applied: Applied::new(), manager: SideEffectManager::default() };
     acting.applied.emit(1, &[[1, 0]]);
     let first = acting.attend(0, Some(1));
@@ -434,7 +434,7 @@ fn a_later_primary_tries_again_under_its_own_token_and_the_same_key() {
 }
 
 #[test]
-fn what_is_no_side_effect_is_told() {
+fn invalid_side_effects_are_rejected() {
     let retry = Retry { attempts_max: 0, ..Retry::default() };
     let told =
         SideEffect::new("there".to_string(), Blob::default(), retry).map_err(|error| error.to_string());
@@ -445,7 +445,7 @@ fn what_is_no_side_effect_is_told() {
 }
 
 /// A guard that reports a panic on every call.
-const CURSED: Guard = Guard::new(|_| Err("cursed".to_string()));
+const ALWAYS_PANICS: Guard = Guard::new(|_| Err("cursed".to_string()));
 
 fn event(op: u64, index: u32) -> EventPlace {
     EventPlace { op: Op::new(op), index }
@@ -465,9 +465,9 @@ fn entry_of(applied: &Applied, command: &Command) -> Entry {
 }
 
 #[test]
-fn a_panic_is_told_with_its_place_and_applies_nothing() {
+fn a_panic_reports_its_position_and_applies_nothing() {
     let applied = Applied::new();
-    let mut executor = applied.executor.clone().guarded(CURSED);
+    let mut executor = applied.executor.clone().guarded(ALWAYS_PANICS);
     let before = (executor.applied(), executor.digest());
     let halt = executor.apply(&entry_of(&applied, &emits(2)), &mut Vec::new(), &mut NoMarks);
     let what = "the application panicked: cursed".to_string();
@@ -476,15 +476,15 @@ fn a_panic_is_told_with_its_place_and_applies_nothing() {
 }
 
 #[test]
-fn a_query_that_panics_is_told_what_panicked() {
+fn a_panicking_query_returns_the_panic_message() {
     let applied = Applied::new();
     assert_eq!(applied.executor.query(7), Ok(7));
-    let executor = applied.executor.clone().guarded(CURSED);
+    let executor = applied.executor.clone().guarded(ALWAYS_PANICS);
     assert_eq!(executor.query(7), Err("cursed".to_string()));
 }
 
 #[test]
-fn what_the_log_skips_is_not_executed_and_its_retry_is_told_the_same() {
+fn a_skipped_command_and_its_retry_are_not_executed() {
     let mut applied = Applied::new();
     applied.executor.expect_skip(event(2, 0));
     let skipped = applied.commands(&[emits(2)]);
@@ -499,7 +499,7 @@ fn what_the_log_skips_is_not_executed_and_its_retry_is_told_the_same() {
 }
 
 #[test]
-fn who_executed_what_the_log_skips_stands_still_for_good() {
+fn a_replica_that_executed_a_skipped_event_halts() {
     let mut applied = Applied::new();
     applied.commands(&[emits(0)]);
     let halt = applied.halt_at(EntryKind::Skip, codec::encode(&event(2, 0)));
@@ -508,7 +508,7 @@ fn who_executed_what_the_log_skips_stands_still_for_good() {
 }
 
 #[test]
-fn a_snapshot_tells_what_was_skipped() {
+fn a_snapshot_includes_skipped_events() {
     let mut applied = Applied::new();
     applied.executor.expect_skip(event(2, 0));
     applied.commands(&[emits(2)]);
@@ -573,7 +573,7 @@ fn a_schema_that_this_build_does_not_know_halts_the_group_for_good() {
 }
 
 #[test]
-fn a_schema_in_force_is_activated_once_more_without_effect() {
+fn activating_the_active_schema_does_nothing() {
     let mut applied = Applied::new();
     applied.entry(EntryKind::Activation, Bytes::from(codec::encode(&Schema::FIRST)));
     assert_eq!((applied.executor.schema(), applied.executor.applied()), (Schema::FIRST, Op::new(2)));

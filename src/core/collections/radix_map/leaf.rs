@@ -136,12 +136,12 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
     }
 
     /// Moves the entries whose keys satisfy the predicate into a new leaf.
-    pub(super) fn split_off(&mut self, goes: impl Fn(&K) -> bool) -> Self {
+    pub(super) fn split_off(&mut self, should_move: impl Fn(&K) -> bool) -> Self {
         let (mut other, len) = (Self::default(), self.len());
         (self.len, self.descends, self.lowest) = (0, true, None);
         for place in 0..len {
             let entry = *self.entry(place);
-            if goes(&entry.0) { other.put(entry) } else { self.put(entry) }
+            if should_move(&entry.0) { other.put(entry) } else { self.put(entry) }
         }
         self.free_blocks();
         other

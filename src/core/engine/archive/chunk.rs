@@ -138,7 +138,7 @@ impl At {
 impl ChunkName {
     /// Returns true if all fields are in range. Check this before using a name from disk or from a
     /// peer.
-    pub(in crate::engine) fn is_sound(&self) -> bool {
+    pub(in crate::engine) fn is_valid(&self) -> bool {
         let bytes = HEAD_BYTES + BLOCK_BYTES;
         (1..=COUNT_MAX).contains(&self.number)
             && self.last_op.get() <= COUNT_MAX
@@ -196,13 +196,13 @@ pub(in crate::engine) fn seal(
 
     let mut file = ByteWriter::aligned(bytes, BLOCK_BYTES);
     file.put(&MAGIC).put(hash.as_bytes()).put(head.as_slice()).put(index.as_slice());
-    let mut is_whole = true;
+    let mut is_complete = true;
     for (header, payload) in entries {
         file.put(&header.to_layout());
         match payload {
             Some(payload) => file.put(payload),
             None => {
-                is_whole = false;
+                is_complete = false;
                 file.zeros(usize_of(u64::from(header.payload_bytes())))
             }
         };
@@ -210,7 +210,7 @@ pub(in crate::engine) fn seal(
     file.pad_to(BLOCK_BYTES);
     let name =
         ChunkName { number, last_op: last.op(), last_time: last.timestamp(), bytes: u64_of(bytes), hash };
-    (name, Blob(file.into_bytes()), is_whole)
+    (name, Blob(file.into_bytes()), is_complete)
 }
 
 /// Returns the links for the chunk after `own`, given that `own` has the links `earlier`. They are
@@ -240,9 +240,9 @@ impl ChunkHead {
         let head = Self::fields(&mut reader, hash).ok()?;
         let names = &head.earlier;
         let descends = names.is_sorted_by(|above, below| above.number > below.number);
-        let are_sound = head.name.is_sound() && names.iter().all(ChunkName::is_sound);
+        let are_valid = head.name.is_valid() && names.iter().all(ChunkName::is_valid);
         let before = names.first().map_or(0, |before| before.number);
-        (are_sound && descends && before == head.name.number - 1).then_some(head)
+        (are_valid && descends && before == head.name.number - 1).then_some(head)
     }
 
     /// Parses the head's fields. The last entry's time stays unset, because only the index holds
@@ -293,8 +293,8 @@ impl ChunkHead {
         let mut found = Vec::from([first]);
         found.extend(places.take_while(|place| place.end <= end));
         let op = Op::new(self.first_op.get() + u64_of(index));
-        let are_sound = found.iter().all(|place| place.start < place.end && place.end <= self.name.bytes);
-        are_sound.then_some((op, found))
+        let are_valid = found.iter().all(|place| place.start < place.end && place.end <= self.name.bytes);
+        are_valid.then_some((op, found))
     }
 
     fn lines(&self, file: &[u8]) -> Option<Vec<(Timestamp, u64)>> {

@@ -84,7 +84,7 @@ impl Lengths {
     /// Returns the chunk whose head to read next, to learn the ends of the chunks that one more
     /// append would put over the limit. Looks for the end of the newest such chunk first, then of
     /// the oldest.
-    pub(super) fn tells_ends(&self, meta: &ArchiveMeta, chunks_max: u32) -> Option<u64> {
+    pub(super) fn next_head_for_ends(&self, meta: &ArchiveMeta, chunks_max: u32) -> Option<u64> {
         let least = least(meta.newest.number + 1, chunks_max);
         let is_told = |behind: &u64| {
             *behind > meta.first

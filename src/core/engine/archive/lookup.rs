@@ -86,7 +86,7 @@ impl Lookup {
 
     /// Processes a completed read. Returns the result, or `None` after issuing another read. Chunks
     /// below `first` have been deleted.
-    pub(super) fn go_on(
+    pub(super) fn advance(
         &mut self,
         bytes: &Bytes,
         first: u64,

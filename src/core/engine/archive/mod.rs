@@ -78,7 +78,7 @@ pub(in crate::engine) struct ArchiveStore {
     /// Reads in flight for peers.
     pieces: Vec<PieceRead>,
     /// Corrupt chunks that must be fetched from a peer.
-    rotten: BTreeMap<(GroupId, u64), ChunkName>,
+    corrupt: BTreeMap<(GroupId, u64), ChunkName>,
     /// The corrupt chunks whose head is unreadable too.
     headless: BTreeSet<(GroupId, u64)>,
     pub lengths: Lengths,
@@ -111,8 +111,8 @@ const READS_MAX: usize = 8;
 
 impl ArchiveMeta {
     /// Returns true if all fields are in range.
-    pub(in crate::engine) fn is_sound(&self) -> bool {
-        self.newest.is_sound() && (1..=self.newest.number).contains(&self.first)
+    pub(in crate::engine) fn is_valid(&self) -> bool {
+        self.newest.is_valid() && (1..=self.newest.number).contains(&self.first)
     }
 
     /// Returns the newest dropped chunk. Removing its file also removes all older ones.
@@ -137,7 +137,7 @@ impl ArchiveStore {
     }
 
     /// Returns the number and total size of the chunk writes in flight.
-    pub(in crate::engine) fn on_their_way(&self) -> (usize, u64) {
+    pub(in crate::engine) fn in_flight(&self) -> (usize, u64) {
         (self.writes.len(), self.writes.bytes())
     }
 
@@ -180,7 +180,7 @@ impl ArchiveStore {
         out: &mut DiskOut<'_>,
     ) {
         let Some(meta) = meta else { return };
-        if let Some(number) = self.lengths.tells_ends(meta, chunks_max) {
+        if let Some(number) = self.lengths.next_head_for_ends(meta, chunks_max) {
             self.read_ends(meta.group, number, ids, out);
         }
     }
@@ -208,11 +208,11 @@ impl ArchiveStore {
         out: &mut DiskOut<'_>,
     ) {
         let names = before.and_then(|_| self.names.get(&group)).cloned().unwrap_or_default();
-        let (name, file, is_whole) = chunk::seal(group, &names, entries);
+        let (name, file, is_complete) = chunk::seal(group, &names, entries);
         out.marks.hit(Mark::ChunkSealed);
-        if !is_whole {
+        if !is_complete {
             out.marks.hit(Mark::ChunkSealedWithHole);
-            self.rotten.insert((group, name.number), name);
+            self.corrupt.insert((group, name.number), name);
         }
         self.lengths.learn(group, &[name]);
         let meta = self.lengths.with(before, group, name, chunks_max);
@@ -238,7 +238,7 @@ impl ArchiveStore {
         };
         let name = head.name;
         if let Some(before) = before.filter(|before| name.number <= before.newest.number) {
-            let is_wanted = before.has(name.number) && self.rotten.get(&(group, name.number)) == Some(&name);
+            let is_wanted = before.has(name.number) && self.corrupt.get(&(group, name.number)) == Some(&name);
             if is_wanted {
                 self.put(WritingChunk { id, group, name, meta: None }, Blob(file.clone()), out);
             }
@@ -266,31 +266,31 @@ impl ArchiveStore {
     /// Forgets the dropped chunks once the current manifest contains `meta`.
     pub(in crate::engine) fn installed(&mut self, meta: &ArchiveMeta) {
         let is_kept = |group: GroupId, number| group != meta.group || number >= meta.first;
-        self.rotten.retain(|(group, number), _| is_kept(*group, *number));
+        self.corrupt.retain(|(group, number), _| is_kept(*group, *number));
         self.headless.retain(|(group, number)| is_kept(*group, *number));
         self.lengths.forget_below(meta);
     }
 
     /// Returns the next corrupt chunk after `last`, wrapping around.
-    pub(in crate::engine) fn rotten_behind(&self, last: (GroupId, u64)) -> Option<(GroupId, u64)> {
-        let behind = self.rotten.range((Bound::Excluded(last), Bound::Unbounded)).next();
-        behind.or_else(|| self.rotten.first_key_value()).map(|(chunk, _)| *chunk)
+    pub(in crate::engine) fn next_corrupt(&self, last: (GroupId, u64)) -> Option<(GroupId, u64)> {
+        let behind = self.corrupt.range((Bound::Excluded(last), Bound::Unbounded)).next();
+        behind.or_else(|| self.corrupt.first_key_value()).map(|(chunk, _)| *chunk)
     }
 
-    pub(in crate::engine) fn is_rotten(&self, chunk: (GroupId, u64)) -> bool {
-        self.rotten.contains_key(&chunk)
+    pub(in crate::engine) fn is_corrupt(&self, chunk: (GroupId, u64)) -> bool {
+        self.corrupt.contains_key(&chunk)
     }
 
     /// Returns the archive's first chunk after dropping the unreferenced chunks up to and including
     /// this corrupt one.
-    pub(in crate::engine) fn first_behind_rotten(&mut self, meta: &ArchiveMeta, number: u64) -> u64 {
-        let Some(name) = self.rotten.get(&(meta.group, number)) else { return meta.first };
+    pub(in crate::engine) fn first_after_corrupt(&mut self, meta: &ArchiveMeta, number: u64) -> u64 {
+        let Some(name) = self.corrupt.get(&(meta.group, number)) else { return meta.first };
         self.lengths.learn(meta.group, &[*name]);
         self.lengths.free(meta.group, meta.first, number + 1)
     }
 
-    pub(in crate::engine) fn mark_rotten(&mut self, group: GroupId, name: ChunkName) {
-        self.rotten.insert((group, name.number), name);
+    pub(in crate::engine) fn mark_corrupt(&mut self, group: GroupId, name: ChunkName) {
+        self.corrupt.insert((group, name.number), name);
     }
 
     /// Reads a piece of a chunk for a peer.
@@ -369,13 +369,13 @@ impl ArchiveStore {
         let mut lookup = self.lookups.swap_remove(index);
         let (token, group) = (lookup.token, lookup.group);
         let first = of(group).map_or(u64::MAX, |meta| meta.first);
-        let Some(found) = lookup.go_on(&bytes, first, ids, out) else {
+        let Some(found) = lookup.advance(&bytes, first, ids, out) else {
             self.lookups.push(lookup);
             return Some(None);
         };
         if found == LookupResult::Unreadable {
             out.marks.hit(Mark::ChunkRottenFoundByLookup);
-            self.mark_rotten(group, lookup.chunk());
+            self.mark_corrupt(group, lookup.chunk());
         }
         Some(Some(EngineEvent::Found { token, found }))
     }
@@ -396,7 +396,7 @@ impl ArchiveStore {
             None => {
                 out.marks.hit(Mark::ChunkHeadRotten);
                 self.headless.insert((group, name.number));
-                self.mark_rotten(group, name);
+                self.mark_corrupt(group, name);
             }
         }
     }
@@ -421,11 +421,11 @@ impl ArchiveStore {
                 (Some(meta), true) => return Some(meta),
                 (Some(_), false) => {
                     self.names.remove(&group);
-                    self.rotten.remove(&(group, name.number));
+                    self.corrupt.remove(&(group, name.number));
                 }
                 (None, true) => {
                     marks.hit(Mark::ChunkRepaired);
-                    self.rotten.remove(&(group, name.number));
+                    self.corrupt.remove(&(group, name.number));
                     self.headless.remove(&(group, name.number));
                 }
                 (None, false) => {}

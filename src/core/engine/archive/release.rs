@@ -27,7 +27,8 @@ const CUTS: u64 = 16;
 /// The release state of one archive.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Release {
-    /// The first needed op at recent times, oldest first. One sample at most is older than [`GRACE`].
+    /// The first needed op at recent times, oldest first. One sample at most is older than
+    /// [`GRACE`].
     samples: VecDeque<(Monotonic, Op)>,
     /// Consecutive head reads that failed. Each failure moves the search to another chunk.
     pub failed_reads: u64,

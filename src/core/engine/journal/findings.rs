@@ -78,8 +78,8 @@ impl fmt::Display for RecordName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Entry(group, op) => write!(f, "group {group} op {op}"),
-            Self::Truncation(group, above) => write!(f, "group {group} cut above op {above}"),
-            Self::Promise(group) => write!(f, "group {group} promise"),
+            Self::Truncation(group, above) => write!(f, "group {group} truncation above op {above}"),
+            Self::Promise(group) => write!(f, "group {group} hard state"),
         }
     }
 }
@@ -90,8 +90,8 @@ impl fmt::Display for Finding {
         write!(f, "segment {slot} offset {offset}: flush {flush} ")?;
         let (what, lost) = match damage {
             Damage::Torn => return f.write_str("is torn: it was never acknowledged"),
-            Damage::Head(lost) => ("is rotten in its head", lost),
-            Damage::Body(lost) => ("is rotten in its body", lost),
+            Damage::Head(lost) => ("has a corrupt head", lost),
+            Damage::Body(lost) => ("has a corrupt body", lost),
         };
         f.write_str(what)?;
         if lost.is_empty() {
@@ -110,7 +110,7 @@ impl RecordName {
         match found {
             Found::Whole(record) => Self::of_record(record),
             Found::FaultyEntry(header) => Self::Entry(header.group(), header.op()),
-            Found::LostPromise(group) => Self::Promise(*group),
+            Found::LostHardState(group) => Self::Promise(*group),
         }
     }
 
@@ -133,7 +133,7 @@ impl RecordName {
 
     /// Returns the names of the lost records in `records`.
     pub(in crate::engine) fn lost(records: &[(Ordinal, Found)]) -> Vec<Self> {
-        let lost = records.iter().filter(|(_, found)| !found.is_whole());
+        let lost = records.iter().filter(|(_, found)| !found.is_intact());
         lost.map(|(_, found)| Self::of_found(found)).collect()
     }
 }

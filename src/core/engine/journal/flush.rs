@@ -58,7 +58,7 @@ use bytes::Bytes;
 use crate::codec::{ByteReader, ByteWriter, Truncated};
 use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::gather::Gather;
-use crate::engine::journal::flush_writer::{FlushWriter, whole_blocks};
+use crate::engine::journal::flush_writer::{FlushWriter, round_down_to_block};
 use crate::engine::journal::record::{Record, RecordKind};
 use crate::types::{
     CommitIndex, ENTRY_HEADER_BYTES, Entry, EntryHeader, GroupId, Hash, Op, Ordinal, u64_of, usize_of,
@@ -187,7 +187,7 @@ pub(in crate::engine) fn build(plan: &FlushPlan<'_>, buffer: Vec<u8>) -> BuiltFl
     let checksum_bytes = if ends_long { CHECKSUM.len() } else { 0 };
     let flush_bytes = (head_bytes + body_bytes + checksum_bytes).next_multiple_of(BLOCK_BYTES);
     let long = plan.records.iter().filter_map(|(_, record)| plan.long_payload(record));
-    let lent_bytes: usize = long.map(|payload| whole_blocks(payload.len())).sum();
+    let lent_bytes: usize = long.map(|payload| round_down_to_block(payload.len())).sum();
 
     let mut writer = ByteWriter::aligned_in(buffer, flush_bytes - lent_bytes, BLOCK_BYTES);
     put_head(plan, [flush_bytes, head_bytes, body_bytes], &directory, &mut writer);
@@ -379,11 +379,11 @@ pub(in crate::engine) enum Found {
     /// The payload is corrupt. The header comes from the directory.
     FaultyEntry(EntryHeader),
     /// Both copies of a hard state are corrupt.
-    LostPromise(GroupId),
+    LostHardState(GroupId),
 }
 
 impl Found {
-    pub(in crate::engine) fn is_whole(&self) -> bool {
+    pub(in crate::engine) fn is_intact(&self) -> bool {
         matches!(self, Self::Whole(_))
     }
 }
@@ -394,7 +394,7 @@ pub(in crate::engine) struct Body {
     /// The records in ordinal order, with each hard state listed once.
     pub records: Vec<(Ordinal, Found)>,
     /// True if every copy of every record is intact.
-    pub is_whole: bool,
+    pub is_intact: bool,
 }
 
 impl FlushHead {
@@ -437,20 +437,20 @@ impl Body {
 
     fn of(directory: &[DirectoryLine], find: impl Fn(&DirectoryLine) -> Found) -> Self {
         let mut records: Vec<(Ordinal, Found)> = Vec::with_capacity(directory.len());
-        let mut is_whole = true;
+        let mut is_intact = true;
         for line in directory {
             let found = find(line);
-            is_whole &= found.is_whole();
+            is_intact &= found.is_intact();
             // The directory lists first copies before second ones.
             let is_copied = line.kind() == RecordKind::HardState;
             let mut before = records.iter_mut().filter(|_| is_copied);
             match before.find(|(ordinal, _)| *ordinal == line.ordinal) {
-                Some((_, first)) if !first.is_whole() => *first = found,
+                Some((_, first)) if !first.is_intact() => *first = found,
                 Some(_) => {}
                 None => records.push((line.ordinal, found)),
             }
         }
-        Self { records, is_whole }
+        Self { records, is_intact }
     }
 }
 
@@ -513,7 +513,7 @@ impl DirectoryLine {
             Named::HardState { group, hash } if Hash::of(&bytes) == *hash => {
                 Found::Whole(Record::HardState { group: *group, state: bytes })
             }
-            Named::HardState { group, .. } => Found::LostPromise(*group),
+            Named::HardState { group, .. } => Found::LostHardState(*group),
         }
     }
 

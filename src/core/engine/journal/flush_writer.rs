@@ -43,7 +43,7 @@ impl FlushWriter {
     pub(in crate::engine) fn lend(&mut self, bytes: &Bytes) {
         let at = self.copied.as_slice().len();
         assert!(at.is_multiple_of(BLOCK_BYTES), "a device takes whole blocks of each piece");
-        let blocks = bytes.slice(..whole_blocks(bytes.len()));
+        let blocks = bytes.slice(..round_down_to_block(bytes.len()));
         let rest = &bytes[blocks.len()..];
         self.add_to_sum(&blocks);
         self.lent_bytes += blocks.len();
@@ -71,7 +71,7 @@ impl FlushWriter {
 }
 
 /// Rounds `bytes` down to a multiple of the block size.
-pub(in crate::engine) fn whole_blocks(bytes: usize) -> usize {
+pub(in crate::engine) fn round_down_to_block(bytes: usize) -> usize {
     bytes - bytes % BLOCK_BYTES
 }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::engine::disk::BLOCK_BYTES;
 use crate::engine::journal::flush::{HEAD_FIXED_BYTES, line_bytes};
-use crate::engine::journal::flush_writer::whole_blocks;
+use crate::engine::journal::flush_writer::round_down_to_block;
 use crate::engine::journal::record::{Record, RecordKind};
 use crate::types::{CommitIndex, GroupId, Ordinal};
 
@@ -47,7 +47,7 @@ impl LogWriter {
     /// # Panics
     /// If `records` is empty.
     pub fn append_together(&mut self, records: Vec<Record>) -> Ordinal {
-        assert!(!records.is_empty(), "nothing to append together");
+        assert!(!records.is_empty(), "append_together needs at least one record");
         let last = records.len() - 1;
         let mut ordinal = self.durable;
         for (index, record) in records.into_iter().enumerate() {
@@ -103,7 +103,7 @@ impl LogWriter {
     pub fn mark_durable(&mut self, through: Ordinal) {
         assert!(
             through >= self.durable && through < self.next,
-            "durability only grows, and only over what was taken"
+            "the durable ordinal must not decrease or pass the last appended record"
         );
         self.durable = through;
     }
@@ -136,7 +136,7 @@ impl LogWriter {
             so_far.lines += line_bytes(staged.record.kind());
             if let Some(payload) = staged.record.long_payload(long_payload_bytes) {
                 so_far.body += BLOCK_BYTES;
-                so_far.lent += whole_blocks(payload.len());
+                so_far.lent += round_down_to_block(payload.len());
             }
             if staged.record.kind() == RecordKind::HardState {
                 so_far.doubled += staged.record.body_bytes();

@@ -24,7 +24,7 @@ pub(in crate::engine) struct SegmentContents {
     last_ordinal: Ordinal,
     /// True if any flush is corrupt. Cached, because every disk completion checks it and flushes
     /// are many.
-    is_rotten: bool,
+    is_corrupt: bool,
     /// The highest op of each group's entries.
     entries: BTreeMap<GroupId, Op>,
     promises: BTreeSet<GroupId>,
@@ -36,7 +36,7 @@ pub(in crate::engine) struct FlushPlace {
     pub from: u64,
     pub to: u64,
     /// True if the flush was found to be corrupt.
-    pub is_rotten: bool,
+    pub is_corrupt: bool,
     /// The ordinal of the last record in or before this flush. [`SegmentContents::note`] sets it.
     pub last_ordinal: Ordinal,
 }
@@ -59,7 +59,7 @@ impl SegmentContents {
             last_number,
             last_records: Vec::new(),
             last_ordinal: Ordinal::default(),
-            is_rotten: false,
+            is_corrupt: false,
             entries: BTreeMap::new(),
             promises: BTreeSet::new(),
         }
@@ -73,7 +73,7 @@ impl SegmentContents {
         records: impl Iterator<Item = (Ordinal, RecordName)>,
     ) {
         self.last_number = number;
-        self.is_rotten |= place.is_rotten;
+        self.is_corrupt |= place.is_corrupt;
         self.flushes.push(place);
         self.last_records.clear();
         for (ordinal, record) in records {
@@ -112,16 +112,16 @@ impl SegmentContents {
     }
 
     /// Marks the flushes that satisfy the predicate as corrupt.
-    pub(in crate::engine) fn mark_rotten(&mut self, is_rotten: impl Fn(&FlushPlace) -> bool) {
+    pub(in crate::engine) fn mark_corrupt(&mut self, is_corrupt: impl Fn(&FlushPlace) -> bool) {
         for flush in &mut self.flushes {
-            flush.is_rotten |= is_rotten(flush);
-            self.is_rotten |= flush.is_rotten;
+            flush.is_corrupt |= is_corrupt(flush);
+            self.is_corrupt |= flush.is_corrupt;
         }
     }
 
     /// Returns true if any flush is corrupt. Such a segment is freed as soon as nothing needs it.
-    pub(in crate::engine) fn is_rotten(&self) -> bool {
-        self.is_rotten
+    pub(in crate::engine) fn is_corrupt(&self) -> bool {
+        self.is_corrupt
     }
 
     /// Returns the number of the flush at `index` in [`SegmentContents::flushes`].
@@ -131,7 +131,7 @@ impl SegmentContents {
 
     /// Returns true if every hard state in the segment is superseded. `promised` holds the ordinal
     /// of each group's newest durable one.
-    pub(in crate::engine) fn is_free_of_promises(&self, promised: &BTreeMap<GroupId, Ordinal>) -> bool {
+    pub(in crate::engine) fn hard_states_superseded(&self, promised: &BTreeMap<GroupId, Ordinal>) -> bool {
         self.promises.iter().all(|group| !self.holds_newest(*group, promised))
     }
 

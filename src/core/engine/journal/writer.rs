@@ -45,7 +45,7 @@ pub(in crate::engine) struct Journal {
     promised: BTreeMap<GroupId, Ordinal>,
     first_flush: u64,
     spare: Option<SegmentMeta>,
-    hurry: LargeSegments,
+    large_segments: LargeSegments,
     /// The number of the last flush built.
     number: u64,
     hash: Hash,
@@ -133,7 +133,7 @@ impl Journal {
             promised: log.promised,
             first_flush,
             spare: None,
-            hurry: LargeSegments::at_start(&config, meta.bytes),
+            large_segments: LargeSegments::at_start(&config, meta.bytes),
             number,
             hash,
             directory,
@@ -170,14 +170,14 @@ impl Journal {
     }
 
     /// Marks the matching flushes in the segment of this generation as corrupt.
-    pub(in crate::engine) fn mark_rotten(
+    pub(in crate::engine) fn mark_corrupt(
         &mut self,
         generation: u64,
-        is_rotten: impl Fn(&FlushPlace) -> bool,
+        is_corrupt: impl Fn(&FlushPlace) -> bool,
     ) {
         let segments = self.sealed.iter_mut().chain([&mut self.segment.contents]);
         for contents in segments.filter(|contents| contents.meta.generation == generation) {
-            contents.mark_rotten(&is_rotten);
+            contents.mark_corrupt(&is_corrupt);
         }
     }
 
@@ -253,7 +253,7 @@ impl Journal {
 
     /// Returns the size for the next spare segment.
     pub(in crate::engine) fn spare_bytes(&self) -> u64 {
-        self.hurry.segment_bytes(&self.config)
+        self.large_segments.segment_bytes(&self.config)
     }
 
     pub(in crate::engine) fn add_spare(&mut self, meta: SegmentMeta) {
@@ -422,7 +422,7 @@ impl Journal {
         out.push(DiskOp::Write { id: ids(), file, offset: footers_at, data });
         let full = core::mem::replace(&mut self.segment, OpenSegment::behind(self.number, spare));
         self.sealed.push_back(full.contents);
-        self.hurry.rolled(&self.config, now, out.marks);
+        self.large_segments.rolled(&self.config, now, out.marks);
         out.marks.hit(Mark::SegmentRolled);
         assert!(
             bytes <= spare.bytes - u64_of(2 * copy_bytes),
@@ -442,7 +442,7 @@ impl OpenSegment {
     fn note(&mut self, number: u64, bytes: u64, records: &[(Ordinal, Record)]) {
         let names = records.iter().map(|(ordinal, record)| (*ordinal, RecordName::of_record(record)));
         let last_ordinal = Ordinal::default();
-        let place = FlushPlace { from: self.at, to: self.at + bytes, is_rotten: false, last_ordinal };
+        let place = FlushPlace { from: self.at, to: self.at + bytes, is_corrupt: false, last_ordinal };
         self.contents.note(number, place, names);
         self.at = place.to;
         self.note_last(records);

@@ -266,7 +266,7 @@ impl Manifest {
         }
         let body: ManifestBody = codec::decode(newest.body)
             .map_err(|error| format!("the manifest's copies are whole but say nothing readable: {error}"))?;
-        if let Some(meta) = body.archives.iter().find(|meta| !meta.is_sound()) {
+        if let Some(meta) = body.archives.iter().find(|meta| !meta.is_valid()) {
             let ArchiveMeta { group, first, newest } = meta;
             return Err(format!(
                 "the manifest names an archive of group {group} that no node writes: chunks {first} to {}, of which the \
@@ -274,7 +274,7 @@ impl Manifest {
                 newest.number, newest.bytes
             ));
         }
-        match body.snapshots.iter().chain(&body.incoming).find(|meta| !meta.name.is_sound()) {
+        match body.snapshots.iter().chain(&body.incoming).find(|meta| !meta.name.is_valid()) {
             Some(SnapshotMeta { group, name, .. }) => Err(format!(
                 "the manifest names a snapshot of group {group} that no node writes: {} bytes in chunks of {}",
                 name.bytes, name.chunk_bytes

@@ -45,7 +45,7 @@ pub(in crate::engine) struct LogReader {
     first: u64,
     /// The previous boot read every flush up to this one, so they may have been acknowledged.
     recorded: u64,
-    scrutiny: Scrutiny,
+    verification: Verification,
     segments: Vec<Segment>,
     /// The flushes found, ordered by segment and offset.
     flushes: Vec<Placed>,
@@ -53,7 +53,7 @@ pub(in crate::engine) struct LogReader {
 
 /// The method for verifying the payloads of an acknowledged flush.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(in crate::engine) enum Scrutiny {
+pub(in crate::engine) enum Verification {
     /// Trust the body checksum if it is present and valid.
     Checksums,
     /// Verify the hash of every payload.
@@ -117,8 +117,13 @@ pub(in crate::engine) struct ReadLog {
 }
 
 impl LogReader {
-    pub(in crate::engine) fn new(groups: usize, first: u64, recorded: u64, scrutiny: Scrutiny) -> Self {
-        Self { groups, first, recorded, scrutiny, segments: Vec::new(), flushes: Vec::new() }
+    pub(in crate::engine) fn new(
+        groups: usize,
+        first: u64,
+        recorded: u64,
+        verification: Verification,
+    ) -> Self {
+        Self { groups, first, recorded, verification, segments: Vec::new(), flushes: Vec::new() }
     }
 
     /// Adds the next segment, and finds and verifies its flushes while the following one is being
@@ -135,8 +140,11 @@ impl LogReader {
                 Ok(head) if head.flush_bytes <= limit - at => {
                     let end = at + head.flush_bytes;
                     let flush = bytes.slice(at..end);
-                    let summed =
-                        if self.scrutiny == Scrutiny::Checksums { head.summed_body(&flush) } else { None };
+                    let summed = if self.verification == Verification::Checksums {
+                        head.summed_body(&flush)
+                    } else {
+                        None
+                    };
                     let (is_summed, body) = (summed.is_some(), summed.unwrap_or_else(|| head.body(&flush)));
                     self.flushes.push(Placed { segment, at, head, body, is_summed });
                     at = end;
@@ -205,7 +213,7 @@ impl LogReader {
 
     /// Returns a new reader in which `spans` replace the bytes read before.
     pub(in crate::engine) fn with(&self, spans: &[ReadSpan]) -> Self {
-        let mut reader = Self::new(self.groups, self.first, self.recorded, self.scrutiny);
+        let mut reader = Self::new(self.groups, self.first, self.recorded, self.verification);
         for Segment { meta, bytes, unreadable, .. } in &self.segments {
             let from = usize_of(meta.from);
             let mut patched = BytesMut::from(bytes.clone());
@@ -228,7 +236,7 @@ impl LogReader {
             let record = |(ordinal, found): &(Ordinal, Found)| InspectedRecord {
                 ordinal: *ordinal,
                 what: RecordName::of_found(found),
-                is_whole: found.is_whole(),
+                is_whole: found.is_intact(),
             };
             InspectedFlush {
                 slot: segment.meta.slot,
@@ -329,26 +337,26 @@ impl LogReader {
             marks.hit(Mark::FlushBodySummed);
             // Clients control payloads, and could craft one whose torn version has the same
             // checksum.
-            if !acknowledged && !head.body(&bytes).is_whole {
+            if !acknowledged && !head.body(&bytes).is_intact {
                 return Ok(false);
             }
         }
-        if !body.is_whole {
+        if !body.is_intact {
             if !acknowledged {
                 return Ok(false);
             }
             marks.hit(Mark::FlushBodyRotten);
         }
         let lost = RecordName::lost(&body.records);
-        let is_rotten = !lost.is_empty();
-        if is_rotten {
+        let is_corrupt = !lost.is_empty();
+        if is_corrupt {
             self.find(chain, (*segment, *at), head.number, Damage::Body(lost));
         }
         let held = &self.segments[*segment];
         let place = FlushPlace {
             from: held.in_file(*at),
             to: held.in_file(flush.end()),
-            is_rotten,
+            is_corrupt,
             last_ordinal: Ordinal::default(),
         };
         chain.take((*segment, flush.end()), place, head.number, body.records.clone());
@@ -366,8 +374,8 @@ impl LogReader {
         let (segment, gap) = self.gap_before(chain.reached, next);
         let guesses = self.guess_bodies(&directory, chain.tail.as_ref(), gap.bytes.len());
         let guesses = guesses.into_iter().map(|body_at| Body::read(&directory, &gap.bytes, body_at).records);
-        let is_whole = |(_, found): &&(Ordinal, Found)| found.is_whole();
-        let best = guesses.max_by_key(|records| records.iter().filter(is_whole).count());
+        let is_intact = |(_, found): &&(Ordinal, Found)| found.is_intact();
+        let best = guesses.max_by_key(|records| records.iter().filter(is_intact).count());
         let (number, records) =
             (chain.expected, best.unwrap_or_else(|| Body::read(&directory, &Bytes::new(), 0).records));
         self.find(chain, (segment, gap.begin), number, Damage::Head(RecordName::lost(&records)));
@@ -375,7 +383,7 @@ impl LogReader {
         let place = FlushPlace {
             from: held.in_file(gap.begin),
             to: held.in_file(gap.end),
-            is_rotten: true,
+            is_corrupt: true,
             last_ordinal: Ordinal::default(),
         };
         chain.take((segment, gap.end), place, number, records);

@@ -12,9 +12,9 @@ use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::journal::writer::Journal;
 use crate::engine::manifest::store::{ManifestEvent, ManifestStore};
 use crate::engine::manifest::{Manifest, ManifestBody, SegmentMeta};
-use crate::engine::recovery::log_reader::{LogReader, ReadLog, Scrutiny};
+use crate::engine::recovery::log_reader::{LogReader, ReadLog, Verification};
 use crate::engine::recovery::manifest_reads::ManifestReads;
-use crate::engine::recovery::read_verification::{Next, SecondReads};
+use crate::engine::recovery::read_verification::{Next, ReadVerifier};
 use crate::engine::recovery::segment_reads::{SegmentReads, Span};
 use crate::engine::recovery::snapshot_reads::{FoundSnapshots, SnapshotReads};
 use crate::engine::running::Running;
@@ -52,7 +52,7 @@ enum Step {
     },
     Segments(ReadingSegments),
     /// Allocating the file in which the journal resumes.
-    MakingRoom(MakingRoom),
+    AllocatingSegment(AllocatingSegment),
     /// Writing the manifest that records the journal's recovered end and its new segment.
     Recording {
         manifest: ManifestStore,
@@ -84,12 +84,12 @@ struct ReadingSegments {
 #[derive(Clone, Debug)]
 enum ReadingJournal {
     Once(LogReader),
-    Again(Box<SecondReads>),
+    Again(Box<ReadVerifier>),
 }
 
 /// The allocation of a new segment file, needed if no existing file has space.
 #[derive(Clone, Debug)]
-struct MakingRoom {
+struct AllocatingSegment {
     id: DiskOpId,
     what: Making,
     /// The manifest for this boot.
@@ -156,9 +156,11 @@ impl Opening {
             }
             Step::Segments(mut reading) => {
                 reading.reads.take(done);
-                self.read_on(reading, ids, out)?;
+                self.read_segments(reading, ids, out)?;
             }
-            Step::MakingRoom(making) if making.id == done.id => self.room_made(making, &done, ids, out)?,
+            Step::AllocatingSegment(making) if making.id == done.id => {
+                self.on_allocated(making, &done, ids, out)?
+            }
             Step::Recording { mut manifest, read } => {
                 match manifest.on_done(&done, ids, out).map_err(EngineError::Storage)? {
                     ManifestEvent::Installed => return Ok(Some(self.running(manifest, read, ids, out))),
@@ -185,14 +187,14 @@ impl Opening {
             return Ok(());
         };
         let ManifestBody { first_flush, last_flush, ref segments, ref identity, .. } = manifest.body;
-        let reader = LogReader::new(identity.groups.len(), first_flush, last_flush, Scrutiny::Checksums);
+        let reader = LogReader::new(identity.groups.len(), first_flush, last_flush, Verification::Checksums);
         let reads = SegmentReads::new(segments.iter().map(Span::whole));
         let journal = ReadingJournal::Once(reader);
-        self.read_on(ReadingSegments { manifest, snapshots, reads, journal }, ids, out)
+        self.read_segments(ReadingSegments { manifest, snapshots, reads, journal }, ids, out)
     }
 
     /// Reads the segments, re-reads the doubtful parts, and then resumes the journal.
-    fn read_on(
+    fn read_segments(
         &mut self,
         mut reading: ReadingSegments,
         ids: &mut impl FnMut() -> DiskOpId,
@@ -216,7 +218,7 @@ impl Opening {
                 ReadingJournal::Once(reader) => {
                     let groups = reading.manifest.body.identity.groups.len();
                     let flush_bytes = usize_of(self.config.flush_bytes_most(groups));
-                    Box::new(SecondReads::new(reader, flush_bytes))
+                    Box::new(ReadVerifier::new(reader, flush_bytes))
                 }
                 ReadingJournal::Again(again) => again,
             };
@@ -228,7 +230,7 @@ impl Opening {
                 Next::Over(log) => {
                     let ReadingSegments { manifest, snapshots, .. } = reading;
                     let log = log.map_err(EngineError::Storage)?;
-                    return self.go_on(manifest, snapshots, log, ids, out);
+                    return self.resume_journal(manifest, snapshots, log, ids, out);
                 }
             }
         }
@@ -236,7 +238,7 @@ impl Opening {
 
     /// Chooses the segment in which the journal resumes: the rest of the last file, or else an
     /// empty file, or else a new one.
-    fn go_on(
+    fn resume_journal(
         &mut self,
         manifest: Manifest,
         snapshots: FoundSnapshots,
@@ -275,7 +277,8 @@ impl Opening {
         }
         let id = ids();
         out.push(DiskOp::Allocate { id, file: FileId::Segment(meta.slot), bytes: meta.bytes });
-        self.step = Step::MakingRoom(MakingRoom { id, what: Making::Segment, body, manifest, read });
+        self.step =
+            Step::AllocatingSegment(AllocatingSegment { id, what: Making::Segment, body, manifest, read });
         Ok(())
     }
 
@@ -287,9 +290,9 @@ impl Opening {
         (tail.bytes - from >= least).then_some(SegmentMeta { generation, from, end: None, ..*tail })
     }
 
-    fn room_made(
+    fn on_allocated(
         &mut self,
-        mut making: MakingRoom,
+        mut making: AllocatingSegment,
         done: &DiskDone,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
@@ -297,36 +300,37 @@ impl Opening {
         let bytes = self.config.segment_bytes;
         if making.what == Making::Segment && done.outcome == DiskOutcome::Full {
             if making.body.reserve == 0 {
-                return self.go_on_without_room(making, ids, out);
+                return self.resume_without_space(making, ids, out);
             }
             out.marks.hit(Mark::ReserveUsedAtStart);
             making.body.reserve = 0;
             (making.id, making.what) = (ids(), Making::Space);
             out.push(DiskOp::Allocate { id: making.id, file: FileId::Reserve, bytes: 0 });
-            self.step = Step::MakingRoom(making);
+            self.step = Step::AllocatingSegment(making);
             return Ok(());
         }
         expect_done(done, "making a fresh journal segment")?;
-        let MakingRoom { what, body, manifest, read, .. } = making;
+        let AllocatingSegment { what, body, manifest, read, .. } = making;
         if what == Making::Segment {
             return self.record(manifest, body, read, ids, out);
         }
         let id = ids();
         let slot = body.segments.last().map_or(0, |fresh| fresh.slot);
         out.push(DiskOp::Allocate { id, file: FileId::Segment(slot), bytes });
-        self.step = Step::MakingRoom(MakingRoom { id, what: Making::Segment, body, manifest, read });
+        self.step =
+            Step::AllocatingSegment(AllocatingSegment { id, what: Making::Segment, body, manifest, read });
         Ok(())
     }
 
     /// Resumes in the rest of the last file, however small, because there is no space for a new
     /// one. A flush that does not fit waits for a freed segment or for space.
-    fn go_on_without_room(
+    fn resume_without_space(
         &mut self,
-        making: MakingRoom,
+        making: AllocatingSegment,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
-        let MakingRoom { mut body, manifest, mut read, .. } = making;
+        let AllocatingSegment { mut body, manifest, mut read, .. } = making;
         let fresh = body.segments.pop();
         let tail = body.segments.last().copied();
         let (Some(fresh), Some(SegmentMeta { slot, bytes, end: Some(from), .. })) = (fresh, tail) else {

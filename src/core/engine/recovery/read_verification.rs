@@ -16,7 +16,7 @@ use crate::types::{Mark, Marks, usize_of};
 
 /// The state of verifying the journal's first read.
 #[derive(Clone, Debug)]
-pub(in crate::engine) struct SecondReads {
+pub(in crate::engine) struct ReadVerifier {
     reader: LogReader,
     /// The maximum size of a flush.
     flush_bytes: usize,
@@ -25,7 +25,7 @@ pub(in crate::engine) struct SecondReads {
     /// The verified blocks, by generation and offset.
     confirmed: BTreeSet<(u64, u64)>,
     /// The segments in which a second read differed from the first.
-    distrusted: Vec<Span>,
+    suspect: Vec<Span>,
     /// The results so far, while those segments are read twice more.
     twice_more: Option<Vec<ReadSpan>>,
 }
@@ -39,10 +39,10 @@ pub(in crate::engine) enum Next {
     Over(Result<ReadLog, alloc::string::String>),
 }
 
-impl SecondReads {
+impl ReadVerifier {
     pub(in crate::engine) fn new(reader: LogReader, flush_bytes: usize) -> Self {
         let (assembled, confirmed) = (None, BTreeSet::new());
-        Self { reader, flush_bytes, assembled, confirmed, distrusted: Vec::new(), twice_more: None }
+        Self { reader, flush_bytes, assembled, confirmed, suspect: Vec::new(), twice_more: None }
     }
 
     /// Accepts a completed read.
@@ -58,9 +58,9 @@ impl SecondReads {
         if let Some(taken) = self.twice_more.take() {
             self.settle(&taken, marks);
         }
-        if !self.distrusted.is_empty() {
+        if !self.suspect.is_empty() {
             self.twice_more = Some(Vec::new());
-            return Next::Read(self.distrusted.iter().flat_map(|span| [*span; 2]).collect());
+            return Next::Read(self.suspect.iter().flat_map(|span| [*span; 2]).collect());
         }
         let assembled = self.assembled.get_or_insert_with(|| self.reader.assemble(marks));
         let is_confirmed = |span: &Span| blocks(span).all(|block| self.confirmed.contains(&block));
@@ -80,15 +80,15 @@ impl SecondReads {
         let whole = Span::whole(&second.span.meta);
         if (&first.bytes, &first.unreadable) == (&second.bytes, &second.unreadable) {
             self.confirmed.extend(blocks(&second.span));
-        } else if !self.distrusted.contains(&whole) {
-            self.distrusted.push(whole);
+        } else if !self.suspect.contains(&whole) {
+            self.suspect.push(whole);
         }
     }
 
     /// Replaces each block of the suspect segments with the majority of its three reads.
     fn settle(&mut self, twice_more: &[ReadSpan], marks: &mut dyn Marks) {
         marks.hit(Mark::ReadsDiffer);
-        self.distrusted.clear();
+        self.suspect.clear();
         let mut agreed = Vec::new();
         for pair in twice_more.chunks(2) {
             if let [second, third] = pair {

@@ -79,7 +79,7 @@ pub(in crate::engine) fn fold(
                 lost.remove(&group);
                 groups.entry(group).or_default().hard_state = Some((ordinal, state));
             }
-            Found::LostPromise(group) => {
+            Found::LostHardState(group) => {
                 lost.insert(group, ordinal);
             }
         }

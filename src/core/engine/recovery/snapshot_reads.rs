@@ -28,7 +28,7 @@ pub(in crate::engine) struct FoundSnapshots {
 pub(in crate::engine) struct SnapshotReads {
     id: DiskOpId,
     /// The snapshots still to read, in reverse order.
-    left: Vec<Sought>,
+    left: Vec<PendingSnapshot>,
     /// The payloads of the snapshot being read.
     payloads: Vec<Option<Bytes>>,
     /// Number of failed reads of the current chunk.
@@ -37,8 +37,8 @@ pub(in crate::engine) struct SnapshotReads {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Sought {
-    InForce(SnapshotMeta),
+enum PendingSnapshot {
+    Current(SnapshotMeta),
     Incoming(SnapshotMeta),
 }
 
@@ -47,10 +47,10 @@ const READS_MAX: u32 = 3;
 
 impl SnapshotReads {
     pub(in crate::engine) fn new(body: &ManifestBody) -> Self {
-        let incoming = body.incoming.iter().copied().map(Sought::Incoming);
-        let in_force = body.snapshots.iter().rev().copied().map(Sought::InForce);
+        let incoming = body.incoming.iter().copied().map(PendingSnapshot::Incoming);
+        let current = body.snapshots.iter().rev().copied().map(PendingSnapshot::Current);
         let (id, found) = (DiskOpId::default(), FoundSnapshots::default());
-        Self { id, left: incoming.chain(in_force).collect(), payloads: Vec::new(), failures: 0, found }
+        Self { id, left: incoming.chain(current).collect(), payloads: Vec::new(), failures: 0, found }
     }
 
     /// Requests the next chunk, or returns the result if none is left.
@@ -59,7 +59,7 @@ impl SnapshotReads {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Option<FoundSnapshots> {
-        let Some(Sought::InForce(meta) | Sought::Incoming(meta)) = self.left.last() else {
+        let Some(PendingSnapshot::Current(meta) | PendingSnapshot::Incoming(meta)) = self.left.last() else {
             return Some(core::mem::take(&mut self.found));
         };
         self.id = ids();
@@ -74,8 +74,8 @@ impl SnapshotReads {
 
     /// Handles a completion. Returns true if it belongs to these reads.
     pub(in crate::engine) fn take(&mut self, done: &DiskDone, marks: &mut dyn Marks) -> bool {
-        let Some(sought) = self.left.last().copied().filter(|_| done.id == self.id) else { return false };
-        let (Sought::InForce(meta) | Sought::Incoming(meta)) = sought;
+        let Some(pending) = self.left.last().copied().filter(|_| done.id == self.id) else { return false };
+        let (PendingSnapshot::Current(meta) | PendingSnapshot::Incoming(meta)) = pending;
         let (SnapshotMeta { group, name, .. }, index) = (meta, self.chunk());
         let length = u64::from(name.length(index));
         let read = match &done.outcome {
@@ -87,8 +87,8 @@ impl SnapshotReads {
             | DiskOutcome::Failed => None,
         };
         let payload = read.and_then(|bytes| name.open(group, index, bytes));
-        match sought {
-            Sought::InForce(_) if payload.is_some() => {
+        match pending {
+            PendingSnapshot::Current(_) if payload.is_some() => {
                 self.payloads.push(payload);
                 self.failures = 0;
                 if self.chunk() == name.chunks() {
@@ -99,7 +99,7 @@ impl SnapshotReads {
                     }
                 }
             }
-            Sought::InForce(_) => {
+            PendingSnapshot::Current(_) => {
                 marks.hit(Mark::SnapshotReadAgain);
                 self.failures += 1;
                 if self.failures == READS_MAX {
@@ -108,8 +108,8 @@ impl SnapshotReads {
                 }
             }
             // The file was not allocated yet.
-            Sought::Incoming(_) if read.is_none() => drop(self.over()),
-            Sought::Incoming(_) => {
+            PendingSnapshot::Incoming(_) if read.is_none() => drop(self.over()),
+            PendingSnapshot::Incoming(_) => {
                 self.payloads.push(payload);
                 if self.chunk() == name.chunks() {
                     self.found.incoming = Some(self.over());

@@ -14,20 +14,20 @@ use crate::types::{Archiving, GroupId, Mark, Marks, NodeId, Op, u64_of};
 
 /// Maximum number of chunks that one manifest update adds, normally and in large-segment mode.
 const CHUNKS_AHEAD_MAX: u64 = 2;
-const HURRIED_CHUNKS_AHEAD_MAX: u64 = 16;
+const LARGE_MODE_CHUNKS_AHEAD_MAX: u64 = 16;
 /// In large-segment mode, another chunk is sealed while those in flight total less than this many
 /// maximum-size flushes.
-const HURRIED_FLUSHES: u64 = 4;
+const LARGE_MODE_FLUSHES: u64 = 4;
 
 /// Returns true while the journal has large segments. Several chunks are then written concurrently,
 /// so that the disk syncs them together and one manifest update adds many.
-fn is_hurried(config: &EngineConfig, manifest: &ManifestBody) -> bool {
+fn has_large_segments(config: &EngineConfig, manifest: &ManifestBody) -> bool {
     manifest.segments.iter().any(|meta| meta.bytes > config.segment_bytes)
 }
 
 /// Returns the maximum number of chunks that the next manifest may add.
 fn chunks_ahead_max(config: &EngineConfig, manifest: &ManifestBody) -> u64 {
-    if is_hurried(config, manifest) { HURRIED_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX }
+    if has_large_segments(config, manifest) { LARGE_MODE_CHUNKS_AHEAD_MAX } else { CHUNKS_AHEAD_MAX }
 }
 
 /// Returns the durable archive of `group`, even if the current manifest does not list all of it
@@ -88,11 +88,11 @@ impl Running {
 
     /// Returns the next corrupt chunk after `last`.
     pub(in crate::engine) fn rotten_chunk_behind(&self, last: (GroupId, u64)) -> Option<(GroupId, u64)> {
-        self.archive.rotten_behind(last)
+        self.archive.next_corrupt(last)
     }
 
     pub(in crate::engine) fn is_chunk_rotten(&self, chunk: (GroupId, u64)) -> bool {
-        self.archive.is_rotten(chunk)
+        self.archive.is_corrupt(chunk)
     }
 
     /// Drops a corrupt chunk that no peer retains, and all older chunks, unless the application
@@ -106,7 +106,7 @@ impl Running {
         let Some(meta) = self.archive_meta(group).copied().filter(|_| !self.archive.is_writing()) else {
             return;
         };
-        let first = self.archive.first_behind_rotten(&meta, number);
+        let first = self.archive.first_after_corrupt(&meta, number);
         if (meta.first + 1..=meta.newest.number).contains(&first) {
             marks.hit(Mark::RottenChunkLetGo);
             self.begin_archive_at(first, meta);
@@ -126,13 +126,13 @@ impl Running {
     }
 
     fn can_seal_chunk(&self) -> bool {
-        let (chunks, bytes) = self.archive.on_their_way();
+        let (chunks, bytes) = self.archive.in_flight();
         let (config, manifest) = (&self.config, self.manifest.body());
         // If space is scarce, later chunks could take the space that an earlier one needs. An
         // abandoned write must also finish before its chunk is sealed again.
         let may_overlap = || {
-            let has_room = bytes < HURRIED_FLUSHES * u64::from(config.flush_bytes_max);
-            has_room && is_hurried(config, manifest) && !self.space.is_scarce()
+            let has_room = bytes < LARGE_MODE_FLUSHES * u64::from(config.flush_bytes_max);
+            has_room && has_large_segments(config, manifest) && !self.space.is_scarce()
         };
         (chunks == 0 || may_overlap())
             && self.pending.chunks + u64_of(chunks) < chunks_ahead_max(config, manifest)
@@ -254,7 +254,7 @@ impl Running {
         let shortened = changes.archives.values().filter(|meta| changes.shortened.contains(&meta.group));
         for file in shortened.filter_map(ArchiveMeta::last_dropped) {
             marks.hit(Mark::ChunkDropped);
-            self.space.let_go(file);
+            self.space.release(file);
         }
     }
 }

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use archiving::durable_archive;
 use changes::Changes;
 use reclaiming::Reclaiming;
-use segments::MakingSpare;
+use segments::PendingSpare;
 
 use crate::engine::archive::{ArchiveMeta, ArchiveStore};
 use crate::engine::boots::{Amnesia, Witnessed};
@@ -24,7 +24,7 @@ use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::journal::writer::Journal;
 use crate::engine::manifest::SegmentMeta;
 use crate::engine::manifest::store::{ManifestEvent, ManifestStore};
-use crate::engine::scrub::{Live, Rotten, Scrub};
+use crate::engine::scrub::{Corruption, Live, Scrub};
 use crate::engine::snapshot::body::SnapshotBody;
 use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
 use crate::engine::snapshot::store::{SnapshotEvent, SnapshotStore};
@@ -42,7 +42,7 @@ pub(in crate::engine) struct Running {
     pub journal: Journal,
     pub writer: LogWriter,
     /// The spare segment being allocated or recycled.
-    spare: Option<MakingSpare>,
+    spare: Option<PendingSpare>,
     /// Segment files freed since boot. They are fully allocated and in no manifest.
     recycled: Vec<SegmentMeta>,
     /// The changes for the next manifest. `installing` holds those of the one being written.
@@ -66,7 +66,7 @@ pub(in crate::engine) struct Running {
     /// True if, on a full disk, the spare segment has its turn to allocate before a snapshot.
     spare_comes_first: bool,
     /// True once the orphaned segment files of earlier boots were released.
-    nameless_gone: bool,
+    orphans_released: bool,
 }
 
 impl Running {
@@ -82,7 +82,7 @@ impl Running {
         if manifest.body().reserve == 0 {
             // The previous process may have died before truncating a reserve that the manifest had
             // dropped.
-            space.let_go(FileId::Reserve);
+            space.release(FileId::Reserve);
         }
         // It may also have died before removing any number of dropped chunks.
         manifest
@@ -90,7 +90,7 @@ impl Running {
             .archives
             .iter()
             .filter_map(ArchiveMeta::last_dropped)
-            .for_each(|file| space.let_go(file));
+            .for_each(|file| space.release(file));
         Self {
             witnessed: manifest.body().all_witnessed(),
             witnessed_written_at: Monotonic::default(),
@@ -101,7 +101,7 @@ impl Running {
             calm: Calm::default(),
             reclaiming: Reclaiming::default(),
             spare_comes_first: true,
-            nameless_gone: false,
+            orphans_released: false,
             config,
             manifest,
             journal,
@@ -133,18 +133,18 @@ impl Running {
         } else {
             self.take_done(done, ids, out)?
         };
-        self.keep_house(ids, out)?;
+        self.maintain(ids, out)?;
         Ok(event)
     }
 
     /// Advances an incoming snapshot, prepares a spare segment, frees old ones, and updates the
     /// manifest.
-    pub(in crate::engine) fn keep_house(
+    pub(in crate::engine) fn maintain(
         &mut self,
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
-        self.see_to_incoming(ids, out);
+        self.advance_incoming(ids, out);
         self.make_spare(ids, out);
         self.free_segments();
         self.write_manifest(ids, out)
@@ -187,12 +187,12 @@ impl Running {
     /// Returns the current snapshot of `group`, unless it is known to be corrupt.
     pub(in crate::engine) fn snapshot(&self, group: GroupId) -> Option<SnapshotName> {
         let meta = self.manifest.body().snapshots.iter().find(|meta| meta.group == group);
-        meta.filter(|_| !self.snapshots.rotten().contains(&group)).map(|meta| meta.name)
+        meta.filter(|_| !self.snapshots.corrupt().contains(&group)).map(|meta| meta.name)
     }
 
     /// Returns true if this snapshot is current, or retained for a peer that is fetching it.
     pub(in crate::engine) fn has_snapshot(&self, group: GroupId, name: &SnapshotName) -> bool {
-        self.snapshot(group) == Some(*name) || self.snapshots.lends(group, name)
+        self.snapshot(group) == Some(*name) || self.snapshots.retains(group, name)
     }
 
     /// Reads a chunk of a snapshot for a peer.
@@ -223,15 +223,15 @@ impl Running {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), EngineError> {
-        if let Some(meta) = self.snapshots.take_back(now, self.space.is_full()) {
-            self.space.let_go(meta.file());
+        if let Some(meta) = self.snapshots.release_retained(now, self.space.is_full()) {
+            self.space.release(meta.file());
         }
         self.calm.observe(now, self.journal.written(), self.config.segment_bytes);
         if self.space.tries(now) {
             self.try_for_space(ids, out);
         }
         self.resize_next(ids, out);
-        self.keep_house(ids, out)
+        self.maintain(ids, out)
     }
 
     fn try_for_space(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
@@ -250,7 +250,7 @@ impl Running {
     /// Starts the next file resize. On a full disk the reserve goes first, once per retry: only its
     /// allocation ends that state, and a busy node always has a truncation or a snapshot to do.
     fn resize_next(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
-        if self.space.owes_reserve() {
+        if self.space.needs_reserve() {
             self.try_for_reserve(ids, out);
         }
         self.space.shrink(ids, out);
@@ -282,12 +282,12 @@ impl Running {
         out: &mut DiskOut<'_>,
     ) {
         let live = Live::of(&self.manifest, &self.journal);
-        self.scrub.go_on(now, live, ids, out);
+        self.scrub.advance(now, live, ids, out);
     }
 
     /// Returns true if the current snapshot of `group` is corrupt.
     pub(in crate::engine) fn is_snapshot_rotten(&self, group: GroupId) -> bool {
-        self.snapshots.rotten().contains(&group)
+        self.snapshots.corrupt().contains(&group)
     }
 
     /// Returns the op of the current snapshot of `group`.
@@ -313,7 +313,7 @@ impl Running {
         }
         let live = Live::of(&self.manifest, &self.journal);
         if let Some(found) = self.scrub.on_done(done, live, ids, out) {
-            return Ok(self.take_rotten(found));
+            return Ok(self.handle_corruption(found));
         }
         match self.space.on_done(done, out.marks) {
             SpaceEvent::NotMine => {}
@@ -326,8 +326,8 @@ impl Running {
                 return Ok(None);
             }
         }
-        let in_force = &self.manifest.body().snapshots;
-        if let Some(event) = self.snapshots.on_read(done, in_force, ids, out) {
+        let current = &self.manifest.body().snapshots;
+        if let Some(event) = self.snapshots.on_read(done, current, ids, out) {
             return Ok(event);
         }
         let archives = |group| durable_archive([&self.pending, &self.installing], &self.manifest, group);
@@ -371,26 +371,26 @@ impl Running {
         if meta.name.op > self.saved(meta.group) || self.is_snapshot_rotten(meta.group) {
             self.pending.snapshot = Some(meta);
         } else {
-            self.space.let_go(meta.file());
+            self.space.release(meta.file());
         }
     }
 
     /// Handles the scrub's findings. Returns an event if journal records must be rewritten.
-    fn take_rotten(&mut self, found: Vec<Rotten>) -> Option<EngineEvent> {
+    fn handle_corruption(&mut self, found: Vec<Corruption>) -> Option<EngineEvent> {
         let (mut records, mut nameless) = (Vec::new(), Vec::new());
-        for rotten in found {
-            match rotten {
-                Rotten::Manifest => self.pending.rewrites = true,
-                Rotten::Snapshot(group) => {
-                    self.snapshots.mark_rotten(group);
+        for corrupt in found {
+            match corrupt {
+                Corruption::Manifest => self.pending.rewrites = true,
+                Corruption::Snapshot(group) => {
+                    self.snapshots.mark_corrupt(group);
                 }
-                Rotten::Chunk(group, name) => self.archive.mark_rotten(group, name),
-                Rotten::Flush { generation, from, lost } => {
-                    self.journal.mark_rotten(generation, |flush| flush.from == from);
+                Corruption::Chunk(group, name) => self.archive.mark_corrupt(group, name),
+                Corruption::Flush { generation, from, lost } => {
+                    self.journal.mark_corrupt(generation, |flush| flush.from == from);
                     records.extend(lost);
                 }
-                Rotten::Nameless { generation, from, ordinals } => {
-                    self.journal.mark_rotten(generation, |flush| flush.from == from);
+                Corruption::Unidentified { generation, from, ordinals } => {
+                    self.journal.mark_corrupt(generation, |flush| flush.from == from);
                     nameless.push(ordinals);
                 }
             }
@@ -414,12 +414,12 @@ impl Running {
         self.journal.forget_sealed(changes.freed.len());
         self.recycled.extend(self.manifest.body().unused(&changes.freed));
         if let Some(gone) = changes.replaced.and_then(|meta| self.snapshots.replaced(meta)) {
-            self.space.let_go(gone.file());
+            self.space.release(gone.file());
         }
         self.archives_installed(&changes, marks);
         self.reclaiming.installed(&changes);
         match changes.reserve {
-            Some(0) => self.space.let_go(FileId::Reserve),
+            Some(0) => self.space.release(FileId::Reserve),
             Some(_) => self.space.found(marks),
             None => {}
         }

@@ -12,7 +12,7 @@ use crate::types::GroupId;
 impl Running {
     /// Returns the snapshot being received, with the indexes of up to `most` missing chunks.
     pub(in crate::engine) fn incoming(&self, most: usize) -> Option<(GroupId, SnapshotName, Vec<u32>)> {
-        let incoming = self.snapshots.incoming().filter(|incoming| !incoming.is_forsaken())?;
+        let incoming = self.snapshots.incoming().filter(|incoming| !incoming.is_abandoned())?;
         let SnapshotMeta { group, name, .. } = *incoming.meta();
         Some((group, name, incoming.wanted(most)))
     }
@@ -22,7 +22,7 @@ impl Running {
     pub(in crate::engine) fn take_chunk(&mut self, chunk: SnapshotChunk) -> bool {
         let SnapshotChunk { group, name, index, bytes } = chunk;
         let begins = self.snapshots.incoming().is_none() && self.is_wanted(group, &name);
-        if begins && name.is_sound() && self.space.may_allocate() {
+        if begins && name.is_valid() && self.space.may_allocate() {
             let meta = SnapshotMeta { group, slot: self.free_snapshot_slot(), name };
             self.space.keep(meta.file());
             self.snapshots.set_incoming(IncomingSnapshot::new(meta));
@@ -30,7 +30,7 @@ impl Running {
         }
         let named = |incoming: &&mut IncomingSnapshot| {
             let meta = incoming.meta();
-            meta.group == group && meta.name == name && !incoming.is_forsaken()
+            meta.group == group && meta.name == name && !incoming.is_abandoned()
         };
         self.snapshots.incoming_mut().filter(named).is_some_and(|incoming| incoming.take(index, bytes))
     }
@@ -44,28 +44,28 @@ impl Running {
 
     /// Abandons the incoming transfer, unless its snapshot is already being installed.
     pub(in crate::engine) fn forsake_incoming(&mut self) {
-        let coming_in_force = [self.pending.snapshot, self.installing.snapshot];
+        let being_installed = [self.pending.snapshot, self.installing.snapshot];
         if let Some(incoming) = self.snapshots.incoming_mut()
-            && !coming_in_force.contains(&Some(*incoming.meta()))
+            && !being_installed.contains(&Some(*incoming.meta()))
         {
-            incoming.forsake();
+            incoming.abandon();
         }
     }
 
     /// Advances the incoming transfer.
-    pub(super) fn see_to_incoming(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+    pub(super) fn advance_incoming(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         let is_busy = self.is_saving();
         let Some(incoming) = self.snapshots.incoming_mut() else { return };
         let meta @ SnapshotMeta { group, name, .. } = *incoming.meta();
         if self.manifest.body().incoming == Some(meta) {
             incoming.named(ids(), out);
         }
-        incoming.go_on(ids, out);
+        incoming.advance(ids, out);
         if incoming.is_over() {
             self.snapshots.drop_incoming();
             self.pending.incoming = Some(None);
-            self.space.let_go(meta.file());
-        } else if incoming.whole().is_some() && !is_busy {
+            self.space.release(meta.file());
+        } else if incoming.content().is_some() && !is_busy {
             // A local snapshot may have become current meanwhile.
             if self.is_wanted(group, &name) {
                 self.pending.snapshot = Some(meta);

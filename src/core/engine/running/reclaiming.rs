@@ -102,29 +102,29 @@ impl Running {
         if self.space.is_idle()
             && let Some(file) = self.reclaiming.removed.take()
         {
-            self.space.let_go(file);
+            self.space.release(file);
         }
         if self.journal.wants_spare() {
             return;
         }
         for meta in self.recycled.drain(..) {
-            self.space.let_go(FileId::Segment(meta.slot));
+            self.space.release(FileId::Segment(meta.slot));
         }
         // While a manifest or a snapshot is being written, some files in use are not listed yet.
         if self.calm.is_on() && !self.reclaiming.has_swept && !self.manifest.is_writing() && !self.is_saving()
         {
             self.reclaiming.has_swept = true;
-            self.let_go_of_nameless_segments();
-            self.let_go_of_nameless_snapshots();
+            self.release_orphan_segments();
+            self.release_orphan_snapshots();
         }
     }
 
-    fn let_go_of_nameless_snapshots(&mut self) {
+    fn release_orphan_snapshots(&mut self) {
         let body = self.manifest.body();
         let is_named = |slot| body.snapshots.iter().chain(&body.incoming).any(|meta| meta.slot == slot);
         for slot in (0..).take(body.identity.groups.len() + SNAPSHOT_SLOTS_MORE) {
             if !is_named(slot) && !self.snapshots.uses(slot) {
-                self.space.let_go(FileId::Snapshot(slot));
+                self.space.release(FileId::Snapshot(slot));
             }
         }
     }

@@ -12,18 +12,18 @@ use crate::engine::manifest::SegmentMeta;
 use crate::types::{GroupId, Mark, Marks, Op, Ordinal};
 
 /// Number of slots above the highest live one that may hold orphaned files.
-const NAMELESS_BEHIND: u32 = 8;
+const ORPHAN_SLOTS_MAX: u32 = 8;
 /// Target number of sealed segments after an allocation has run out of space.
 const SCARCE_SEALED_TARGET: u32 = 2;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MakingSpare {
+pub(super) struct PendingSpare {
     id: DiskOpId,
     meta: SegmentMeta,
     /// True if the file is newly allocated rather than recycled.
     is_new: bool,
     /// True if the slot's old file was waiting to be truncated.
-    was_let_go: bool,
+    was_released: bool,
 }
 
 impl Running {
@@ -37,7 +37,7 @@ impl Running {
         let mut pins = oldest
             .map(|oldest| oldest.pins(|group| self.saved(group), self.journal.promised()))
             .unwrap_or_default();
-        pins.snapshots.extend(self.snapshots.rotten());
+        pins.snapshots.extend(self.snapshots.corrupt());
         (pins != Pins::default()).then_some(pins)
     }
 
@@ -46,17 +46,17 @@ impl Running {
         let oldest = self.journal.sealed().front().filter(|_| self.surplus() > 0);
         let is_pinned =
             |oldest: &SegmentContents| oldest.entries().any(|(group, op)| self.released(group) < op);
-        oldest.is_some_and(is_pinned) || !self.snapshots.rotten().is_empty()
+        oldest.is_some_and(is_pinned) || !self.snapshots.corrupt().is_empty()
     }
 
     /// Truncates orphaned segment files, which an earlier process freed and did not reuse.
-    pub(super) fn let_go_of_nameless_segments(&mut self) {
+    pub(super) fn release_orphan_segments(&mut self) {
         let body = self.manifest.body();
         let is_named = |slot: u32| body.segments.iter().any(|meta| meta.slot == slot);
         let is_kept = |slot: u32| self.recycled.iter().any(|meta| meta.slot == slot);
         let slots = body.segments.iter().map(|meta| meta.slot).max().unwrap_or_default();
-        let nameless = (0..=slots + NAMELESS_BEHIND).filter(|slot| !is_named(*slot) && !is_kept(*slot));
-        nameless.for_each(|slot| self.space.let_go(FileId::Segment(slot)));
+        let nameless = (0..=slots + ORPHAN_SLOTS_MAX).filter(|slot| !is_named(*slot) && !is_kept(*slot));
+        nameless.for_each(|slot| self.space.release(FileId::Segment(slot)));
     }
 
     /// Starts to prepare a spare segment if there is none, so that rolling never waits for the
@@ -80,7 +80,7 @@ impl Running {
             let data = vec![0; BLOCK_BYTES].into();
             out.push(DiskOp::Write { id, file: FileId::Segment(slot), offset: 0, data });
             let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
-            self.spare = Some(MakingSpare { id, meta, is_new: false, was_let_go: false });
+            self.spare = Some(PendingSpare { id, meta, is_new: false, was_released: false });
             out.marks.hit(Mark::SegmentRecycled);
             return;
         }
@@ -95,11 +95,11 @@ impl Running {
         // Keep the files of other sizes until this allocation succeeds, because it may run out of
         // space.
         let slot = self.manifest.body().free_segment_slot(&self.recycled);
-        let was_let_go = self.space.keep(FileId::Segment(slot));
+        let was_released = self.space.keep(FileId::Segment(slot));
         let meta = SegmentMeta { slot, bytes, generation, from: 0, end: None };
         let id = ids();
         out.push(DiskOp::Allocate { id, file: FileId::Segment(meta.slot), bytes: meta.bytes });
-        self.spare = Some(MakingSpare { id, meta, is_new: true, was_let_go });
+        self.spare = Some(PendingSpare { id, meta, is_new: true, was_released });
         if bytes > self.config.segment_bytes {
             out.marks.hit(Mark::SegmentMadeLong);
         }
@@ -114,12 +114,14 @@ impl Running {
     /// Returns true if the completed operation prepared the spare segment. Then releases the
     /// recycled files of an unwanted size.
     pub(super) fn spare_made(&mut self, id: DiskOpId) -> bool {
-        let Some(MakingSpare { meta, .. }) = self.spare.take_if(|spare| spare.id == id) else { return false };
+        let Some(PendingSpare { meta, .. }) = self.spare.take_if(|spare| spare.id == id) else {
+            return false;
+        };
         self.pending.spare = Some(meta);
         let wanted = self.spare_bytes();
         let is_useless = |other: &mut SegmentMeta| other.bytes != meta.bytes && other.bytes != wanted;
         for other in self.recycled.extract_if(.., is_useless) {
-            self.space.let_go(FileId::Segment(other.slot));
+            self.space.release(FileId::Segment(other.slot));
         }
         true
     }
@@ -128,16 +130,16 @@ impl Running {
     /// allocate a large segment does not mark the disk as full.
     pub(super) fn spare_finds_no_space(&mut self, id: DiskOpId, marks: &mut dyn Marks) -> bool {
         let Some(spare) = self.spare.take_if(|spare| spare.is_new && spare.id == id) else { return false };
-        if spare.was_let_go {
-            self.space.let_go(FileId::Segment(spare.meta.slot));
+        if spare.was_released {
+            self.space.release(FileId::Segment(spare.meta.slot));
         }
         if spare.meta.bytes > self.config.segment_bytes {
             marks.hit(Mark::NoSpaceForLongSegment);
             self.space.found_too_little();
             return true;
         }
-        if !core::mem::replace(&mut self.nameless_gone, true) {
-            self.let_go_of_nameless_segments();
+        if !core::mem::replace(&mut self.orphans_released, true) {
+            self.release_orphan_segments();
         }
         self.space.found_none(marks);
         true
@@ -156,7 +158,7 @@ impl Running {
             .take_while(|segment| {
                 let needs_no_entries =
                     self.is_copied(segment) || segment.entries().all(|(group, op)| covered(group) >= op);
-                needs_no_entries && segment.is_free_of_promises(promised)
+                needs_no_entries && segment.hard_states_superseded(promised)
             })
             .count();
         self.pending.freed = self.manifest.body().segments[..count].to_vec();
@@ -169,10 +171,10 @@ impl Running {
         if self.space.is_full() {
             return sealed.len();
         }
-        let rotten = sealed.iter().rposition(SegmentContents::is_rotten).map_or(0, |last| last + 1);
+        let corrupt = sealed.iter().rposition(SegmentContents::is_corrupt).map_or(0, |last| last + 1);
         let most = if self.space.is_scarce() { SCARCE_SEALED_TARGET } else { u32::MAX };
         let target = u64::from(self.config.sealed_segments_target.min(most)).max(self.segments_a_snapshot());
-        self.sealed_beyond(target).max(rotten).max(self.calm_surplus())
+        self.sealed_beyond(target).max(corrupt).max(self.calm_surplus())
     }
 
     /// Counts the segments that a nearly idle node frees. Those in the open file would release no
@@ -233,8 +235,8 @@ impl Running {
     /// limit or has corruption.
     pub(in crate::engine) fn oldest_entries(&self) -> Option<(BTreeMap<GroupId, Op>, Ordinal)> {
         let is_too_long = self.sealed_beyond(self.most_sealed()) > 0;
-        let has_rotten = self.journal.sealed().iter().any(SegmentContents::is_rotten);
-        (is_too_long || has_rotten).then(|| self.needed_of_oldest())?
+        let has_corrupt = self.journal.sealed().iter().any(SegmentContents::is_corrupt);
+        (is_too_long || has_corrupt).then(|| self.needed_of_oldest())?
     }
 
     /// Like [`Self::oldest_entries`], for a journal that is within its limit and should still

@@ -64,7 +64,7 @@ impl SnapshotMeta {
 
 impl SnapshotName {
     /// Returns true if all fields are in range. Check this before using a name from a peer.
-    pub(in crate::engine) fn is_sound(&self) -> bool {
+    pub(in crate::engine) fn is_valid(&self) -> bool {
         let chunk = usize_of(u64::from(self.chunk_bytes));
         chunk >= BLOCK_BYTES
             && chunk.is_multiple_of(BLOCK_BYTES)
@@ -137,8 +137,8 @@ impl SnapshotName {
             && reader.u32().ok()? == group.get()
             && reader.u32().ok()? == index
             && usize_of(u64::from(reader.u32().ok()?)) == payload.len();
-        let is_whole = is_its_own && Hash::of_pieces(&[head, payload]) == hash;
-        is_whole.then(|| chunk.slice(HEAD_BYTES..HEAD_BYTES + payload.len()))
+        let is_intact = is_its_own && Hash::of_pieces(&[head, payload]) == hash;
+        is_intact.then(|| chunk.slice(HEAD_BYTES..HEAD_BYTES + payload.len()))
     }
 
     /// Concatenates the payloads of all chunks. Returns `None` if the result does not match the

@@ -27,7 +27,7 @@ pub(in crate::engine) struct IncomingSnapshot {
     unwritten: VecDeque<(u32, Blob)>,
     step: Step,
     /// True if the transfer was abandoned.
-    is_forsaken: bool,
+    is_abandoned: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ enum Step {
     Writing(DiskOpId),
     Barrier(DiskOpId),
     /// The snapshot is complete and durable, with this content.
-    Whole(Bytes),
+    Complete(Bytes),
     /// The transfer failed or was abandoned, and no disk operation is in flight.
     Over,
 }
@@ -49,7 +49,7 @@ impl IncomingSnapshot {
     /// Starts a transfer. The manifest must list it before its file is allocated.
     pub(in crate::engine) fn new(meta: SnapshotMeta) -> Self {
         let payloads = vec![None; usize_of(u64::from(meta.name.chunks()))];
-        Self { meta, payloads, unwritten: VecDeque::new(), step: Step::Naming, is_forsaken: false }
+        Self { meta, payloads, unwritten: VecDeque::new(), step: Step::Naming, is_abandoned: false }
     }
 
     /// Resumes a transfer after a restart, with the `payloads` found in its file. For `None`, the
@@ -77,8 +77,8 @@ impl IncomingSnapshot {
         &self.meta
     }
 
-    pub(in crate::engine) fn is_forsaken(&self) -> bool {
-        self.is_forsaken
+    pub(in crate::engine) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
     }
 
     /// Allocates the file, now that the manifest lists it.
@@ -94,7 +94,7 @@ impl IncomingSnapshot {
     }
 
     /// Returns true if this operation is the pending allocation of the file.
-    pub(in crate::engine) fn is_making_its_file(&self, done: DiskOpId) -> bool {
+    pub(in crate::engine) fn is_allocating(&self, done: DiskOpId) -> bool {
         matches!(self.step, Step::Making(id) if id == done)
     }
 
@@ -121,10 +121,10 @@ impl IncomingSnapshot {
     }
 
     /// Abandons the transfer. It ends once no disk operation is in flight.
-    pub(in crate::engine) fn forsake(&mut self) {
-        self.is_forsaken = true;
+    pub(in crate::engine) fn abandon(&mut self) {
+        self.is_abandoned = true;
         self.unwritten.clear();
-        if matches!(self.step, Step::Naming | Step::Idle | Step::Whole(_)) {
+        if matches!(self.step, Step::Naming | Step::Idle | Step::Complete(_)) {
             self.step = Step::Over;
         }
     }
@@ -141,18 +141,18 @@ impl IncomingSnapshot {
             Step::Barrier(id) if id == done.id => {
                 let payloads = self.payloads.iter().flatten().cloned().collect();
                 let body = self.meta.name.join(payloads);
-                self.step = body.map_or(Step::Over, Step::Whole);
+                self.step = body.map_or(Step::Over, Step::Complete);
             }
             _ => return false,
         }
-        if self.is_forsaken {
+        if self.is_abandoned {
             self.step = Step::Over;
         }
         true
     }
 
     /// Writes the next chunk, or issues the barrier after the last.
-    pub(in crate::engine) fn go_on(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
+    pub(in crate::engine) fn advance(&mut self, ids: &mut impl FnMut() -> DiskOpId, out: &mut DiskOut<'_>) {
         if !matches!(self.step, Step::Idle) {
             return;
         }
@@ -169,9 +169,9 @@ impl IncomingSnapshot {
     }
 
     /// Returns the snapshot's content once it is complete and durable.
-    pub(in crate::engine) fn whole(&self) -> Option<&Bytes> {
+    pub(in crate::engine) fn content(&self) -> Option<&Bytes> {
         match &self.step {
-            Step::Whole(body) => Some(body),
+            Step::Complete(body) => Some(body),
             Step::Naming
             | Step::Making(_)
             | Step::Idle

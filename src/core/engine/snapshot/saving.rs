@@ -39,7 +39,7 @@ impl SavingSnapshot {
     }
 
     /// Returns true if this operation is the pending allocation of the file.
-    pub(in crate::engine) fn is_making_its_file(&self, id: DiskOpId) -> bool {
+    pub(in crate::engine) fn is_allocating(&self, id: DiskOpId) -> bool {
         self.step == Step::Making && id == self.awaited
     }
 

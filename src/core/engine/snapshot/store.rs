@@ -30,9 +30,9 @@ pub(in crate::engine) struct SnapshotStore {
     /// The current snapshot that a peer requested most recently.
     fetched: Option<Fetched>,
     /// A replaced snapshot, retained because a peer was fetching it.
-    lent: Option<Fetched>,
+    retained: Option<Fetched>,
     /// The groups whose current snapshot is corrupt and must be replaced.
-    rotten: BTreeSet<GroupId>,
+    corrupt: BTreeSet<GroupId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ struct Fetched {
     meta: SnapshotMeta,
     asked_at: Monotonic,
     /// True if a chunk is corrupt. A peer that kept requesting this snapshot would wait forever.
-    is_rotten: bool,
+    is_corrupt: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,16 +70,16 @@ const FETCHED_FOR: Nanos = Nanos::from_secs(5);
 impl SnapshotStore {
     /// Creates the store after recovery, from any interrupted transfer and the groups with a
     /// corrupt snapshot.
-    pub(in crate::engine) fn opened(incoming: Option<IncomingSnapshot>, rotten: BTreeSet<GroupId>) -> Self {
-        Self { incoming, rotten, ..Self::default() }
+    pub(in crate::engine) fn opened(incoming: Option<IncomingSnapshot>, corrupt: BTreeSet<GroupId>) -> Self {
+        Self { incoming, corrupt, ..Self::default() }
     }
 
     /// Returns true if `slot` is in use by a file that the manifest may not list.
     pub(in crate::engine) fn uses(&self, slot: u32) -> bool {
         let saving = self.saving.iter().map(SavingSnapshot::meta);
         let incoming = self.incoming.iter().map(IncomingSnapshot::meta);
-        let lent = self.lent.iter().map(|lent| &lent.meta);
-        saving.chain(incoming).chain(lent).any(|meta| meta.slot == slot)
+        let retained = self.retained.iter().map(|retained| &retained.meta);
+        saving.chain(incoming).chain(retained).any(|meta| meta.slot == slot)
     }
 
     pub(in crate::engine) fn is_saving(&self) -> bool {
@@ -117,32 +117,32 @@ impl SnapshotStore {
     /// `meta`.
     pub(in crate::engine) fn take_received(&mut self, meta: &SnapshotMeta) -> Option<Bytes> {
         let received = self.incoming.take_if(|incoming| incoming.meta() == meta)?;
-        received.whole().cloned()
+        received.content().cloned()
     }
 
-    pub(in crate::engine) fn rotten(&self) -> &BTreeSet<GroupId> {
-        &self.rotten
+    pub(in crate::engine) fn corrupt(&self) -> &BTreeSet<GroupId> {
+        &self.corrupt
     }
 
-    pub(in crate::engine) fn mark_rotten(&mut self, group: GroupId) {
-        self.rotten.insert(group);
+    pub(in crate::engine) fn mark_corrupt(&mut self, group: GroupId) {
+        self.corrupt.insert(group);
     }
 
     /// Clears the corruption flag of `group`, which has a new current snapshot.
     pub(in crate::engine) fn renewed(&mut self, group: GroupId) {
-        self.rotten.remove(&group);
+        self.corrupt.remove(&group);
     }
 
     /// Returns true if this snapshot was replaced but is retained for a peer.
-    pub(in crate::engine) fn lends(&self, group: GroupId, name: &SnapshotName) -> bool {
-        self.lent.is_some_and(|lent| lent.meta.group == group && lent.meta.name == *name)
+    pub(in crate::engine) fn retains(&self, group: GroupId, name: &SnapshotName) -> bool {
+        self.retained.is_some_and(|retained| retained.meta.group == group && retained.meta.name == *name)
     }
 
     /// Reads a chunk of a current or retained snapshot for a peer.
     pub(in crate::engine) fn read_for(
         &mut self,
         (now, to): (Monotonic, NodeId),
-        in_force: &[SnapshotMeta],
+        current: &[SnapshotMeta],
         (group, name, index): (GroupId, SnapshotName, u32),
         id: DiskOpId,
         out: &mut DiskOut<'_>,
@@ -151,12 +151,12 @@ impl SnapshotStore {
             return;
         }
         let named = |meta: &&SnapshotMeta| meta.group == group && meta.name == name;
-        let meta = if let Some(meta) = in_force.iter().find(named).copied() {
-            self.fetched = Some(Fetched { meta, asked_at: now, is_rotten: false });
+        let meta = if let Some(meta) = current.iter().find(named).copied() {
+            self.fetched = Some(Fetched { meta, asked_at: now, is_corrupt: false });
             meta
-        } else if let Some(lent) = self.lent.as_mut().filter(|lent| named(&&lent.meta)) {
-            lent.asked_at = now;
-            lent.meta
+        } else if let Some(retained) = self.retained.as_mut().filter(|retained| named(&&retained.meta)) {
+            retained.asked_at = now;
+            retained.meta
         } else {
             return;
         };
@@ -174,16 +174,21 @@ impl SnapshotStore {
     /// `meta` is being fetched, it is retained in place of the previously retained one.
     pub(in crate::engine) fn replaced(&mut self, meta: SnapshotMeta) -> Option<SnapshotMeta> {
         match self.fetched.take_if(|fetched| fetched.meta == meta) {
-            Some(fetched) => self.lent.replace(fetched).map(|before| before.meta),
+            Some(fetched) => self.retained.replace(fetched).map(|before| before.meta),
             None => Some(meta),
         }
     }
 
     /// Releases the retained snapshot if it is no longer fetched, if it is corrupt, or if `at_once`
     /// is set.
-    pub(in crate::engine) fn take_back(&mut self, now: Monotonic, at_once: bool) -> Option<SnapshotMeta> {
-        let is_useless = |lent: &Fetched| lent.is_rotten || now.since(lent.asked_at) >= FETCHED_FOR;
-        self.lent.take_if(|lent| at_once || is_useless(lent)).map(|lent| lent.meta)
+    pub(in crate::engine) fn release_retained(
+        &mut self,
+        now: Monotonic,
+        at_once: bool,
+    ) -> Option<SnapshotMeta> {
+        let is_useless =
+            |retained: &Fetched| retained.is_corrupt || now.since(retained.asked_at) >= FETCHED_FOR;
+        self.retained.take_if(|retained| at_once || is_useless(retained)).map(|retained| retained.meta)
     }
 
     /// Handles a completion.
@@ -212,7 +217,7 @@ impl SnapshotStore {
     pub(in crate::engine) fn on_read(
         &mut self,
         done: &DiskDone,
-        in_force: &[SnapshotMeta],
+        current: &[SnapshotMeta],
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Option<Option<EngineEvent>> {
@@ -225,13 +230,13 @@ impl SnapshotStore {
                 return Some(Some(EngineEvent::ChunkRead { to, chunk }));
             }
             _ if !again => self.read(ChunkRead { id: ids(), again: true, ..read }, out),
-            _ if in_force.contains(&meta) => {
+            _ if current.contains(&meta) => {
                 out.marks.hit(Mark::RottenFoundByFetch);
-                self.mark_rotten(group);
+                self.mark_corrupt(group);
             }
             _ => {
-                if let Some(lent) = self.lent.as_mut().filter(|lent| lent.meta == meta) {
-                    lent.is_rotten = true;
+                if let Some(retained) = self.retained.as_mut().filter(|retained| retained.meta == meta) {
+                    retained.is_corrupt = true;
                 }
             }
         }
@@ -241,8 +246,8 @@ impl SnapshotStore {
     /// Handles an out-of-space error. Returns true if it was for a snapshot, which is then
     /// abandoned.
     pub(in crate::engine) fn finds_no_space(&mut self, id: DiskOpId) -> bool {
-        let saving = self.saving.take_if(|saving| saving.is_making_its_file(id));
-        let is_incoming = self.incoming.as_ref().is_some_and(|incoming| incoming.is_making_its_file(id));
+        let saving = self.saving.take_if(|saving| saving.is_allocating(id));
+        let is_incoming = self.incoming.as_ref().is_some_and(|incoming| incoming.is_allocating(id));
         if is_incoming && let Some(incoming) = &mut self.incoming {
             incoming.no_space();
         }

@@ -18,8 +18,8 @@ fn archiving(chunks_max: u32) -> PerfectDisk {
     disk
 }
 
-fn bench(disk: PerfectDisk) -> Bench {
-    Bench::open(disk).expect("it opens").0
+fn bench(disk: PerfectDisk) -> Harness {
+    Harness::open(disk).expect("it opens").0
 }
 
 /// Builds a log of `count` entries of varying size, 10 ns apart.
@@ -50,7 +50,7 @@ fn chunks(log: &[Entry]) -> Vec<Vec<Sealed>> {
     chunks
 }
 
-impl Bench {
+impl Harness {
     fn act<T>(&mut self, act: impl FnOnce(&mut Engine, &mut DiskOut<'_>) -> T) -> T {
         let mut ops = Vec::new();
         let result = act(&mut self.engine, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
@@ -93,7 +93,7 @@ impl Bench {
         self.act(|engine, out| engine.take_chunk_file(GROUP, file, skips, out))
     }
 
-    fn rotten(&self) -> Option<(GroupId, u64)> {
+    fn corrupt(&self) -> Option<(GroupId, u64)> {
         self.engine.rotten_chunk_behind((GROUP, 0))
     }
 
@@ -107,7 +107,7 @@ impl Bench {
     }
 
     /// Flips a bit of a chunk on disk.
-    fn rot_chunk(&mut self, number: u64, at: usize) {
+    fn corrupt_chunk(&mut self, number: u64, at: usize) {
         self.disk.0.get_mut(&archive_file(GROUP, number)).expect("it is there")[at] ^= 1;
     }
 }
@@ -175,7 +175,7 @@ fn only_so_many_chunks_are_kept() {
 }
 
 #[test]
-fn what_rotted_is_told_and_taken_from_a_peer() {
+fn a_corrupt_chunk_is_reported_and_repaired_from_a_peer() {
     let log = log(60);
     let chunks = chunks(&log);
     let mut peer = bench(archiving(1000));
@@ -185,14 +185,14 @@ fn what_rotted_is_told_and_taken_from_a_peer() {
         let mut bench = bench(archiving(1000));
         bench.seal(&chunks);
         let number = 3;
-        bench.rot_chunk(number, at);
+        bench.corrupt_chunk(number, at);
         let op = chunks[2].last().expect("chunks have entries").0.op();
         if at < 5000 {
             assert_eq!(bench.look_up(At::Op(op)), Found::Unreadable);
         } else {
             bench.scrub(|_, done| done);
         }
-        assert_eq!(bench.rotten(), Some((GROUP, number)));
+        assert_eq!(bench.corrupt(), Some((GROUP, number)));
         let other = peer.file(4);
         assert!(!bench.take_file(&other, false), "it is not the one that rotted");
         let other = peer.file(number);
@@ -200,7 +200,7 @@ fn what_rotted_is_told_and_taken_from_a_peer() {
         damaged[at] ^= 1;
         assert!(!bench.take_file(&Bytes::from(damaged), false));
         assert!(bench.take_file(&other, false));
-        assert_eq!(bench.rotten(), None);
+        assert_eq!(bench.corrupt(), None);
         assert_eq!(bench.look_up(At::Op(op)), Found::Entries(vec![log[usize_of(op.get()) - 1].clone()]));
     }
 }
@@ -245,25 +245,25 @@ fn a_lost_payload_leaves_a_hole_under_the_right_name() {
     let newest = u64_of(whole.len());
     assert_eq!(bench.file(newest), peer.file(newest), "later ones name it alike");
     assert_eq!(bench.look_up(At::Op(op)), Found::Unreadable);
-    assert_eq!(bench.rotten(), Some((GROUP, 2)));
+    assert_eq!(bench.corrupt(), Some((GROUP, 2)));
     let file = peer.file(2);
     assert!(bench.take_file(&file, false));
     assert_eq!(bench.look_up(At::Op(op)), Found::Entries(vec![log[usize_of(op.get()) - 1].clone()]));
 }
 
 #[test]
-fn a_head_that_rotted_keeps_the_next_chunk_waiting() {
+fn a_corrupt_head_blocks_the_next_chunk() {
     let chunks = chunks(&log(30));
     let mut peer = bench(archiving(1000));
     peer.seal(&chunks);
     let mut bench = bench(archiving(1000));
     bench.seal(&chunks[..3]);
-    bench.rot_chunk(3, 200);
+    bench.corrupt_chunk(3, 200);
     bench = self::bench(bench.disk);
     for _ in 0..3 {
         assert!(!bench.act(|engine, out| engine.archive_ready(GROUP, out)), "what it names is not known");
     }
-    assert_eq!(bench.rotten(), Some((GROUP, 3)));
+    assert_eq!(bench.corrupt(), Some((GROUP, 3)));
     let file = peer.file(3);
     assert!(bench.take_file(&file, false));
     bench.seal(&chunks[3..]);
@@ -314,8 +314,8 @@ fn a_start_removes_a_whole_archive_that_was_skipped_right_before_a_crash() {
 }
 
 /// Returns an engine in large-segment mode, and the unsubmitted writes of these chunks.
-fn sealing_at_once(chunks: &[Vec<Sealed>]) -> (Bench, Vec<DiskOp>) {
-    let (mut bench, _) = Bench::open_with(super::large_segments::hurrying(), archiving(1000));
+fn sealing_at_once(chunks: &[Vec<Sealed>]) -> (Harness, Vec<DiskOp>) {
+    let (mut bench, _) = Harness::open_with(super::large_segments::large_segment_config(), archiving(1000));
     bench.write_entries(40);
     let mut puts = Vec::new();
     for chunk in chunks {
@@ -335,25 +335,25 @@ fn last_op(chunk: &[Sealed]) -> Op {
 #[test]
 fn chunks_that_are_written_at_once_count_in_their_order_and_are_as_if_written_in_turn() {
     let chunks = chunks(&log(60));
-    let (mut hurried, puts) = sealing_at_once(&chunks[..3]);
-    assert!(!hurried.engine.can_write_chunk(), "one of a peer waits for all of them");
+    let (mut concurrent, puts) = sealing_at_once(&chunks[..3]);
+    assert!(!concurrent.engine.can_write_chunk(), "one of a peer waits for all of them");
     for (put, reaches) in [(2, Op::GENESIS), (0, last_op(&chunks[0])), (1, last_op(&chunks[2]))] {
-        hurried.drain(vec![puts[put].clone()]).expect("the disk is perfect");
-        assert_eq!((hurried.engine.sealed(GROUP), hurried.engine.archived(GROUP)), (reaches, reaches));
+        concurrent.drain(vec![puts[put].clone()]).expect("the disk is perfect");
+        assert_eq!((concurrent.engine.sealed(GROUP), concurrent.engine.archived(GROUP)), (reaches, reaches));
     }
     let mut calm = bench(archiving(1000));
     calm.seal(&chunks[..3]);
-    assert!((1..=3).all(|number| hurried.file(number) == calm.file(number)));
+    assert!((1..=3).all(|number| concurrent.file(number) == calm.file(number)));
 }
 
 #[test]
-fn behind_a_chunk_that_finds_no_space_none_counts() {
+fn writes_after_an_out_of_space_chunk_are_abandoned() {
     let chunks = chunks(&log(60));
     let (mut bench, puts) = sealing_at_once(&chunks[..4]);
     bench.drain(vec![puts[0].clone(), puts[2].clone()]).expect("the disk is perfect");
     let full = DiskDone { id: puts[1].id(), outcome: DiskOutcome::Full };
     bench.act(|engine, out| engine.on_done(Monotonic::default(), full, out)).expect("it goes on");
-    let try_again = |bench: &mut Bench, second: u64| {
+    let try_again = |bench: &mut Harness, second: u64| {
         let now = Monotonic::from_nanos(second * 1_000_000_000);
         bench.act(|engine, out| engine.keep_space(now, out)).expect("the disk is perfect");
     };
@@ -404,7 +404,7 @@ fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
     assert_eq!(bench.engine.first_chunk(GROUP), Some(newest - 3));
 }
 
-impl Bench {
+impl Harness {
     /// Runs the heartbeats of these seconds, while the application needs the log from `needed` on.
     fn release(&mut self, seconds: core::ops::Range<u64>, needed: Op, is_held: bool) {
         for tenth in seconds.start * 10..seconds.end * 10 {
@@ -423,7 +423,7 @@ fn unreferenced_chunks_are_dropped_after_a_restart_without_a_new_chunk() {
     bench.seal(&chunks[..50]);
     let mut bench = self::bench(core::mem::take(&mut bench.disk));
     // The search for the boundary has to get past a head that cannot be read.
-    bench.rot_chunk(32, 100);
+    bench.corrupt_chunk(32, 100);
 
     bench.release(0..7, last_of(21), true);
     assert_eq!(bench.stored_chunks().len(), 50, "a reader holds the archive");

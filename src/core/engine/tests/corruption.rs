@@ -8,12 +8,12 @@ fn flip(disk: &mut PerfectDisk, at: usize) {
 }
 
 #[test]
-fn a_rotten_payload_behind_a_barrier_is_named_and_the_rest_is_read() {
+fn a_corrupt_durable_payload_is_faulty_and_the_rest_is_read() {
     for op in 1..=3 {
         let mut disk = with_entries(4);
         let previous = if op == 1 { 0 } else { 200 };
         flip(&mut disk, (op - 1) * BLOCK_BYTES + FIRST_PAYLOAD + previous);
-        let (_, opened) = Bench::open(disk).expect("one entry less is no reason to stop");
+        let (_, opened) = Harness::open(disk).expect("one entry less is no reason to stop");
         let op = crate::types::u64_of(op);
         assert_eq!(faulty(&opened), [op]);
         assert_eq!(ops(&opened), (1..=4).filter(|other| *other != op).collect::<Vec<_>>());
@@ -24,13 +24,13 @@ fn a_rotten_payload_behind_a_barrier_is_named_and_the_rest_is_read() {
 fn a_flush_without_its_head_is_named_by_the_next_and_what_is_left_of_it_is_read() {
     let mut disk = with_entries(4);
     flip(&mut disk, BLOCK_BYTES + 50);
-    let (_, opened) = Bench::open(disk).expect("the next flush names it");
+    let (_, opened) = Harness::open(disk).expect("the next flush names it");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3, 4]), "the payload itself is whole");
     let mut disk = with_entries(4);
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0xee);
-    let (bench, opened) = Bench::open(disk).expect("the next flush names it");
+    let (bench, opened) = Harness::open(disk).expect("the next flush names it");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
-    let (_, opened) = Bench::open(bench.disk).expect("and at the next start");
+    let (_, opened) = Harness::open(bench.disk).expect("and at the next start");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
 }
 
@@ -38,7 +38,7 @@ fn a_flush_without_its_head_is_named_by_the_next_and_what_is_left_of_it_is_read(
 fn the_oldest_flush_is_named_too_and_where_its_body_began_is_not_known() {
     let mut disk = with_entries(4);
     flip(&mut disk, 50);
-    let (_, opened) = Bench::open(disk).expect("the next flush names it");
+    let (_, opened) = Harness::open(disk).expect("the next flush names it");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![1], vec![2, 3, 4]));
 }
 
@@ -54,7 +54,7 @@ fn an_inspection_names_what_is_lost_and_what_is_torn() {
     assert_eq!(
         findings,
         [
-            "segment 0 offset 4096: flush 2 is rotten in its body; lost: group 3 op 2",
+            "segment 0 offset 4096: flush 2 has a corrupt body; lost: group 3 op 2",
             "segment 0 offset 12288: flush 4 is torn: it was never acknowledged"
         ]
     );
@@ -119,7 +119,7 @@ fn a_block_at_the_end_that_cannot_be_read_is_not_taken_for_a_torn_one() {
     assert!(what.contains("the block at offset 12288 cannot be read"), "{what}");
 
     // The unreadable block is now a new boot's first flush, after the recorded end.
-    let (mut bench, _) = Bench::open(with_entries(3)).expect("it opens again");
+    let (mut bench, _) = Harness::open(with_entries(3)).expect("it opens again");
     bench.append(Record::Truncation { group: GROUP, above: Op::new(2) });
     bench.flush();
     let opened = open_failing(bench.disk, |slot, offset, bytes| takes_in(3, slot, offset, bytes));
@@ -128,7 +128,7 @@ fn a_block_at_the_end_that_cannot_be_read_is_not_taken_for_a_torn_one() {
 
 #[test]
 fn a_head_of_several_blocks_of_which_one_cannot_be_read_is_not_taken_for_a_torn_one() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let mut entry = first_entry();
     for _ in 0..30 {
         bench.append(Record::Entry(entry.clone()));
@@ -144,10 +144,10 @@ fn a_repaired_entry_takes_the_place_of_the_faulty_one() {
     let mut disk = with_entries(4);
     let two = follow(&first_entry());
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0);
-    let (mut bench, _) = Bench::open(disk).expect("the next flush names it");
+    let (mut bench, _) = Harness::open(disk).expect("the next flush names it");
     bench.append(Record::Entry(two));
     bench.flush();
-    let (_, opened) = Bench::open(bench.disk).expect("it opens");
+    let (_, opened) = Harness::open(bench.disk).expect("it opens");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3, 4]));
 }
 
@@ -156,18 +156,18 @@ fn what_is_left_of_a_faulty_entry_is_found_where_it_was_written_again() {
     let mut disk = with_entries(4);
     let two = follow(&first_entry());
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0);
-    let (mut bench, _) = Bench::open(disk).expect("the next flush names it");
+    let (mut bench, _) = Harness::open(disk).expect("the next flush names it");
     let ordinal = bench.append(Record::FaultyEntry(*two.header()));
     bench.flush();
-    let (_, opened) = Bench::open(bench.disk).expect("it opens");
+    let (_, opened) = Harness::open(bench.disk).expect("it opens");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
     assert_eq!(opened.logs[&GROUP].entries[&two.op()].0, ordinal);
 }
 
 #[test]
-fn a_promise_outlives_either_of_its_copies_and_the_head_of_its_flush() {
+fn a_hard_state_survives_losing_one_copy_or_the_flush_head() {
     let promised = || {
-        let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+        let (mut bench, _) = Harness::open(formatted()).expect("it opens");
         bench.append(Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") });
         bench.flush();
         bench.write_entries(2);
@@ -180,68 +180,68 @@ fn a_promise_outlives_either_of_its_copies_and_the_head_of_its_flush() {
     for lost in [copies[0]..copies[0] + 7, copies[1]..copies[1] + 7, 0..BLOCK_BYTES] {
         let mut disk = promised();
         disk.0.get_mut(&segment(0)).expect("it exists")[lost].fill(0xee);
-        let (_, opened) = Bench::open(disk).expect("one copy is left");
+        let (_, opened) = Harness::open(disk).expect("one copy is left");
         let (_, state) = opened.logs[&GROUP].hard_state.clone().expect("a promise was written");
         assert_eq!(&state[..], b"promise");
     }
     let mut disk = promised();
     disk.0.get_mut(&segment(0)).expect("it exists")[..2 * BLOCK_BYTES].fill(0xee);
-    let Err(EngineError::Storage(what)) = Bench::open(disk).map(|_| ()) else {
+    let Err(EngineError::Storage(what)) = Harness::open(disk).map(|_| ()) else {
         panic!("the newest promise is lost, and the engine opened");
     };
     assert!(what.contains("promise of group 3"), "{what}");
 }
 
 #[test]
-fn what_nothing_names_stops_the_engine() {
+fn unidentifiable_data_loss_stops_the_engine() {
     let mut disk = with_entries(5);
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..3 * BLOCK_BYTES].fill(0);
-    let Err(EngineError::Storage(what)) = Bench::open(disk).map(|_| ()) else {
+    let Err(EngineError::Storage(what)) = Harness::open(disk).map(|_| ()) else {
         panic!("two flushes that were durable are lost, and the engine opened");
     };
     assert!(what.contains("flushes 2 to 3 are rotten behind offset 4096"), "{what}");
 }
 
 #[test]
-fn a_flush_in_another_place_is_none() {
+fn a_misdirected_flush_is_ignored() {
     let mut disk = with_entries(4);
     // A misdirected write put the first flush over the second. The offset in its head reveals that.
     disk.0.get_mut(&segment(0)).expect("it exists").copy_within(..BLOCK_BYTES, BLOCK_BYTES);
-    let (_, opened) = Bench::open(disk).expect("the third flush names the second");
+    let (_, opened) = Harness::open(disk).expect("the third flush names the second");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
 }
 
 #[test]
 fn the_last_flush_below_a_recorded_end_is_named_only_by_what_follows() {
     let mut disk = with_entries(3);
-    let (mut bench, _) = Bench::open(disk.clone()).expect("it opens again, and records the end");
+    let (mut bench, _) = Harness::open(disk.clone()).expect("it opens again, and records the end");
     let flip_third = |disk: &mut PerfectDisk| flip(disk, 2 * BLOCK_BYTES + 50);
     flip_third(&mut bench.disk);
-    let opened = Bench::open(bench.disk).map(|_| ());
+    let opened = Harness::open(bench.disk).map(|_| ());
     assert!(matches!(opened, Err(EngineError::Storage(what)) if what.contains("rotten")));
 
-    let (mut bench, _) = Bench::open(disk.clone()).expect("it opens again, and records the end");
+    let (mut bench, _) = Harness::open(disk.clone()).expect("it opens again, and records the end");
     bench.append(Record::Truncation { group: GROUP, above: Op::new(3) });
     bench.flush();
     flip_third(&mut bench.disk);
-    let (_, opened) = Bench::open(bench.disk).expect("the first flush of the next segment names it");
+    let (_, opened) = Harness::open(bench.disk).expect("the first flush of the next segment names it");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3]));
 
     flip_third(&mut disk);
-    let (_, opened) = Bench::open(disk).expect("nothing says that it was durable: it is torn");
+    let (_, opened) = Harness::open(disk).expect("nothing says that it was durable: it is torn");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2]));
 }
 
 #[test]
 fn nothing_behind_a_recorded_end_is_read_again() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.write_entries(3);
     let torn = bench.disk.0[&segment(0)][2 * BLOCK_BYTES..3 * BLOCK_BYTES].to_vec();
     bench.disk.0.get_mut(&segment(0)).expect("the segment exists")[2 * BLOCK_BYTES..3 * BLOCK_BYTES].fill(0);
-    let (mut bench, opened) = Bench::open(bench.disk).expect("the third flush never reached the disk");
+    let (mut bench, opened) = Harness::open(bench.disk).expect("the third flush never reached the disk");
     assert_eq!(ops(&opened), [1, 2]);
     bench.disk.0.get_mut(&segment(0)).expect("the segment exists")[2 * BLOCK_BYTES..3 * BLOCK_BYTES]
         .copy_from_slice(&torn);
-    let (_, opened) = Bench::open(bench.disk).expect("it opens");
+    let (_, opened) = Harness::open(bench.disk).expect("it opens");
     assert_eq!(ops(&opened), [1, 2], "the ghost came back");
 }

@@ -5,13 +5,13 @@ use crate::types::{CommitIndex, Incarnation};
 
 #[test]
 fn what_was_durable_is_there_after_a_restart() {
-    let (mut bench, opened) = Bench::open(formatted()).expect("a fresh directory opens");
+    let (mut bench, opened) = Harness::open(formatted()).expect("a fresh directory opens");
     assert_eq!(opened.boot.incarnation, Incarnation::new(1));
     bench.write_entries(5);
     bench.append(Record::Truncation { group: GROUP, above: Op::new(4) });
     bench.append(Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") });
     bench.flush();
-    let (_, opened) = Bench::open(bench.disk).expect("it opens again");
+    let (_, opened) = Harness::open(bench.disk).expect("it opens again");
     assert_eq!(opened.boot.incarnation, Incarnation::new(2));
     assert_eq!(ops(&opened), [1, 2, 3, 4]);
     let (_, state) = opened.logs[&GROUP].hard_state.clone().expect("a promise was written");
@@ -23,7 +23,7 @@ fn the_journal_goes_on_over_many_restarts_and_segments() {
     let mut disk = formatted();
     let mut entry = first_entry();
     for start in 1..=6 {
-        let (mut bench, opened) = Bench::open(disk).expect("it opens");
+        let (mut bench, opened) = Harness::open(disk).expect("it opens");
         assert_eq!(ops(&opened).len(), 20 * (start - 1));
         for _ in 0..20 {
             bench.append(Record::Entry(entry.clone()));
@@ -36,17 +36,18 @@ fn the_journal_goes_on_over_many_restarts_and_segments() {
 
 #[test]
 fn a_torn_last_flush_ends_the_journal() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.write_entries(3);
-    // The third flush is the third block of the first segment. No later flush says that it was durable.
+    // The third flush is the third block of the first segment. No later flush says that it was
+    // durable.
     bench.disk.0.get_mut(&segment(0)).expect("the segment exists")[2 * BLOCK_BYTES + 200] ^= 1;
-    let (_, opened) = Bench::open(bench.disk).expect("a torn tail is an ordinary thing");
+    let (_, opened) = Harness::open(bench.disk).expect("a torn tail is an ordinary thing");
     assert_eq!(ops(&opened), [1, 2]);
 }
 
 #[test]
 fn one_flush_carries_all_that_waits_and_acknowledgements_come_in_order() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let entry = first_entry();
     bench.append(Record::Entry(entry.clone()));
     bench.append(Record::Entry(follow(&entry)));
@@ -65,7 +66,7 @@ fn one_flush_carries_all_that_waits_and_acknowledgements_come_in_order() {
 
 #[test]
 fn a_write_is_not_durable_before_its_barrier() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.append(Record::Entry(first_entry()));
     let mut ops = Vec::new();
     bench.engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
@@ -78,7 +79,7 @@ fn a_write_is_not_durable_before_its_barrier() {
 
 #[test]
 fn records_that_belong_together_share_a_flush() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let big = || Record::HardState { group: GROUP, state: Bytes::from(vec![1; 3000]) };
     bench.append(Record::HardState { group: GROUP, state: Bytes::from(vec![2; 6000]) });
     let writer = bench.engine.writer().expect("the engine is open");
@@ -98,7 +99,7 @@ fn records_that_belong_together_share_a_flush() {
 
 #[test]
 fn a_failed_write_stops_the_engine() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.append(Record::Entry(first_entry()));
     let mut ops = Vec::new();
     bench.engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
@@ -117,7 +118,7 @@ fn a_failed_write_stops_the_engine() {
 
 #[test]
 fn a_flush_tells_no_commit_before_the_record_it_speaks_of() {
-    let (mut bench, opened) = Bench::open(formatted()).expect("opens");
+    let (mut bench, opened) = Harness::open(formatted()).expect("opens");
     let init = GroupInit {
         voters: vec![NodeId::new(1), NodeId::new(2), NodeId::new(3)],
         ..opened.identity.groups[0].clone()
@@ -153,14 +154,14 @@ fn a_flush_tells_no_commit_before_the_record_it_speaks_of() {
     let writes: Vec<_> = ops.iter().filter(|op| matches!(op, DiskOp::Write { .. })).cloned().collect();
     // Only the first flush reaches the disk before a power failure.
     bench.disk.run(writes[0].clone());
-    let (_, opened) = Bench::open(bench.disk).expect("opens");
+    let (_, opened) = Harness::open(bench.disk).expect("opens");
     assert_eq!(self::ops(&opened), [1, 2]);
     assert_eq!(opened.logs[&GROUP].commit, CommitIndex::None, "op 2 is committed as another entry");
 }
 
 #[test]
 fn a_blocked_journal_does_not_spin() {
-    let (mut bench, opened) = Bench::open(formatted()).expect("opens");
+    let (mut bench, opened) = Harness::open(formatted()).expect("opens");
     let mut parent = opened.identity.groups[0].genesis();
     let mut spare_wanted = Vec::new();
     let mut flushes = VecDeque::new();

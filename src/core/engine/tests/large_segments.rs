@@ -9,13 +9,13 @@ const LONG: usize = 4 * USUAL;
 
 /// Returns a configuration with large-segment mode enabled. A normal segment holds 14 one-block
 /// flushes.
-pub(super) fn hurrying() -> EngineConfig {
+pub(super) fn large_segment_config() -> EngineConfig {
     EngineConfig { segment_hurried_within: Nanos::from_millis(100), ..config() }
 }
 
 /// A journal that is appended to at a given rate and frees every segment that it can.
 struct Paced {
-    bench: Bench,
+    bench: Harness,
     last: EntryHeader,
     now: Monotonic,
     /// Allocations larger than this fail.
@@ -24,7 +24,7 @@ struct Paced {
 
 impl Paced {
     fn new() -> Self {
-        let (bench, _) = Bench::open_with(hurrying(), formatted());
+        let (bench, _) = Harness::open_with(large_segment_config(), formatted());
         Self { bench, last: identity().groups[0].genesis(), now: Monotonic::default(), room: u64::MAX }
     }
 
@@ -59,7 +59,7 @@ impl Paced {
             _ => done,
         };
         let before: Vec<FileId> = self.bench.disk.0.keys().copied().collect();
-        self.bench.drain_lying(ops, &mut lacks_room).expect("it goes on");
+        self.bench.drain_with_faults(ops, &mut lacks_room).expect("it goes on");
         // The test disk created those files anyway, so remove them.
         self.bench.disk.0.retain(|file, bytes| u64_of(bytes.len()) <= room || before.contains(file));
     }
@@ -72,7 +72,7 @@ impl Paced {
 }
 
 #[test]
-fn segments_are_long_while_the_hurry_lasts_and_the_journal_is_no_longer_for_it() {
+fn segments_are_large_under_load_and_the_journal_does_not_grow() {
     let mut paced = Paced::new();
     let kept = u64::from(config().sealed_segments_target) * u64_of(USUAL);
     paced.append(200, 10);
@@ -87,11 +87,11 @@ fn segments_are_long_while_the_hurry_lasts_and_the_journal_is_no_longer_for_it()
 }
 
 #[test]
-fn a_start_finds_all_in_segments_of_both_lengths_and_is_still_in_a_hurry() {
+fn a_restart_reads_both_segment_sizes_and_keeps_the_mode() {
     let mut paced = Paced::new();
     paced.append(60, 1);
     assert!(paced.files().contains(&USUAL) && paced.files().contains(&LONG));
-    let (bench, opened) = Bench::open_with(hurrying(), core::mem::take(&mut paced.bench.disk));
+    let (bench, opened) = Harness::open_with(large_segment_config(), core::mem::take(&mut paced.bench.disk));
     assert_eq!(ops(&opened), (1..=60).collect::<Vec<_>>());
     paced.bench = bench;
     paced.append(500, 10);
@@ -117,7 +117,7 @@ fn a_disk_without_space_for_a_long_segment_is_not_full() {
 #[test]
 fn a_long_flush_waits_for_no_other_and_a_short_one_does() {
     let config = EngineConfig { flushes_in_flight_max: 1, long_flush_bytes: 100, ..config() };
-    let (mut bench, _) = Bench::open_with(config, formatted());
+    let (mut bench, _) = Harness::open_with(config, formatted());
     let (mut last, mut held) = (identity().groups[0].genesis(), Vec::new());
     let mut goes = |bytes| {
         let entry = follow_with(&last, 1, bytes);
@@ -136,5 +136,5 @@ fn a_long_flush_waits_for_no_other_and_a_short_one_does() {
     assert_eq!(bench.engine.flush_threshold(), None);
     bench.drain(held).expect("the disk is perfect");
     bench.flush();
-    assert_eq!(ops(&Bench::open(bench.disk).expect("it opens").1), (1..=12).collect::<Vec<_>>());
+    assert_eq!(ops(&Harness::open(bench.disk).expect("it opens").1), (1..=12).collect::<Vec<_>>());
 }

@@ -14,7 +14,7 @@ use crate::types::{Archiving, CommitIndex, Hash};
 
 #[test]
 fn foreign_and_unformatted_directories_are_refused_by_name() {
-    let refused = |disk: PerfectDisk, cluster, node| match Bench::open_as(disk, cluster, node) {
+    let refused = |disk: PerfectDisk, cluster, node| match Harness::open_as(disk, cluster, node) {
         Err(EngineError::Storage(what)) => what,
         Err(other) => panic!("refused for another reason: {other}"),
         Ok(_) => panic!("it opened"),
@@ -38,7 +38,7 @@ fn formatting_refuses_impossible_groups() {
     refused(|i| i.groups[0].voters.clear(), "has 0 voters; 1 to 7 are allowed");
     refused(|i| i.groups[0].voters = vec![NODE, NODE], "ascending order");
     refused(|i| i.groups[0].sessions_max = 0, "sessions_max is 0");
-    refused(|i| i.groups[0].cluster = ClusterId::new(1), "founded for another cluster");
+    refused(|i| i.groups[0].cluster = ClusterId::new(1), "configured for another cluster");
     let archiving = |identity: &mut Identity, groups: u32| {
         let archive = Some(Archiving { chunk_bytes: 1 << 20, chunks_max: 1 });
         let init = GroupInit { archive, ..identity.groups[0].clone() };
@@ -136,9 +136,9 @@ fn both_copies_of_a_hard_state_lie_in_different_blocks() {
         bytes.windows(7).enumerate().filter(|(_, w)| *w == b"promise").map(|(at, _)| at).collect();
     assert_eq!(found.len(), 2);
     assert_ne!(found[0] / BLOCK_BYTES, found[1] / BLOCK_BYTES);
-    for rotten in found {
+    for corrupt in found {
         let mut bytes = bytes.clone();
-        bytes[rotten] ^= 1;
+        bytes[corrupt] ^= 1;
         let records = head.body(&Bytes::from(bytes)).records;
         let whole = records.iter().filter(|(_, found)| matches!(found, Found::Whole(_))).count();
         assert_eq!((records.len(), whole), (2, 2), "it is read once, from the copy that is whole");
@@ -152,14 +152,14 @@ fn the_checksum_of_a_body_vouches_for_that_body_under_that_head_alone() {
     let summed = |bytes: Vec<u8>| head.summed_body(&Bytes::from(bytes)).map(|body| body.records);
     assert_eq!(summed(whole.clone()), Some(head.body(&Bytes::from(whole.clone())).records));
     assert_eq!(summed(long_flush(2)), None, "the body of another flush, with its checksum");
-    let mut rotten = whole.clone();
-    rotten[BLOCK_BYTES] ^= 1;
-    assert_eq!(summed(rotten), None);
+    let mut corrupt = whole.clone();
+    corrupt[BLOCK_BYTES] ^= 1;
+    assert_eq!(summed(corrupt), None);
     let mut without = whole;
     let body_end = without.windows(7).rposition(|window| window == b"promise").expect("it holds one") + 7;
     without[body_end..].fill(0);
     assert_eq!(summed(without.clone()), None);
-    assert!(head.body(&Bytes::from(without)).is_whole, "a flush needs none");
+    assert!(head.body(&Bytes::from(without)).is_intact, "a flush needs none");
 }
 
 proptest! {
@@ -203,7 +203,7 @@ proptest! {
         let first_copy = bytes.windows(7).position(|window| window == b"promise").expect("it holds one");
         bytes[at % (first_copy + 7)] ^= 1 << bit;
         let bytes = Bytes::from(bytes);
-        prop_assert!(read_head(&bytes, 5, 0).map_or(true, |head| !head.body(&bytes).is_whole));
+        prop_assert!(read_head(&bytes, 5, 0).map_or(true, |head| !head.body(&bytes).is_intact));
     }
 
     #[test]
@@ -211,6 +211,6 @@ proptest! {
         let bytes = sample_flush();
         let body_end = bytes.windows(7).rposition(|window| window == b"promise").expect("it holds one") + 7;
         let cut = Bytes::from(bytes).slice(..keep.min(body_end - 1));
-        prop_assert!(read_head(&cut, 5, 0).map_or(true, |head| !head.body(&cut).is_whole));
+        prop_assert!(read_head(&cut, 5, 0).map_or(true, |head| !head.body(&cut).is_intact));
     }
 }

@@ -64,12 +64,12 @@ fn formatted() -> PerfectDisk {
 }
 
 /// An engine on an in-memory disk, and the events that it has emitted.
-struct Bench {
+struct Harness {
     engine: Engine,
     disk: PerfectDisk,
     durable: Ordinal,
     /// The corrupt records that the scrub found.
-    rotten: Vec<RecordName>,
+    corrupt: Vec<RecordName>,
     nameless: Vec<(Ordinal, Ordinal)>,
     /// The snapshot chunks read for peers.
     chunks: Vec<SnapshotChunk>,
@@ -79,7 +79,7 @@ struct Bench {
     found: Vec<Found>,
 }
 
-impl Bench {
+impl Harness {
     fn open(disk: PerfectDisk) -> Result<(Self, Opened), EngineError> {
         Self::open_as(disk, CLUSTER, NODE)
     }
@@ -89,12 +89,12 @@ impl Bench {
     }
 
     fn unopened(disk: PerfectDisk) -> Self {
-        let (durable, rotten, nameless, chunks, received, pieces, found) = Default::default();
+        let (durable, corrupt, nameless, chunks, received, pieces, found) = Default::default();
         Self {
             engine: Engine::new(config()),
             disk,
             durable,
-            rotten,
+            corrupt,
             nameless,
             chunks,
             received,
@@ -115,18 +115,18 @@ impl Bench {
     }
 
     fn drain(&mut self, ops: Vec<DiskOp>) -> Result<Option<Opened>, EngineError> {
-        self.drain_lying(ops, &mut |_, done| done)
+        self.drain_with_faults(ops, &mut |_, done| done)
     }
 
-    fn drain_lying(
+    fn drain_with_faults(
         &mut self,
         ops: Vec<DiskOp>,
-        lies: &mut impl FnMut(&DiskOp, DiskDone) -> DiskDone,
+        faults: &mut impl FnMut(&DiskOp, DiskDone) -> DiskDone,
     ) -> Result<Option<Opened>, EngineError> {
         let mut queue = VecDeque::from(ops);
         let mut opened = None;
         while let Some(op) = queue.pop_front() {
-            let done = lies(&op, self.disk.run(op.clone()));
+            let done = faults(&op, self.disk.run(op.clone()));
             let mut more = Vec::new();
             match self.engine.on_done(
                 Monotonic::default(),
@@ -136,7 +136,7 @@ impl Bench {
                 Some(EngineEvent::Opened(found)) => opened = Some(found),
                 Some(EngineEvent::Durable(through)) => self.durable = through,
                 Some(EngineEvent::Rotten { records, nameless }) => {
-                    self.rotten.extend(records);
+                    self.corrupt.extend(records);
                     self.nameless.extend(nameless);
                 }
                 Some(EngineEvent::ChunkRead { chunk, .. }) => self.chunks.push(chunk),
@@ -160,13 +160,13 @@ impl Bench {
         self.drain(ops).expect("the disk is perfect");
     }
 
-    /// Runs the scrub over all data. `lies` may alter each completion.
-    fn scrub(&mut self, mut lies: impl FnMut(&DiskOp, DiskDone) -> DiskDone) {
+    /// Runs the scrub over all data. `faults` may alter each completion.
+    fn scrub(&mut self, mut faults: impl FnMut(&DiskOp, DiskDone) -> DiskDone) {
         for pass in 1..=2 {
             let mut ops = Vec::new();
             let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
             self.engine.scrub(Monotonic::from_nanos(pass * 1_000_000_000), out);
-            self.drain_lying(ops, &mut lies).expect("the disk is good enough");
+            self.drain_with_faults(ops, &mut faults).expect("the disk is good enough");
         }
     }
 
@@ -227,7 +227,7 @@ fn segment(slot: u32) -> FileId {
 
 /// A disk with entries 1 to `count`, each in a flush of one block.
 fn with_entries(count: u64) -> PerfectDisk {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.write_entries(count);
     bench.disk
 }

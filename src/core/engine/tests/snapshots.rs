@@ -11,13 +11,13 @@ fn body(bytes: usize) -> Bytes {
 }
 
 /// Returns an engine whose current snapshot has three chunks.
-fn with_snapshot(op: u64) -> Bench {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+fn with_snapshot(op: u64) -> Harness {
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.save(op, body(9_000));
     bench
 }
 
-impl Bench {
+impl Harness {
     fn run(&mut self, act: impl FnOnce(&mut Engine, &mut DiskOut<'_>)) {
         let mut ops = Vec::new();
         act(&mut self.engine, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
@@ -79,22 +79,22 @@ fn what_was_sealed_is_opened_and_nothing_else() {
 }
 
 #[test]
-fn names_that_no_node_would_give_are_not_believed() {
+fn out_of_range_snapshot_names_are_invalid() {
     let mut whole = SnapshotBody::new(4096);
     whole.put(b"state");
     let name = whole.name(Op::new(1));
-    assert!(name.is_sound());
+    assert!(name.is_valid());
     for chunk_bytes in [0, 1, 128, 4095, 6000, 2 << 20, u32::MAX] {
-        assert!(!SnapshotName { chunk_bytes, ..name }.is_sound(), "chunks of {chunk_bytes} bytes");
+        assert!(!SnapshotName { chunk_bytes, ..name }.is_valid(), "chunks of {chunk_bytes} bytes");
     }
-    assert!(!SnapshotName { bytes: u64::MAX, ..name }.is_sound());
+    assert!(!SnapshotName { bytes: u64::MAX, ..name }.is_valid());
 }
 
 #[test]
 fn a_snapshot_goes_to_another_disk_chunk_by_chunk_in_any_order() {
     let mut source = with_snapshot(3);
     let name = source.engine.snapshot(GROUP).expect("it is in force");
-    let (mut taker, _) = Bench::open(formatted()).expect("it opens");
+    let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     for index in [2, 0, 1] {
         assert!(taker.received.is_empty());
         let chunk = source.chunk(name, index).expect("it is read");
@@ -104,7 +104,7 @@ fn a_snapshot_goes_to_another_disk_chunk_by_chunk_in_any_order() {
     assert_eq!(taker.received, [body(9_000)]);
     assert_eq!(taker.engine.snapshot(GROUP), Some(name));
     assert_eq!(taker.engine.incoming(9), None);
-    let (_, opened) = Bench::open(taker.disk).expect("it opens");
+    let (_, opened) = Harness::open(taker.disk).expect("it opens");
     assert_eq!(opened.snapshots[&GROUP], body(9_000));
     assert_eq!(source.chunk(name, 3), None, "there is no such chunk");
 }
@@ -113,12 +113,12 @@ fn a_snapshot_goes_to_another_disk_chunk_by_chunk_in_any_order() {
 fn a_start_goes_on_with_the_chunks_that_are_there() {
     let mut source = with_snapshot(3);
     let name = source.engine.snapshot(GROUP).expect("it is in force");
-    let (mut taker, _) = Bench::open(formatted()).expect("it opens");
+    let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     for index in [0, 2] {
         let chunk = source.chunk(name, index).expect("it is read");
         assert!(taker.take(chunk));
     }
-    let (mut again, opened) = Bench::open(taker.disk).expect("it opens");
+    let (mut again, opened) = Harness::open(taker.disk).expect("it opens");
     assert_eq!(opened.incoming, Some((GROUP, name)));
     assert!(opened.snapshots.is_empty(), "what is not whole is not visible");
     assert_eq!(again.engine.incoming(9), Some((GROUP, name, [1].to_vec())));
@@ -131,7 +131,7 @@ fn a_start_goes_on_with_the_chunks_that_are_there() {
 fn a_chunk_that_is_not_what_it_says_is_not_taken() {
     let mut source = with_snapshot(3);
     let name = source.engine.snapshot(GROUP).expect("it is in force");
-    let (mut taker, _) = Bench::open(formatted()).expect("it opens");
+    let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     let chunk = source.chunk(name, 0).expect("it is read");
     let mut bytes = chunk.bytes.0.to_vec();
     bytes[1000] ^= 1;
@@ -146,12 +146,12 @@ fn a_chunk_that_is_not_what_it_says_is_not_taken() {
 fn a_snapshot_given_up_leaves_no_trace() {
     let mut source = with_snapshot(3);
     let name = source.engine.snapshot(GROUP).expect("it is in force");
-    let (mut taker, _) = Bench::open(formatted()).expect("it opens");
+    let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     let chunk = source.chunk(name, 0).expect("it is read");
     assert!(taker.take(chunk.clone()));
     taker.run(|engine, out| engine.forsake_incoming(out).expect("the disk is perfect"));
     assert_eq!(taker.engine.incoming(9), None);
-    let (mut again, opened) = Bench::open(taker.disk).expect("it opens");
+    let (mut again, opened) = Harness::open(taker.disk).expect("it opens");
     assert_eq!(opened.incoming, None);
     assert!(again.take(chunk), "it can begin anew");
 }
@@ -173,7 +173,7 @@ fn a_snapshot_that_is_being_fetched_outlives_its_being_replaced() {
 }
 
 #[test]
-fn a_replaced_snapshot_that_rotted_is_kept_for_nobody() {
+fn a_corrupt_replaced_snapshot_is_not_retained() {
     let mut source = with_snapshot(3);
     let name = source.engine.snapshot(GROUP).expect("it is in force");
     assert!(source.chunk(name, 0).is_some());
@@ -186,11 +186,11 @@ fn a_replaced_snapshot_that_rotted_is_kept_for_nobody() {
 }
 
 #[test]
-fn a_snapshot_that_rotted_is_told_as_lost() {
+fn recovery_reports_a_corrupt_snapshot_as_lost() {
     let mut bench = with_snapshot(3);
     let file = bench.disk.0.get_mut(&FileId::Snapshot(0)).expect("it was saved");
     file[5_000] ^= 1;
-    let (bench, opened) = Bench::open(bench.disk).expect("a peer may have it");
+    let (bench, opened) = Harness::open(bench.disk).expect("a peer may have it");
     assert_eq!((bench.engine.snapshot(GROUP), opened.snapshots.len()), (None, 0), "it is given to nobody");
     assert_eq!(opened.lost.into_iter().collect::<Vec<_>>(), [(GROUP, Op::new(3))]);
 }
@@ -216,7 +216,7 @@ fn a_manifest_that_names_what_cannot_be_is_refused() {
             let (at, area) = (usize_of(manifest.offsets()[0]), manifest.to_area().expect("it fits"));
             file[at..at + area.len()].copy_from_slice(&area);
             let error =
-                Bench::open(disk).map(|(_, opened)| opened).expect_err("nobody writes such a manifest");
+                Harness::open(disk).map(|(_, opened)| opened).expect_err("nobody writes such a manifest");
             assert!(error.to_string().contains("names a snapshot of"), "{error}");
         }
     }
@@ -225,7 +225,7 @@ fn a_manifest_that_names_what_cannot_be_is_refused() {
 #[test]
 fn a_long_snapshot_is_wanted_again_only_behind_a_journal_as_long() {
     let sealed_when_wanted = |bytes: usize| {
-        let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+        let (mut bench, _) = Harness::open(formatted()).expect("it opens");
         let mut entry = bench.write_entries(1);
         bench.save(1, body(bytes));
         while bench.engine.pins().is_none() {

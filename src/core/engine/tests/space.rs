@@ -13,19 +13,19 @@ fn full(op: &DiskOp, done: DiskDone) -> DiskDone {
 }
 
 /// Opens a full disk. A failed allocation leaves its file unchanged.
-fn open_full(disk: PerfectDisk) -> Result<(Bench, Opened), EngineError> {
-    let mut bench = Bench::unopened(disk);
+fn open_full(disk: PerfectDisk) -> Result<(Harness, Opened), EngineError> {
+    let mut bench = Harness::unopened(disk);
     let mut ops = Vec::new();
     bench.engine.start(CLUSTER, NODE, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
     let opened = bench.drain_full(ops)?;
     Ok((bench, opened.expect("it opens, or says why not")))
 }
 
-impl Bench {
+impl Harness {
     fn drain_full(&mut self, ops: Vec<DiskOp>) -> Result<Option<Opened>, EngineError> {
         let kept = self.disk.0.clone();
         let mut allocated = Vec::new();
-        let opened = self.drain_lying(ops, &mut |op, done| {
+        let opened = self.drain_with_faults(ops, &mut |op, done| {
             if let DiskOp::Allocate { file, bytes: 1.., .. } = op {
                 allocated.push(*file);
             }
@@ -70,7 +70,7 @@ fn the_journal_goes_on_behind_its_end() {
     let files = disk.0.len();
     // The first restart resumes in the rest of the last file, and the second in the empty file.
     for start in 2..=3 {
-        let (mut bench, opened) = Bench::open(disk).expect("it opens");
+        let (mut bench, opened) = Harness::open(disk).expect("it opens");
         assert_eq!(ops(&opened).len(), 2, "start {start}");
         assert_eq!(bench.disk.0.len(), files, "start {start}");
         bench.append(Record::Truncation { group: GROUP, above: Op::new(2) });
@@ -83,7 +83,7 @@ fn the_journal_goes_on_behind_its_end() {
 
 #[test]
 fn a_start_needs_no_space_however_often_and_however_full_the_journal_is() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.fill();
     let written = bench.durable.get();
     assert!((10..64).contains(&written), "{written} records fit what was there");
@@ -94,23 +94,23 @@ fn a_start_needs_no_space_however_often_and_however_full_the_journal_is() {
         disk = bench.disk;
     }
     // The journal resumes once there is space again.
-    let (mut bench, _) = Bench::open(disk).expect("it opens");
+    let (mut bench, _) = Harness::open(disk).expect("it opens");
     bench.append(Record::HardState { group: GROUP, state: Bytes::from_static(b"promise") });
     bench.flush();
-    let (_, opened) = Bench::open(bench.disk).expect("it opens");
+    let (_, opened) = Harness::open(bench.disk).expect("it opens");
     assert!(opened.logs[&GROUP].hard_state.is_some());
 }
 
 #[test]
 fn a_snapshot_that_finds_no_space_is_given_up_and_tried_again_with_the_reserve() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.write_entries(3);
     let mut ops = Vec::new();
     let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
     bench.engine.keep_space(Monotonic::from_nanos(1), out).expect("there is space");
     bench.drain(ops).expect("there is space");
     assert_eq!(bench.disk.0[&FileId::Reserve].len(), 64 << 10, "as long as a segment");
-    let save = |bench: &mut Bench| {
+    let save = |bench: &mut Harness| {
         let mut ops = Vec::new();
         let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
         let mut body = SnapshotBody::new(4096);
@@ -148,7 +148,7 @@ fn a_first_start_without_space_is_refused_by_name() {
 
 #[test]
 fn segments_that_no_manifest_names_are_given_back_when_no_space_is_left() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     // An earlier process freed this file and died before reusing it.
     let nameless = segment(5);
     bench.disk.0.insert(nameless, vec![1; 64 << 10]);
@@ -158,13 +158,13 @@ fn segments_that_no_manifest_names_are_given_back_when_no_space_is_left() {
         bench.wait_full(second);
     }
     assert!(bench.disk.0[&nameless].is_empty(), "it takes no space any more");
-    let (_, opened) = Bench::open(bench.disk).expect("it opens");
+    let (_, opened) = Harness::open(bench.disk).expect("it opens");
     assert_eq!(u64_of(ops(&opened).len()), written, "what is named is as it was");
 }
 
 #[test]
 fn a_full_disk_is_tried_now_and_then_and_the_reserve_is_given_back() {
-    let (mut bench, _) = Bench::open(formatted()).expect("it opens");
+    let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let mut ops = Vec::new();
     let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
     bench.engine.keep_space(Monotonic::from_nanos(1), out).expect("there is space");
@@ -177,7 +177,7 @@ fn a_full_disk_is_tried_now_and_then_and_the_reserve_is_given_back() {
         let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
         bench.engine.keep_space(Monotonic::from_nanos(beat * 100_000_000), out).expect("it goes on");
         bench
-            .drain_lying(ops, &mut |op, done| {
+            .drain_with_faults(ops, &mut |op, done| {
                 tries +=
                     u64::from(matches!(op, DiskOp::Allocate { file: FileId::Segment(_), bytes: 1.., .. }));
                 cuts += u64::from(matches!(op, DiskOp::Allocate { bytes: 0, .. }));
