@@ -1,4 +1,7 @@
-//! Endpoints: where the events of a topic are posted, each to all of them. An endpoint is a consumer group whose member a node is.
+//! Endpoints: webhooks and other topics to which a topic's events are pushed.
+//!
+//! Every endpoint receives every event of its topic. It is implemented as a consumer group whose
+//! members are nodes.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -13,42 +16,45 @@ use crate::types::{Nanos, u64_of};
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Endpoint {
-    /// Names it within its topic.
+    /// Its name, unique within the topic.
     pub name: String,
     /// A URL, or `topic:NAME`.
     pub target: String,
-    /// So many events of a partition are posted at once.
+    /// The maximum number of concurrent requests for each partition.
     pub concurrency: u32,
-    /// A post that has no answer for so long has failed.
+    /// A request fails unless it is answered within this time.
     pub timeout: Nanos,
-    /// Whether events of one ordering key are posted one after the other.
+    /// True to post events with the same ordering key one at a time, in order.
     pub is_ordered: bool,
-    /// An event is posted so often, then it is a dead letter; 0 is without end.
+    /// The number of attempts before an event is dead-lettered. 0 means no limit.
     pub attempts_max: u32,
-    /// How long an event rests after its first failure; twice as long after each further one.
+    /// The backoff after the first failure. It doubles after each further failure.
     pub rest: Nanos,
-    /// It rests no longer than this.
+    /// The maximum backoff.
     pub rest_max: Nanos,
-    /// Keys of signatures: the newest first, and those that receivers may still know.
+    /// Signing secrets: the newest first, then older ones that receivers may still use.
     pub secrets: Vec<String>,
-    /// So many events are posted in a second, of all partitions; 0 is as fast as they come. It is kept by each node for what it posts.
+    /// The maximum number of events per second over all partitions; 0 means no limit. Each node
+    /// enforces it for its own requests.
     pub rate: u32,
-    /// After so many failures in a row the target is left alone for a while; 0 is never.
+    /// The circuit breaker opens after this many consecutive failures. 0 disables it.
     pub failures_max: u32,
 }
 
 impl Endpoint {
-    /// The topic to which its events go, if its target is one.
+    /// Returns the target topic, if the target is a topic.
     pub fn topic(&self) -> Option<&str> {
         self.target.strip_prefix(TOPIC_SCHEME)
     }
 
-    /// The consumer group that the endpoint is.
+    /// Returns the name of the endpoint's consumer group.
     pub fn group(&self) -> String {
         format!("{GROUP_PREFIX}{}", self.name)
     }
 
-    /// How that behaves. What goes to another topic is given up by whoever forwards it alone: it knows whether the event may have arrived.
+    /// Returns the options of the endpoint's consumer group. With a topic as target, the group has
+    /// no attempt limit: only the forwarder dead-letters, because only it knows whether the event
+    /// may have arrived.
     pub fn group_options(&self) -> GroupOptions {
         GroupOptions {
             mode: if self.is_ordered { Mode::Ordered } else { Mode::Shared },
@@ -61,7 +67,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether there may be such an endpoint.
+    /// Validates the endpoint.
     ///
     /// # Errors
     /// [`CatalogError::BadEndpoint`].
@@ -96,8 +102,8 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Whether the endpoint may be changed into `other`: its consumer group keeps its order or has none, and what goes to a topic is told
-    /// apart from what is posted.
+    /// Checks that a change to `other` keeps the ordering mode and the kind of target, URL or
+    /// topic.
     ///
     /// # Errors
     /// [`CatalogError::EndpointStays`].
@@ -109,11 +115,11 @@ impl Endpoint {
     }
 }
 
-/// Targets that are topics begin with it.
+/// The prefix of a target that is a topic.
 pub const TOPIC_SCHEME: &str = "topic:";
-/// Consumer groups that are endpoints.
+/// The name prefix of an endpoint's consumer group.
 const GROUP_PREFIX: &str = "endpoint:";
-/// Endpoints of a topic.
+/// The maximum number of endpoints of a topic.
 pub(super) const ENDPOINTS_MAX: u64 = 16;
 const NAME_BYTES_MAX: u64 = 64;
 const TARGET_BYTES_MAX: u64 = 2048;
@@ -124,5 +130,5 @@ const RATE_MAX: u32 = 1_000_000;
 const FAILURES_MAX: u32 = 1000;
 const SECRETS_MAX: u64 = 4;
 const SECRET_BYTES_MAX: u64 = 128;
-/// A post that was answered in time is settled within this.
+/// The time that the ack timeout allows, beyond the request timeout, for settling a delivery.
 const SETTLING: Nanos = Nanos::from_secs(15);

@@ -1,7 +1,10 @@
-//! The catalog of the event database: which topics there are, and how each behaves. One group of a cluster is of this kind.
+//! The topic catalog: a replicated state machine that lists each topic with its configuration and
+//! endpoints.
 //!
-//! A topic's partitions are shares of the groups of kind `events`, the first of which follows from its number. The catalog tells what
-//! is to be; a partition's group is told by whoever publishes to it or consumes from it first.
+//! One consensus group of a cluster is of this kind. A topic's partitions live in the groups of
+//! kind `events`, starting at a group that the topic's number determines. The catalog holds the
+//! desired state; the first gateway that publishes to a partition or consumes from it opens it in
+//! its group.
 
 mod endpoint;
 
@@ -22,53 +25,54 @@ use crate::types::{GroupInit, u64_of};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{Endpoint, TOPIC_SCHEME};
 
-/// A command to the catalog; its body is `codec::encode` of this.
+/// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum CatalogCommand {
-    /// There is to be a topic. One that there is already stays as it is, if it has as many partitions.
+    /// Creates a topic. An existing topic with the same number of partitions is left unchanged.
     Create {
         /// Its name.
         name: String,
-        /// How many partitions it has, for good.
+        /// The number of partitions, which cannot be changed later.
         partitions: u32,
-        /// How it behaves; the revision is the catalog's to give.
+        /// Its configuration. The catalog assigns the revision.
         config: TopicConfig,
     },
-    /// A topic is to behave otherwise.
+    /// Changes a topic's configuration.
     Alter {
         /// Its name.
         name: String,
-        /// How it behaves from now on; the revision is the catalog's to give.
+        /// The new configuration. The catalog assigns the revision and keeps `is_paused`.
         config: TopicConfig,
     },
-    /// The events of a topic are to be posted there. An endpoint of this name is changed.
+    /// Adds an endpoint to a topic, or replaces the one with this name.
     SetEndpoint {
         /// The topic.
         topic: String,
         /// The endpoint.
         endpoint: Endpoint,
     },
-    /// They are not to be posted there any more. Its consumer group stays.
+    /// Removes an endpoint. Its consumer group stays.
     RemoveEndpoint {
         /// The topic.
         topic: String,
         /// The endpoint's name.
         endpoint: String,
     },
-    /// Nothing of a topic is to be delivered, or it is again.
+    /// Pauses or resumes delivery for a topic.
     Pause {
         /// Its name.
         name: String,
-        /// Whether it pauses.
+        /// True to pause, false to resume.
         pauses: bool,
     },
-    /// A topic is to go. It is nobody's any more, and stays here until its partitions have gone.
+    /// Starts to delete a topic. It is unusable from now on, but stays listed until its partitions
+    /// are deleted.
     Delete {
         /// Its name.
         name: String,
     },
-    /// The partitions of a topic that goes have gone: its name is free.
+    /// Completes a deletion after all partitions are deleted, which frees the name.
     Remove {
         /// Its name.
         name: String,
@@ -81,19 +85,22 @@ pub enum CatalogCommand {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Topic {
-    /// Numbers topics from 1 in the order in which they were made. No two ever have the same.
+    /// The topic's id, counted from 1 in order of creation and never reused.
     pub number: u32,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// How it behaves.
+    /// Its configuration.
     pub config: TopicConfig,
-    /// Where its events are posted, by name.
+    /// Its endpoints, sorted by name.
     pub endpoints: Vec<Endpoint>,
-    /// It was deleted, and its partitions are to go.
+    /// True while the topic is being deleted.
     pub is_going: bool,
 }
 
-/// Why nothing was done.
+/// The reason that the catalog refused a command. The state is unchanged.
+///
+/// The encoded value is stored in the client's session and hashed into the group's digest. The text
+/// inside `BadEndpoint` must therefore never change. The `Display` text is not replicated.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum CatalogError {
@@ -111,51 +118,51 @@ pub enum CatalogError {
     Exists {
         /// Its name.
         name: String,
-        /// How many it has.
+        /// Its number of partitions.
         partitions: u32,
     },
     /// There is no such topic.
     #[error("no such topic: {0}")]
     UnknownTopic(String),
-    /// The topic was deleted, and is not gone yet.
+    /// The topic is being deleted.
     #[error("topic {0} is being deleted; its name is free once all its partitions have gone")]
     Going(String),
-    /// There may be no such endpoint.
+    /// The endpoint is invalid.
     #[error("no such endpoint may be: {0}")]
     BadEndpoint(String),
     /// The topic has no such endpoint.
     #[error("the topic has no endpoint {0}")]
     UnknownEndpoint(String),
-    /// An endpoint keeps what its consumer group was made with.
+    /// The change would alter an endpoint's ordering mode or its kind of target.
     #[error(
         "endpoint {0} keeps its order, or that it has none, and does not change from a URL to a topic or back: remove it, delete its consumer group, and make another one"
     )]
     EndpointStays(String),
-    /// A topic has as many endpoints as it may.
+    /// The topic has reached its limit of endpoints.
     #[error("a topic has {max} endpoints at most")]
     TooManyEndpoints {
-        /// How many.
+        /// The limit.
         max: u64,
     },
-    /// There are as many topics as there may be.
+    /// The cluster has reached its limit of topics.
     #[error("there are {TOPICS_MAX} topics already, as many as there may be")]
     TooMany,
-    /// As many topics were made as there are numbers.
+    /// All topic ids have been used.
     #[error("{NUMBERS_MAX} topics were made by now, as many as there are numbers for")]
     NoNumbers,
 }
 
-/// A question to the catalog.
+/// A query to the catalog.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum CatalogQuery {
     /// One topic.
     Topic(String),
-    /// Topics behind this name, in alphabetical order; as many as an answer holds.
+    /// One page of the topics whose names sort after this one.
     TopicsAfter(String),
 }
 
-/// The application. It holds nothing itself.
+/// The catalog application. All of its state is in [`CatalogState`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Catalog;
 
@@ -163,11 +170,11 @@ pub struct Catalog;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct CatalogState {
     topics: PersistentMap<String, Topic>,
-    /// Of the topic that was made last.
+    /// The id of the most recently created topic.
     last_number: u32,
 }
 
-/// A row of a snapshot. The first is the last number.
+/// A snapshot row. `LastNumber` comes first.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 enum Row {
@@ -223,7 +230,7 @@ impl ChrApplication for Catalog {
         write_rows(first.into_iter().chain(rest), out)
     }
 
-    /// Whoever has to make room can.
+    /// Allows the commands that an operator needs to free space.
     fn allowed_when_disk_full(&self, _state: &CatalogState, command: &[u8]) -> bool {
         matches!(
             codec::decode(command),
@@ -324,7 +331,7 @@ impl CatalogState {
         Ok(topic)
     }
 
-    /// A topic that is there to stay.
+    /// Returns a topic that is not being deleted.
     fn topic(&mut self, name: String) -> Result<&mut Topic, CatalogError> {
         match self.topics.get_mut(&name) {
             Some(topic) if topic.is_going => Err(CatalogError::Going(name)),
@@ -350,13 +357,14 @@ fn set_endpoint(endpoints: &mut Vec<Endpoint>, endpoint: Endpoint) -> Result<(),
     Ok(())
 }
 
-/// Partitions of a topic, at most.
+/// The maximum number of partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 1000;
-/// Topics of a cluster: each group of kind `events` holds a partition of each.
+/// The maximum number of topics. One group of kind `events` may hold a partition of each.
 const TOPICS_MAX: u32 = 10_000;
-/// Topics that are ever made: a partition's id on the wire, which holds the topic's number, is signed and of 32 bits.
+/// The maximum number of topics ever created. A partition id contains the topic's number and must
+/// fit an `i32`.
 const NUMBERS_MAX: u32 = 2_000_000;
-/// Topics that one answer holds.
+/// The maximum number of topics in a query result.
 const ROWS_MAX: usize = 1000;
 
 #[cfg(test)]
@@ -411,7 +419,7 @@ mod tests {
         assert_eq!(set_endpoint(&mut endpoints, moved.clone()), Ok(()));
         let in_order = Endpoint { is_ordered: true, ..moved.clone() };
         assert_eq!(set_endpoint(&mut endpoints, in_order), Err(CatalogError::EndpointStays("a".to_string())));
-        // Whoever forwards to a topic gives events up by itself.
+        // A forwarder dead-letters events itself, so its group has other options.
         let onward = Endpoint { target: "topic:other".to_string(), ..moved.clone() };
         assert_eq!(
             set_endpoint(&mut endpoints, onward.clone()),

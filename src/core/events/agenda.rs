@@ -1,7 +1,8 @@
-//! What is to happen when: one order for all partitions of a group.
+//! The timer queue of a consensus group, shared by all of its partitions.
 //!
-//! The agenda follows from the rest of the state: each alarm belongs to a record that says when it is due, is set with it and goes
-//! with it; a partition's schedule has one, for its first event. So no snapshot holds it, and a replica that was restored has the same one.
+//! The agenda is derived state. Each alarm belongs to a record that holds its time, and is set and
+//! cleared with that record. A partition's schedule has one alarm, for its earliest event.
+//! Snapshots therefore omit the agenda, and a restored replica rebuilds the same one.
 
 use alloc::collections::BTreeSet;
 
@@ -9,31 +10,31 @@ use crate::collections::PersistentMap;
 use crate::events::api::command::MemberId;
 use crate::types::Timestamp;
 
-/// What is to happen. Within a moment, in this order.
+/// A timed action. Alarms with the same time fire in the order of these variants.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub(in crate::events) enum Alarm {
-    /// The next event of a partition is due. There is one alarm for all that are not: the schedule has them in order.
+    /// The earliest scheduled event of a partition is due. One alarm covers the whole schedule.
     Due { topic: u32 },
-    /// A delivery has rested.
+    /// The backoff of a failed delivery has ended.
     Rested { topic: u32, group: u32, seq: u64 },
-    /// A delivery was not settled in time.
+    /// A delivery has reached its ack timeout.
     Unsettled { topic: u32, group: u32, seq: u64 },
-    /// A member has said nothing for long.
+    /// A member's lease has expired.
     Silent { topic: u32, group: u32, member: MemberId },
-    /// A group has more to grant than one entry may.
+    /// A consumer group has work left that did not fit in the previous log entry.
     Grant { topic: u32, group: u32 },
-    /// An event that is ready is of no use any more.
+    /// A ready event has reached its expiry time.
     Expires { topic: u32, seq: u64 },
-    /// The oldest event that is ready has been kept for as long as it may be.
+    /// The oldest ready event has reached the topic's retention age.
     Retain { topic: u32 },
-    /// Half of what a recurring schedule has planned is over.
+    /// Half of the planned occurrences of a recurring schedule have fired.
     Plan { topic: u32, schedule: u32 },
-    /// A topic that was deleted has more to let go of than one entry may.
+    /// A deleted topic has more state to free than one log entry may.
     Close { topic: u32 },
 }
 
 impl Alarm {
-    /// The first alarm of the run that it belongs to, and its bit there.
+    /// Returns the first alarm of this alarm's run, and this alarm's bit in the run.
     fn in_run(mut self) -> (Self, u64) {
         let place =
             self.seq().map_or(0, |seq| core::mem::replace(seq, *seq - *seq % RUN_ALARMS) % RUN_ALARMS);
@@ -53,13 +54,13 @@ impl Alarm {
     }
 }
 
-/// All alarms, the next one first; and what waits for somebody outside.
+/// All alarms in time order, and the recurring schedules that wait for a planner.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Agenda {
-    /// Alarms of neighbours in the ready sequence that are alike otherwise are a run, with a bit for each: what is granted together
-    /// times out together.
+    /// Alarms that differ only in neighbouring sequence numbers share one entry, a run, with one
+    /// bit each. Deliveries that are granted together time out together, so this saves memory.
     alarms: PersistentMap<(Timestamp, Alarm), u64>,
-    /// By topic and number: recurring schedules that want a plan.
+    /// Recurring schedules that need a plan, by topic and schedule number.
     unplanned: BTreeSet<(u32, u32)>,
 }
 
@@ -74,8 +75,10 @@ impl Agenda {
         }
     }
 
+    /// Removes an alarm.
+    ///
     /// # Panics
-    /// When it was not set: then the agenda does not follow from the state any more.
+    /// If the alarm is not set, which means that the agenda has diverged from the state.
     pub(in crate::events) fn clear(&mut self, at: Timestamp, alarm: Alarm) {
         let (run, bit) = alarm.in_run();
         let Some(bits) = self.alarms.get_mut(&(at, run)).filter(|bits| **bits & bit != 0) else {
@@ -87,7 +90,7 @@ impl Agenda {
         }
     }
 
-    /// Takes the next alarm that is due, and when it was.
+    /// Removes the next alarm that is due, and returns it with its time.
     pub(in crate::events) fn take_due(&mut self, now: Timestamp) -> Option<(Timestamp, Alarm)> {
         let (&(at, mut alarm), bits) = self.alarms.first().filter(|((at, _), _)| *at <= now)?;
         if let Some(seq) = alarm.seq() {
@@ -97,7 +100,7 @@ impl Agenda {
         Some((at, alarm))
     }
 
-    /// When the next one is due.
+    /// Returns the time of the next alarm.
     pub(in crate::events) fn next(&self) -> Option<Timestamp> {
         self.alarms.first().map(|((at, _), _)| *at)
     }
@@ -115,7 +118,7 @@ impl Agenda {
     }
 }
 
-/// As many as a word has bits.
+/// Alarms in a run: one for each bit of a `u64`.
 const RUN_ALARMS: u64 = 64;
 
 #[cfg(test)]

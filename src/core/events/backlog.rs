@@ -1,5 +1,7 @@
-//! Events that are ready, in the dense order in which they became so, until every consumer group has settled them; and the latest of
-//! those beyond that, for groups that come later.
+//! The ready events of a partition, numbered consecutively in the order in which they became due.
+//!
+//! An event stays until every consumer group has settled it; it has then *ended*. The most recent
+//! ended events are retained for groups that are created later.
 
 use core::ops::Bound;
 
@@ -15,20 +17,21 @@ use crate::types::{Timestamp, u64_of};
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Ready {
     pub record: Record,
-    /// Consumer groups that have settled it.
+    /// The number of consumer groups that have settled it.
     pub settled_by: u32,
-    /// Every consumer group that there was then had settled it.
+    /// True once every consumer group that existed at the time has settled it.
     pub ended: bool,
-    /// When it became ready: it never falls with the place in the ready sequence.
+    /// The time at which it became ready. It never decreases with the sequence number.
     pub at: Timestamp,
-    /// It is of no use from then on.
+    /// The expiry time.
     pub expires: Option<Timestamp>,
-    /// It is of no use any more, or let go: it is delivered no more.
+    /// True if expiry or retention has stopped its delivery.
     pub expired: bool,
 }
 
 impl Ready {
-    /// Whether it ends now, for so many consumer groups have settled it.
+    /// Marks the event as ended if `groups` groups have settled it. Returns true if it ended just
+    /// now.
     fn ends_with(&mut self, groups: u32) -> bool {
         let ends = self.settled_by >= groups && !self.ended;
         self.ended |= ends;
@@ -36,29 +39,29 @@ impl Ready {
     }
 }
 
-/// All of them, by their place in the ready sequence.
+/// The retained ready events, by sequence number.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Backlog {
     next_seq: u64,
     events: PersistentMap<u64, Ready>,
-    /// Those that have ended.
+    /// The sequence numbers of ended events.
     ended: IntervalSet,
-    /// Of all payloads and meta.
+    /// The total bytes of payloads and meta.
     bytes: u64,
 }
 
 impl Backlog {
-    /// The place that the next event gets.
+    /// Returns the sequence number that the next event gets.
     pub(in crate::events) fn next_seq(&self) -> u64 {
         self.next_seq
     }
 
-    /// Events that some consumer group has not settled, or for which there is none.
+    /// Counts the events that have not ended.
     pub(in crate::events) fn len(&self) -> u64 {
         self.kept() - self.ended.len()
     }
 
-    /// The oldest event that is kept, or the next one.
+    /// Returns the sequence number of the oldest retained event, or the next one if there is none.
     pub(in crate::events) fn first_seq(&self) -> u64 {
         self.events.first().map_or(self.next_seq, |(seq, _)| *seq)
     }
@@ -67,7 +70,7 @@ impl Backlog {
         self.events.get(&seq)
     }
 
-    /// All that are kept.
+    /// Counts all retained events.
     pub(in crate::events) fn kept(&self) -> u64 {
         u64_of(self.events.len())
     }
@@ -76,18 +79,18 @@ impl Backlog {
         self.bytes
     }
 
-    /// The oldest event that no consumer group holds up.
+    /// Returns the oldest ended event.
     pub(in crate::events) fn first_ended(&self) -> Option<(u64, &Ready)> {
         let seq = self.ended.first()?;
         Some((seq, self.events.get(&seq)?))
     }
 
-    /// The oldest event.
+    /// Returns the oldest event.
     pub(in crate::events) fn first(&self) -> Option<(u64, &Ready)> {
         self.events.first().map(|(seq, ready)| (*seq, ready))
     }
 
-    /// The place of the first event that is ready since `at` or later.
+    /// Returns the sequence number of the first event that became ready at or after `at`.
     pub(in crate::events) fn since(&self, at: Timestamp) -> u64 {
         let (mut least, mut most) = (self.first_seq(), self.next_seq);
         while least < most {
@@ -100,7 +103,7 @@ impl Backlog {
         least
     }
 
-    /// An event is ready.
+    /// Appends an event that is due. Returns its sequence number.
     pub(in crate::events) fn open(&mut self, due: &Due, at: Timestamp, expires: Option<Timestamp>) -> u64 {
         let seq = self.next_seq;
         self.next_seq += 1;
@@ -110,7 +113,8 @@ impl Backlog {
         seq
     }
 
-    /// An event is delivered no more, which ends it for so many groups. Its alarm has been taken or cleared.
+    /// Marks an event as expired, which settles it for `groups` more groups. The caller has removed
+    /// its alarm.
     pub(in crate::events) fn expire(&mut self, seq: u64, groups: u32) {
         if let Some(ready) = self.events.get_mut(&seq) {
             (ready.expires, ready.expired) = (None, true);
@@ -118,17 +122,18 @@ impl Backlog {
         }
     }
 
-    /// The alarm of an event's expiry has been taken.
+    /// Records that an event's expiry alarm has fired.
     pub(in crate::events) fn expires_no_more(&mut self, seq: u64) {
         if let Some(ready) = self.events.get_mut(&seq) {
             ready.expires = None;
         }
     }
 
-    /// A consumer group has settled the event, which ends once as many have as `holders` tells.
+    /// Counts one group's settlement. The event ends once the count reaches the result of
+    /// `holders`.
     ///
     /// # Panics
-    /// When the event is not kept any more: somebody settled it twice.
+    /// If the event is no longer retained, which means that a group settled it twice.
     pub(in crate::events) fn settle(&mut self, seq: u64, holders: impl Fn(u64, &Ready) -> u32) {
         let Some(ready) = self.events.get_mut(&seq) else {
             panic!("event {seq} of the ready sequence was settled by all before");
@@ -140,7 +145,7 @@ impl Backlog {
         }
     }
 
-    /// An event has ended if so many groups have settled it.
+    /// Marks an event as ended if `groups` groups have settled it.
     pub(in crate::events) fn end_settled_by(&mut self, seq: u64, groups: u32) {
         let Some(ready) = self.events.get_mut(&seq) else { return };
         if ready.ends_with(groups) {
@@ -148,8 +153,9 @@ impl Backlog {
         }
     }
 
-    /// A group is no more that had settled the event, or not. It has ended when so many have settled it; when that is nobody, it has
-    /// if `alone` says so.
+    /// Removes a retiring group from an event's count. The event has ended if the remaining
+    /// `groups` have settled it. If no group remains, it ends only if `alone` is set or it has
+    /// expired.
     pub(in crate::events) fn release(&mut self, seq: u64, had_settled: bool, groups: u32, alone: bool) {
         let Some(ready) = self.events.get_mut(&seq) else { return };
         if had_settled && !ready.expired {
@@ -164,8 +170,8 @@ impl Backlog {
         ready.ended = has_ended;
     }
 
-    /// Lets go of the oldest event that has ended, if it is beyond the bounds; of one that is for more groups by now, as `holders`
-    /// tells, when these have settled it too.
+    /// Removes the oldest ended event if it exceeds the bounds. An event that newer groups still
+    /// need, according to `holders`, stays and no longer counts as ended.
     pub(in crate::events) fn drop_oldest(
         &mut self,
         bounds: &Bounds,
@@ -187,7 +193,7 @@ impl Backlog {
         }
     }
 
-    /// Lets go of an event that has ended; of one that is for more groups by now, for so many, when these have settled it too.
+    /// Removes an ended event, unless fewer than `holders` groups have settled it.
     pub(in crate::events) fn drop_ended(&mut self, seq: u64, holders: u32) -> Option<Ready> {
         let ready = self.events.get(&seq).filter(|ready| ready.ended && ready.settled_by >= holders)?;
         self.bytes -= u64::from(ready.record.bytes);
@@ -195,12 +201,12 @@ impl Backlog {
         self.events.remove(&seq)
     }
 
-    /// The payload of an event lies there from now on; where it lay before.
+    /// Points an event at a new copy of its payload. Returns the old location.
     pub(in crate::events) fn carry(&mut self, seq: u64, stored: Stored) -> Option<Stored> {
         self.events.get_mut(&seq).map(|ready| core::mem::replace(&mut ready.record.stored, stored))
     }
 
-    /// Takes out the oldest event of a topic that is no more.
+    /// Removes the oldest event of a deleted topic.
     pub(in crate::events) fn forget_oldest(&mut self) -> Option<(u64, Ready)> {
         let (seq, ready) = self.events.pop_first()?;
         self.ended.remove(seq);
@@ -208,23 +214,23 @@ impl Backlog {
         Some((seq, ready))
     }
 
-    /// The events from `seq` on, in order.
+    /// Returns the events from `seq` on, in order.
     pub(in crate::events) fn from(&self, seq: u64) -> impl Iterator<Item = (u64, &Ready)> {
         self.events.range(Bound::Included(&seq)).map(|(seq, ready)| (*seq, ready))
     }
 
-    /// The events behind `after`, in order.
+    /// Returns the events after `after`, in order.
     pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, &Ready)> {
         let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         self.events.range(from).map(|(seq, ready)| (*seq, ready))
     }
 
-    /// What a snapshot holds: the next place, before the events.
+    /// Restores the next sequence number from a snapshot, before the events.
     pub(in crate::events) fn restore_next(&mut self, next_seq: u64) {
         self.next_seq = next_seq;
     }
 
-    /// What a snapshot holds.
+    /// Restores an event from a snapshot.
     pub(in crate::events) fn restore(&mut self, seq: u64, ready: Ready) {
         if ready.ended {
             self.ended.insert(seq);

@@ -1,23 +1,24 @@
-//! What tells events that are ready to go.
+//! Retention bounds: the limits on count, age, bytes and position beyond which ready events are
+//! removed.
 
 use crate::events::topic::TopicConfig;
 use crate::types::{Nanos, Timestamp};
 
-/// What tells an event to go.
+/// Retention bounds. An event that exceeds any of them may be removed.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Bounds {
-    /// More events that have ended than this.
+    /// The maximum number of ended events.
     pub kept_max: Option<u64>,
-    /// It is ready since then, or earlier.
+    /// Events that became ready at or before this time are too old.
     pub since: Option<Timestamp>,
-    /// There are more bytes than this.
+    /// The maximum of retained bytes.
     pub bytes: Option<u64>,
-    /// Its place in the ready sequence is lower.
+    /// The lowest sequence number to retain.
     pub below: Option<u64>,
 }
 
 impl Bounds {
-    /// Those of a topic.
+    /// Returns the bounds of a topic's configuration.
     pub(in crate::events) fn of(config: &TopicConfig, now: Timestamp) -> Self {
         Self {
             kept_max: Some(config.kept_max),
@@ -27,7 +28,7 @@ impl Bounds {
         }
     }
 
-    /// Bounds that an operator names.
+    /// Returns the bounds of an operator's `Retain` command.
     pub(in crate::events) fn ordered(
         now: Timestamp,
         age: Option<Nanos>,
@@ -37,12 +38,13 @@ impl Bounds {
         Self { kept_max: None, since: age.and_then(|age| before(now, age)), bytes, below }
     }
 
-    /// Whether this event goes, which is ready since `at`, of so many that have ended, and of all that have so many bytes.
+    /// Returns true if an event that became ready at `at` exceeds a bound. `ended` and `bytes` are
+    /// the backlog's totals.
     pub(in crate::events) fn tell_to_go(&self, seq: u64, at: Timestamp, ended: u64, bytes: u64) -> bool {
         self.kept_max.is_some_and(|most| ended > most) || self.are_passed_by(seq, at, bytes)
     }
 
-    /// Whether this one is beyond another bound than the count.
+    /// Returns true if the event exceeds a bound other than the count.
     pub(in crate::events) fn are_passed_by(&self, seq: u64, at: Timestamp, bytes: u64) -> bool {
         self.since.is_some_and(|since| at <= since)
             || self.bytes.is_some_and(|most| bytes > most)

@@ -1,6 +1,9 @@
-//! What has come from partitions of other topics, and was granted by which op there: names are forgotten after a while, and this is not.
+//! Deduplication of events that are forwarded from one topic to another.
 //!
-//! A place is kept until its source has said that nothing below is in hand there. What was granted before that is over, and comes too late.
+//! Message ids are forgotten after a window, which is not enough for exactly-once forwarding. The
+//! target therefore records each sequence number of the source with the op that granted it. A
+//! record stays until the source's watermark passes it. A delivery below the watermark has
+//! finished, so the target ignores it if it arrives late.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -14,32 +17,33 @@ use crate::events::api::command::{GrantId, Source};
 use crate::events::api::error::Refusal;
 use crate::types::Op;
 
-/// What has come from a source.
+/// The deduplication state for one source.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Arrivals {
     pub from: Origin,
-    /// By place in the ready sequence of the source.
+    /// Received events, by their sequence number at the source.
     brought: PersistentMap<u64, Brought>,
 }
 
-/// What a snapshot holds of a source beside what has come from there.
+/// The snapshot row of a source, without its received events.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Origin {
     pub source: Source,
-    /// Of what lies below this place, all that was granted up to this op is over there.
+    /// The source's watermark: below its `seq`, every grant up to its `op` has finished.
     settled: GrantId,
-    /// Up to here it was last looked for what can be forgotten.
+    /// The sequence number at which the scan for obsolete records resumes.
     looked: u64,
 }
 
-/// The last delivery that has brought an event.
+/// The last delivery by which an event arrived.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Brought {
     /// The op that granted it.
     granted: Op,
-    /// Why it was refused: an earlier delivery of it is over, and a later one may be accepted.
+    /// The reason, if the event was refused. Earlier deliveries are then ignored, and a later one
+    /// may be accepted.
     refused: Option<Box<Refusal>>,
 }
 
@@ -52,10 +56,11 @@ impl Arrivals {
         Self { from, brought: PersistentMap::default() }
     }
 
-    /// The source tells how far it is. What it has settled is forgotten; no more than `most` places are looked at.
+    /// Advances the source's watermark and drops the records below it. Examines at most `most`
+    /// records.
     pub(in crate::events) fn hear(&mut self, settled: GrantId, most: usize) {
-        // Whoever forwards may have heard less than another one before. And what is redriven, or sought again, is in hand below what was
-        // settled: what was over before that still is.
+        // The watermark never moves back. A forwarder may know less than its predecessor, and a
+        // redrive or seek reopens events below the watermark, but finished grants stay finished.
         let known = self.from.settled;
         if settled.op >= known.op && settled.seq >= known.seq {
             self.from.settled = settled;
@@ -77,12 +82,13 @@ impl Arrivals {
         }
     }
 
-    /// Whether this delivery is over at the source.
+    /// Returns true if this delivery has finished at the source.
     fn is_over(&self, grant: GrantId) -> bool {
         grant.op <= self.from.settled.op && grant.seq < self.from.settled.seq
     }
 
-    /// What is to be said of this delivery if that is known: none when its event is here, or it is over. Nobody waits for one that is.
+    /// Returns the result for a delivery if it is already decided. The inner `None` means that the
+    /// event has arrived or the delivery has finished; no forwarder waits for a finished one.
     pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<Published>> {
         match self.brought.get_mut(&grant.seq) {
             Some(Brought { granted, refused: Some(why) }) => match grant.op.cmp(granted) {
@@ -98,13 +104,13 @@ impl Arrivals {
         }
     }
 
-    /// The places behind `after`.
+    /// Returns the records after `after`.
     pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Brought)> {
         let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         self.brought.range(from).map(|(seq, brought)| (*seq, brought.clone()))
     }
 
-    /// This delivery has brought its event, which was accepted or refused.
+    /// Records that a delivery's event was accepted or refused.
     pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Refusal>) {
         self.restore(grant.seq, Brought { granted: grant.op, refused: refused.map(Box::new) });
     }
@@ -113,12 +119,12 @@ impl Arrivals {
         self.brought.insert(seq, brought);
     }
 
-    /// Forgets a place; whether there was any.
+    /// Drops one record. Returns false if there is none.
     pub(in crate::events) fn forget_any(&mut self) -> bool {
         self.brought.pop_first().is_some()
     }
 
-    /// Whether nothing has to be known of what came.
+    /// Returns true if the source has no records.
     pub(in crate::events) fn is_idle(&self) -> bool {
         self.brought.is_empty()
     }

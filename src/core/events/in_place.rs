@@ -1,5 +1,7 @@
-//! Events that are published, read where they lie in the log. A partition gets more of these than of anything else, and keeps none of
-//! their text: nothing of it is copied.
+//! Zero-copy decoding of `Publish` commands.
+//!
+//! Publishing is the most frequent command, and a partition stores none of an event's strings or
+//! payload. These types therefore borrow from the log entry.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -12,7 +14,7 @@ use crate::events::api::command::{Due, Expires, NewEvent};
 use crate::events::name::{EventName, NameHash};
 use crate::types::Blob;
 
-/// A [`NewEvent`], and laid out as it is.
+/// A borrowed [`NewEvent`] with the same encoding.
 #[derive(Clone, Debug, Eq, PartialEq, BorrowDecode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct EventInPlace<'a> {
@@ -26,7 +28,7 @@ pub(in crate::events) struct EventInPlace<'a> {
     pub allow_duplicate: bool,
 }
 
-/// What [`EventsCommand::Publish`](super::EventsCommand::Publish) holds.
+/// The borrowed fields of [`EventsCommand::Publish`](super::EventsCommand::Publish).
 #[derive(Debug, BorrowDecode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct PublishInPlace<'a> {
@@ -35,10 +37,10 @@ pub(in crate::events) struct PublishInPlace<'a> {
 }
 
 impl<'a> PublishInPlace<'a> {
-    /// Reads a command's body; `None` if it is another command.
+    /// Decodes a command body. Returns `None` for any other command.
     ///
     /// # Errors
-    /// [`CodecError`].
+    /// [`CodecError`] if the body is malformed.
     pub(in crate::events) fn read(body: &'a [u8]) -> Option<Result<Self, CodecError>> {
         body.strip_prefix(&PUBLISH.to_le_bytes()).map(codec::decode_in_place)
     }
@@ -49,7 +51,7 @@ impl EventInPlace<'_> {
         NameHash::new(self.partition_key, self.message_id)
     }
 
-    /// Of its payload and meta.
+    /// Returns the bytes of payload and meta.
     pub(in crate::events) fn bytes(&self) -> usize {
         self.payload.len() + self.meta_bytes()
     }
@@ -59,7 +61,7 @@ impl EventInPlace<'_> {
     }
 }
 
-/// The events of a command in the log that publishes some. Of each nothing is kept but where it begins.
+/// An index of the events in an encoded `Publish` command. It stores only the start of each event.
 #[derive(Debug)]
 pub struct PublishedEvents {
     body: Bytes,
@@ -67,7 +69,7 @@ pub struct PublishedEvents {
 }
 
 impl PublishedEvents {
-    /// Those of the command with this body; `None` of any other command.
+    /// Indexes a command body. Returns `None` unless it is a valid `Publish`.
     pub fn of(body: &Bytes) -> Option<Self> {
         let mut rest = body.strip_prefix(&PUBLISH.to_le_bytes())?;
         let (_topic, count): (&str, u64) = codec::take_in_place(&mut rest).ok()?;
@@ -78,7 +80,7 @@ impl PublishedEvents {
         Some(Self { starts: (0..count).map(start).collect::<Option<_>>()?, body: body.clone() })
     }
 
-    /// The event at this place of the command. Its payload stays where it is.
+    /// Decodes the event at this index, without copying its payload.
     pub fn get(&self, item: usize) -> Option<NewEvent> {
         let event: EventInPlace<'_> =
             codec::take_in_place(&mut &self.body[*self.starts.get(item)?..]).ok()?;
@@ -114,7 +116,7 @@ impl<'a> From<&'a NewEvent> for EventInPlace<'a> {
     }
 }
 
-/// The place of `Publish` among the commands, with which its encoding begins.
+/// The variant index of `Publish`, which begins its encoding.
 const PUBLISH: u32 = 1;
 
 #[cfg(test)]

@@ -1,22 +1,30 @@
-//! The event database: publish an event for a time; at that time it is delivered, and its fate is never silent.
+//! The event database: a replicated state machine that stores events and delivers each at its due
+//! time.
 //!
-//! A group of this kind holds a partition of each topic. Everything that decides is in the log, in consensus time: a publisher's
-//! events, that an event is due, to whom it is granted, how that ended, that a lease or a member's time is over. Nothing is known
-//! to the primary alone, so a failover loses nothing and needs no handing over.
+//! A consensus group of kind `events` holds at most one partition of each topic. Every decision is
+//! made by a log entry, in consensus time: publishing, becoming due, granting a delivery to a
+//! consumer, settling it, and every timeout. The primary has no private state, so a failover loses
+//! nothing.
 //!
 //! ```text
-//!           ids                schedule              backlog                  group
-//! publish ---------> accepted ----------> scheduled ---------> ready (seq) ----------> open ----> settled, dead
-//!          refused,                cancel     agenda: due        by every consumer group      agenda: not settled in time
-//!          duplicate
+//!            ids              schedule           backlog            group
+//! publish -----> accepted -----> scheduled -----> ready -----> open -----> settled or dead
+//!    |                              |                           |
+//!    '-> refused, duplicate         '-> cancelled               '-> backoff, then open again
 //! ```
 //!
+//! An event has two numbers in its partition. Its *offset* counts events in the order in which they
+//! were accepted. Its *sequence number* (`seq`) counts them in the order in which they became due,
+//! the *ready sequence*. Every consumer group receives each ready event. See
+//! `docs/internals/events.md`.
+//!
 //! Invariants:
-//! * An event that was accepted is scheduled, ready, or has ended; `schedule.rs` alone makes a [`schedule::Due`], and nothing
-//!   becomes ready without one; `group/settle.rs` alone makes a [`group::Ended`], and nothing ends for a group without one.
-//! * Nothing is ready before its time: consensus time only rises.
-//! * The agenda follows from the rest of the state.
-//! * A consumer group's floor never passes what is not settled or dead.
+//! * An accepted event is scheduled, ready or finished. Only `schedule.rs` creates a
+//!   `schedule::Due`, and no event becomes ready without one. Only `group/settle.rs` creates a
+//!   `group::Ended`, and no group finishes an event without one.
+//! * No event is ready before its due time, because consensus time only increases.
+//! * The agenda of timers is derived from the rest of the state.
+//! * A consumer group's floor never passes an event that is neither settled nor dead.
 
 mod agenda;
 mod api;
@@ -83,16 +91,17 @@ pub use topic::{
 /// The former name of [`GrantId`].
 pub use self::GrantId as GrantPlace;
 
-/// The application. It holds nothing itself.
+/// The events application. All of its state is in [`EventsState`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Events;
 
-/// A group's partitions.
+/// The partitions of one consensus group.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct EventsState {
     numbers: PersistentMap<String, u32>,
     partitions: PersistentMap<u32, Partition>,
-    /// Topics that were closed, by number, and when. The latest of them: whoever has not heard of it by then opens none again.
+    /// The most recently deleted topic ids, with the op of each deletion. They keep a gateway with
+    /// a stale catalog from reopening a topic.
     closed: BTreeMap<u32, Op>,
     agenda: Agenda,
     /// True once schema 2 is active.
@@ -167,7 +176,7 @@ impl ChrApplication for Events {
         }
     }
 
-    /// Consumers get on with what was published, and whoever has to make room can.
+    /// Allows the commands that let consumers progress or that free space.
     fn allowed_when_disk_full(&self, _state: &EventsState, command: &[u8]) -> bool {
         if let Some(read) = ExtendedCommand::read(command) {
             return read.is_ok_and(|command| command.frees_space());
@@ -222,7 +231,7 @@ impl EventsState {
         match command {
             EventsCommand::Open { topic, config, id } => self.open((topic, id), config, moment),
             EventsCommand::Close { topic, id } => Ok(self.close(&topic, id, moment)),
-            // Those of the log are read in place.
+            // `apply` decodes `Publish` in place and does not come here.
             EventsCommand::Publish { topic, events } => {
                 let events: Vec<EventInPlace<'_>> = events.iter().map(Into::into).collect();
                 self.publish(&topic, &events, index, moment)
@@ -414,7 +423,7 @@ impl EventsState {
         Ok(EventsAnswer::Opened)
     }
 
-    /// The topic is no more, whether it was ever opened here or not.
+    /// Deletes a topic, even if it was never opened in this group.
     fn close(&mut self, topic: &str, id: u32, moment: Moment) -> EventsAnswer {
         self.closed.insert(id, moment.op);
         if u64_of(self.closed.len()) > u64::from(TOPICS_MAX)
@@ -510,12 +519,13 @@ impl EventsState {
         let granted = after.map(|after| partition.deliveries(number, member, after)).unwrap_or_default();
         let group = partition.groups.get(&number);
         let (floor, in_hand) = group.map_or((0, 0), |group| (group.head.floor, group.in_hand_from()));
-        // Another command of this op may yet have something granted once more.
+        // A later command in this op may grant an event again, so the watermark names the previous
+        // op.
         let in_hand = GrantId { op: moment.op.previous().unwrap_or_default(), seq: in_hand };
         Ok(EventsAnswer::Settled { results, granted, floor, in_hand })
     }
 
-    /// Sees to what is due, and no more than one entry may: the rest follows at once.
+    /// Handles the alarms that are due, up to [`ALARMS_MAX`]. The next log entry handles the rest.
     fn ring(&mut self, moment: Moment) {
         let mut touched = Vec::new();
         let mut left = ALARMS_MAX;
@@ -592,19 +602,20 @@ fn ms(span: Nanos) -> u64 {
     span.as_nanos() / 1_000_000
 }
 
-/// Topics of a group.
+/// The maximum number of topics in a consensus group.
 const TOPICS_MAX: u32 = 10_000;
-/// Events of a publish, settlements of a settle, letters of a redrive.
+/// The maximum number of events, settlements or dead letters in one command.
 pub const BATCH_MAX: u64 = 4096;
-/// Occurrences of one plan.
+/// The maximum number of occurrences in one plan.
 pub const OCCURRENCES_MAX: u64 = 64;
-/// Deliveries that may be open with one member.
+/// The maximum number of open deliveries of one member.
 pub const CREDITS_MAX: u32 = 10_000;
-/// Deliveries of one claim: as many as an answer holds.
+/// The maximum number of deliveries in one claim, which is as many as a reply holds.
 pub const CLAIM_MAX: u32 = 1000;
 /// The shortest lease of a member, in milliseconds.
 const LEASE_MS_MIN: u64 = 100;
-/// And the longest.
+/// The longest lease of a member, in milliseconds.
 const LEASE_MS_MAX: u64 = 3_600_000;
-/// What one entry sees to: events that become ready, deliveries that time out or have rested, members that are lost.
+/// The maximum number of timer actions in one log entry: due events, ack timeouts, ended backoffs
+/// and expired leases.
 pub const ALARMS_MAX: u32 = 4096;

@@ -1,4 +1,4 @@
-//! What names an event, and how little of that is kept.
+//! Event names, which consist of a partition key and a message id, and the hashes stored for them.
 
 use alloc::string::String;
 
@@ -6,38 +6,39 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::Numbered;
 use crate::types::{Hash, u64_of};
 
-/// What names an event of a topic, for as long as the partition remembers it.
+/// Identifies an event within a topic, for as long as the partition remembers it.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct EventName {
-    /// Names are unique within it.
+    /// The scope within which the message id is unique. It may be empty.
     pub partition_key: String,
-    /// The publisher's name for it.
+    /// The id that the publisher gave the event.
     pub message_id: String,
 }
 
-/// A name as partitions remember it.
+/// The 128-bit hash that a partition stores for an [`EventName`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct NameHash(u128);
 
-/// The first half of a name's hash. An event's record keeps this much: with the offset, which no other event has, it tells the name.
+/// The upper half of a [`NameHash`]. An event's record stores only this; with the unique offset, it
+/// finds the full name.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct NameTag(u64);
 
 impl NameHash {
-    /// That of this name.
+    /// Hashes a name.
     pub fn of(name: &EventName) -> Self {
         Self::new(&name.partition_key, &name.message_id)
     }
 
-    /// As [`Self::to_bytes`] gave it.
+    /// Reverses [`Self::to_bytes`].
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(u128::from_be_bytes(bytes))
     }
 
-    /// For who keeps it elsewhere.
+    /// Returns the hash as big-endian bytes, for example for a backup.
     pub const fn to_bytes(self) -> [u8; 16] {
         self.0.to_be_bytes()
     }
@@ -55,7 +56,7 @@ impl NameHash {
 }
 
 impl NameTag {
-    /// The lowest and the highest name with this tag.
+    /// Returns the lowest and the highest name with this tag.
     pub(in crate::events) fn names(self) -> (NameHash, NameHash) {
         let first = u128::from(self.0) << 64;
         (NameHash(first), NameHash(first | u128::from(u64::MAX)))
@@ -67,7 +68,7 @@ impl Numbered for NameHash {
         self.0
     }
 
-    /// It is part of the tag, by which names are found as well.
+    /// Uses a byte of the tag, because names are also looked up by tag.
     fn fingerprint(&self) -> u8 {
         self.tag().0.to_le_bytes()[0]
     }

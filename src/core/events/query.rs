@@ -1,4 +1,4 @@
-//! How a state answers questions.
+//! Evaluation of queries and long polls against the state of the events application.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -97,7 +97,7 @@ impl EventsState {
         }
     }
 
-    /// Whether a question that waits has nothing to wait for any more: a member's next delivery is here, or an event's fate another.
+    /// Returns true once a long poll with this query has something to report.
     pub(super) fn is_query_ready(&self, query: &EventsQuery) -> bool {
         if let EventsQuery::Watch { topic, event, known } = query {
             return self.partition_of(topic).is_none_or(|partition| partition.event(event) != *known);
@@ -126,7 +126,7 @@ impl EventsState {
 }
 
 impl Partition {
-    /// What is open with a member, of grants later than `after`; as much as an answer holds.
+    /// Returns one page of a member's open deliveries after the grant `after`.
     pub(in crate::events) fn deliveries(&self, number: u32, member: MemberId, after: GrantId) -> Deliveries {
         let Some(group) = self.groups.get(&number) else { return Deliveries::default() };
         let mut found = group.in_flight_of(member, after);
@@ -135,7 +135,7 @@ impl Partition {
         Deliveries { deliveries, more: found.next().is_some() }
     }
 
-    /// What is open of the event at this place.
+    /// Returns the group's open delivery of the event `seq`.
     pub(in crate::events) fn delivery(&self, group: &Group, seq: u64) -> Option<Delivery> {
         let (open, ready) = (group.open(seq)?, self.backlog.get(seq)?);
         Some(Delivery {
@@ -148,7 +148,7 @@ impl Partition {
         })
     }
 
-    /// Whether somebody who asked a consumer group for a delivery now might get one.
+    /// Returns true if a claim on this consumer group might get a delivery now.
     fn has_buffered(&self, number: u32) -> bool {
         let may_grant = |group: &Group| !group.head.is_paused && group.has_buffered(self.backlog.next_seq());
         !self.config.is_paused && self.groups.get(&number).is_some_and(may_grant)
@@ -307,7 +307,7 @@ pub(super) fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> Delivery
     }
     match group.dead_letter(seq) {
         Some(letter) => DeliveryState::FailedTerminal(letter.clone()),
-        // One that was discarded is buffered again when the group begins anew before it.
+        // A discarded event is buffered again if a seek moves the group before it.
         None if group.is_settled(seq, ready.record.key) => match unsettled {
             Some(_) => DeliveryState::Discarded,
             None => DeliveryState::Processed,
@@ -317,9 +317,9 @@ pub(super) fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> Delivery
     }
 }
 
-/// Rows of an answer.
+/// The maximum number of rows in a result.
 const ROWS_MAX: usize = 1000;
-/// Endings of an answer, each with the name of its consumer group and a consumer's words.
+/// The maximum number of endings in a result. Each has a group name and may have a failure reason.
 const ENDINGS_MAX: usize = 4000;
-/// Partitions of an answer, each with its consumer groups.
+/// The maximum number of partitions in a result. Each lists its consumer groups.
 const PARTITIONS_MAX: usize = 50;

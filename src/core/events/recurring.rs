@@ -1,12 +1,16 @@
-//! Schedules that publish an event again and again. The partition keeps the rule as data and the next occurrences as events; which
-//! instants a rule means is worked out outside, by whoever has a table of time zones, and told as a command: the same on all replicas.
+//! Recurring schedules, which publish an event by a cron expression or at an interval.
+//!
+//! The partition stores the rule as data. A planner outside the core, which has the time zone
+//! table, computes the next occurrences and submits them as a command, so all replicas agree on
+//! them.
 //!
 //! ```text
-//! Recur --> wants a plan --Occur: the next instants, as events--> planned --half of them are over--> wants a plan --> ...
+//! Recur --> needs a plan --Occur--> planned --half have fired--> needs a plan --> ...
 //! ```
 //!
-//! An occurrence is an event like any other, named by its instant, so that none comes twice. A schedule that was changed or paused
-//! takes back what it had planned, and may plan it again.
+//! An occurrence is an ordinary event whose message id contains its time, so none is published
+//! twice. Changing or pausing a schedule cancels its planned occurrences; a later plan may publish
+//! them again.
 
 use alloc::format;
 use alloc::string::String;
@@ -25,16 +29,17 @@ use crate::types::{Op, Timestamp};
 pub(in crate::events) struct Recurring {
     pub name: String,
     pub rule: Rule,
-    /// Where the log has the command that made it, with the event.
+    /// The log location of the command that holds its event template.
     pub made: Stored,
-    /// The op that made or changed it last.
+    /// The op that last created or changed it.
     pub revision: Op,
-    /// All instants up to this have been planned, in milliseconds since the Unix epoch.
+    /// The end of its plan, in milliseconds since the Unix epoch.
     pub until_ms: i64,
     pub is_paused: bool,
     /// The occurrences of the last plan.
     pub planned: Vec<EventName>,
-    /// When it wants the next plan; it wants one now when there is none and it is not over.
+    /// The time at which it needs the next plan. `None` means now, unless it is paused or has no
+    /// more occurrences.
     pub wants_at: Option<Timestamp>,
 }
 
@@ -48,7 +53,7 @@ impl Recurring {
     }
 }
 
-/// What a plan says beside its events.
+/// The fields of an `Occur` command that identify a plan.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::events) struct Plan {
     pub revision: Op,
@@ -57,7 +62,7 @@ pub(in crate::events) struct Plan {
 }
 
 impl Rule {
-    /// Whether it can be one.
+    /// Validates the rule.
     ///
     /// # Errors
     /// [`EventsError::OutOfRange`], [`EventsError::BadName`].
@@ -78,11 +83,11 @@ impl Rule {
     }
 }
 
-/// Schedules of a partition.
+/// The maximum number of recurring schedules in a partition.
 pub(in crate::events) const SCHEDULES_MAX: u32 = 1000;
-/// The name of an occurrence holds it, and an instant.
+/// Leaves room for a time in the message id of an occurrence.
 pub(in crate::events) const SCHEDULE_NAME_BYTES_MAX: u64 = 80;
-/// Each occurrence of a plan has the payload.
+/// The maximum payload of a recurring schedule. A plan repeats it for every occurrence.
 pub const RECURRING_PAYLOAD_BYTES_MAX: u64 = 64 << 10;
 const EVERY_MS_MIN: u64 = 100;
 /// Ten years.

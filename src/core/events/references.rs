@@ -1,15 +1,16 @@
-//! Which part of the log a partition refers to: payloads lie there, and stay in the archive for as long.
+//! Reference counts for the log entries that hold a partition's payloads. The archive retains the
+//! log from the oldest referenced entry on.
 //!
 //! ```text
-//! log      |....|..x.|....|x.x.|xxxx|      x: an entry with an event that waits, is ready or is kept
-//! spans         1         2    4           how many events refer to each span of 8 ops
-//!               ^ the archive keeps everything from here on
+//! log      |....|..x.|....|x.x.|xxxx|    x: an entry with a scheduled or retained event
+//! spans            1         2    4      references to each span of 8 ops
+//!               ^ the archive retains everything from here on
 //! ```
 
 use crate::collections::PersistentMap;
 use crate::types::Op;
 
-/// How many events refer to each span of the log.
+/// The number of references to each span of the log.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct References(PersistentMap<u64, u64>);
 
@@ -24,8 +25,10 @@ impl References {
         }
     }
 
+    /// Removes a reference.
+    ///
     /// # Panics
-    /// When nothing refers to it: an event has ended twice.
+    /// If the span has none, which means that an event was removed twice.
     pub(in crate::events) fn remove(&mut self, op: Op) {
         let span = op.get() / SPAN_OPS;
         match self.0.get_mut(&span) {
@@ -37,7 +40,7 @@ impl References {
         }
     }
 
-    /// Nothing below this op is referred to.
+    /// Returns an op below which nothing is referenced.
     pub(in crate::events) fn first(&self) -> Option<Op> {
         self.0.first().map(|(span, _)| Op::new(span * SPAN_OPS))
     }

@@ -1,8 +1,11 @@
-//! Events that are not due yet. Whoever has a [`Due`] has an event whose time has come: nothing else makes one.
+//! The timer store: the events of a partition that are not due yet.
 //!
-//! One ordered map holds them, by when they are due and then by their offsets. So the next one stands first, what is due at one time
-//! becomes ready in the order in which it was accepted, and a state is the same whatever came and went before it. There is no second
-//! index: who wants an event back knows its [`Slot`] from its name.
+//! One ordered map holds them by due time and then by offset. Events with the same due time
+//! therefore become ready in the order in which they were accepted, and the state does not depend
+//! on the order of past insertions and removals. There is no second index: the message id table
+//! gives an event's [`Slot`].
+//!
+//! Only this module creates a [`Due`], the proof that an event's time has come.
 
 use alloc::vec::Vec;
 
@@ -12,7 +15,7 @@ use crate::events::api::command::Stored;
 use crate::events::name::NameTag;
 use crate::types::{Op, Timestamp, u64_of};
 
-/// An event, from when it was accepted to when it ends.
+/// The state that a partition stores for a scheduled or ready event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Record {
@@ -20,27 +23,28 @@ pub(in crate::events) struct Record {
     /// In milliseconds since the Unix epoch.
     pub due_ms: i64,
     pub stored: Stored,
-    /// With its offset, what the partition remembers it by; of a duplicate that was allowed, nothing.
+    /// With the offset, it finds the event in the message id table. Under schema 1 an allowed
+    /// duplicate has no entry there.
     pub name: NameTag,
-    /// 64 bits of a hash over its ordering key: events that share them are taken to share the key.
+    /// A 64-bit hash of the ordering key. Events whose hashes collide are ordered as one key.
     pub key: u64,
-    /// Of its payload and meta.
+    /// The bytes of payload and meta.
     pub bytes: u32,
 }
 
 impl Record {
-    /// Before this it is never ready.
+    /// Returns the earliest time at which the event may become ready.
     pub(in crate::events) fn due(&self) -> Timestamp {
         self.slot().due()
     }
 
-    /// Where it stands until then.
+    /// Returns the event's key in the schedule.
     pub(in crate::events) fn slot(&self) -> Slot {
         Slot { due_ms: self.due_ms, offset: self.offset }
     }
 }
 
-/// Where an event stands in the schedule.
+/// An event's key in the schedule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Slot {
@@ -50,7 +54,7 @@ pub(in crate::events) struct Slot {
 }
 
 impl Slot {
-    /// None is before it.
+    /// The lowest slot.
     pub(in crate::events) const FIRST: Self = Self { due_ms: i64::MIN, offset: 0 };
 
     fn due(self) -> Timestamp {
@@ -60,7 +64,7 @@ impl Slot {
 
 impl Numbered for Slot {
     fn number(&self) -> u128 {
-        // Times before the epoch come before it.
+        // Flip the sign bit, so that times before the epoch sort first.
         let due = self.due_ms.cast_unsigned() ^ 1 << 63;
         u128::from(due) << 64 | u128::from(self.offset)
     }
@@ -70,7 +74,7 @@ impl Numbered for Slot {
     }
 }
 
-/// A time in milliseconds since the Unix epoch.
+/// Converts milliseconds since the Unix epoch to a timestamp, saturating at both ends.
 pub(in crate::events) fn at_ms(ms: i64) -> Timestamp {
     let ms = u64::try_from(ms).unwrap_or_default();
     Timestamp::from_nanos(ms.saturating_mul(NANOS_PER_MS))
@@ -90,11 +94,12 @@ impl Due {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Schedule(RadixMap<Slot, Waiting>);
 
-/// What is known of an event beside its slot.
+/// The fields of a [`Record`] that are not in its slot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Waiting {
     op: Op,
-    /// The command's place in the entry, and the event's in the command: in one word, for there are many of these.
+    /// The command's index in the entry and the event's index in the command, packed to save
+    /// memory.
     place: u32,
     bytes: u32,
     name: NameTag,
@@ -110,17 +115,17 @@ impl Schedule {
         self.0.get(&slot).map(|waiting| waiting.at(slot))
     }
 
-    /// When the next event is due.
+    /// Returns the earliest due time.
     pub(in crate::events) fn next(&self) -> Option<Timestamp> {
         self.0.first().map(|(slot, _)| slot.due())
     }
 
-    /// Events are to be accepted for these slots, one after the other.
+    /// Prefetches the memory for inserting these slots.
     pub(in crate::events) fn prefetch(&self, slots: impl Iterator<Item = Slot>) {
         self.0.prefetch(&slots.collect::<Vec<_>>());
     }
 
-    /// Takes an event; gives it back at once when its time has come already.
+    /// Schedules an event, or returns it if it is already due.
     pub(in crate::events) fn accept(&mut self, record: Record, now: Timestamp) -> Option<Due> {
         if record.due() <= now {
             return Some(Due(record));
@@ -130,29 +135,29 @@ impl Schedule {
         None
     }
 
-    /// Takes out the next event, if its time has come.
+    /// Removes the earliest event if it is due.
     pub(in crate::events) fn take_due(&mut self, now: Timestamp) -> Option<Due> {
         self.next().filter(|due| *due <= now)?;
         self.0.pop_first().map(|(slot, waiting)| Due(waiting.at(slot)))
     }
 
-    /// Takes out the next event of a topic that is no more; where its payload lies.
+    /// Removes the earliest event of a deleted topic. Returns the op that holds its payload.
     pub(in crate::events) fn forget_next(&mut self) -> Option<Op> {
         self.0.pop_first().map(|(_, waiting)| waiting.op)
     }
 
-    /// What a snapshot holds: it waited then.
+    /// Restores a scheduled event from a snapshot.
     pub(in crate::events) fn restore(&mut self, record: Record) {
         let (slot, waiting) = Waiting::of(record);
         self.0.insert(slot, waiting);
     }
 
-    /// Takes an event back whose time has not come.
+    /// Removes a scheduled event.
     pub(in crate::events) fn take_back(&mut self, slot: Slot) -> Option<Record> {
         self.0.remove(&slot).map(|waiting| waiting.at(slot))
     }
 
-    /// The payload of an event lies there from now on; where it lay before.
+    /// Points an event at a new copy of its payload. Returns the old location.
     pub(in crate::events) fn carry(&mut self, slot: Slot, stored: Stored) -> Option<Stored> {
         let waiting = self.0.get_mut(&slot)?;
         let before = waiting.stored();
@@ -160,7 +165,7 @@ impl Schedule {
         Some(before)
     }
 
-    /// The events behind `after`, the next one first.
+    /// Returns the events after `after`, earliest first.
     pub(in crate::events) fn saved(&self, after: Option<Slot>) -> impl Iterator<Item = Record> {
         self.0.behind(after.as_ref()).map(|(slot, waiting)| waiting.at(*slot))
     }
@@ -188,7 +193,8 @@ fn place_of(Stored { op, index, item }: Stored) -> (Op, u32) {
     (op, index << ITEM_BITS | item)
 }
 
-/// A command has 4,096 events at most. That leaves room for more commands than an entry has bytes for.
+/// A command has at most 4,096 events. The other 20 bits can index more commands than fit in an
+/// entry.
 const ITEM_BITS: u32 = 12;
 const ITEM_MASK: u32 = (1 << ITEM_BITS) - 1;
 const NANOS_PER_MS: u64 = 1_000_000;

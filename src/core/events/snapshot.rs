@@ -1,12 +1,17 @@
-//! A state as a snapshot holds it: rows.
+//! The snapshot format of the events application: an ordered stream of rows that can resume after
+//! any row.
 //!
 //! ```text
-//! closed topics | partition | its names | its scheduled events | their expiries | its recurring schedules | its ready events | source | what came from it | source | ... | group | its rows | group | ... | partition | ...
+//! deleted topics
+//! for each partition:
+//!     header, names, scheduled events, expiry times, recurring schedules, ready events
+//!     for each forwarding source: header, received events
+//!     for each consumer group: header, members and deliveries
 //! ```
 //!
-//! Schema 2 adds a first row that says so, and rows for fate tracking before a partition's names.
-//!
-//! A row belongs to the last partition, and to the last source or group, before it. The agenda is set again from what the rows say.
+//! Schema 2 adds a first row that marks it, and rows for fate tracking before a partition's names.
+//! A row belongs to the last partition, and to the last source or group, before it. Restoring
+//! rebuilds the agenda from the rows.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -29,7 +34,7 @@ use crate::events::topic::TopicConfig;
 use crate::kernel::{Chunk, Cursor, NoRows, read_rows, write_rows};
 use crate::types::{Op, Timestamp};
 
-/// Rows are many, and go through many hands: what is long and rare is boxed.
+/// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 enum Row {
@@ -50,7 +55,7 @@ enum Row {
     AcknowledgedEarlier(u64),
 }
 
-/// A partition without what it has many of.
+/// The fields of a partition other than its collections.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 struct Head {
@@ -64,7 +69,7 @@ struct Head {
     closes: Option<Timestamp>,
 }
 
-/// Where a row stands in its partition. Rows are written in this order.
+/// The key of a row within its partition. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 enum Place {
@@ -77,28 +82,29 @@ enum Place {
     Expires(u64),
     Recurring(u32),
     Ready(u64),
-    /// A source itself comes before what came from it.
+    /// A source's header, with `None`, precedes its received events.
     Source(u32, Option<u64>),
     Group(u32, RowPlace),
-    /// Of no partition: of number 0, before the first.
+    /// A deleted topic. These rows use partition number 0, so they come first.
     Closed(u32),
 }
 
-/// Writes rows behind `from` until there are enough; where to go on.
+/// Writes one chunk of the rows after `from`. Returns the cursor for the next chunk, if any.
 pub(super) fn write(state: &EventsState, from: &Cursor, out: &mut Chunk) -> Option<Cursor> {
     write_rows(rows(state, from.get()), out)
 }
 
-/// Takes the rows of a slice.
+/// Restores the rows of one chunk.
 ///
 /// # Errors
-/// When they are none.
+/// [`EventsError::Malformed`] if the chunk cannot be decoded, or a row has no parent.
 pub(super) fn read(state: &mut EventsState, slice: &[u8]) -> Result<(), EventsError> {
     let rows: Vec<Row> = read_rows(slice).map_err(|NoRows| EventsError::Malformed)?;
     rows.into_iter().try_for_each(|row| take(state, row)).ok_or(EventsError::Malformed)
 }
 
-/// The rows behind `after`. None of these iterators is boxed: whoever takes many rows goes through their maps one after the other.
+/// Returns the rows after `after`. No iterator is boxed, so that bulk iteration compiles to one
+/// loop for each map.
 fn rows(state: &EventsState, after: Option<(u32, Place)>) -> impl Iterator<Item = ((u32, Place), Row)> {
     let (number, place) = after.unwrap_or((NO_PARTITION, Place::Head));
     let from = if let Place::Closed(id) = place { Bound::Excluded(id) } else { Bound::Unbounded };
@@ -128,7 +134,7 @@ fn whole(partition: &Partition) -> impl Iterator<Item = ((u32, Place), Row)> {
     core::iter::once(((*number, Place::Head), head)).chain(rows_of(partition, Place::Head))
 }
 
-/// The rows of a partition behind `after`.
+/// Returns the rows of a partition after `after`.
 fn rows_of(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, Place), Row)> {
     let number = partition.number;
     let in_names = after < Place::Scheduled(Slot::FIRST);
@@ -176,7 +182,7 @@ fn rows_of(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, P
     names.chain(scheduled).chain(expires).chain(ready).chain(begun).chain(later)
 }
 
-/// The fate-tracking rows of a partition behind `after`.
+/// Returns the fate-tracking rows of a partition after `after`.
 fn rows_of_fates(partition: &Partition, after: Place) -> impl Iterator<Item = (Place, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
         Place::Head => (Some(None), Some(None), Some(None)),
@@ -193,7 +199,7 @@ fn rows_of_fates(partition: &Partition, after: Place) -> impl Iterator<Item = (P
         .chain(acknowledged.map(|seq| (Place::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
 }
 
-/// Where events come from, and what has come from there, behind `after`.
+/// Returns the rows of forwarding sources after `after`.
 fn rows_of_sources(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, Place), Row)> {
     let number = partition.number;
     let (first, place) = if let Place::Source(source, place) = after { (source, place) } else { (0, None) };
@@ -217,7 +223,7 @@ fn rows_of_group(
     group.saved(after).map(move |row| ((partition, Place::Group(number, row.place())), Row::Of(row)))
 }
 
-/// Takes a row; none when it belongs nowhere.
+/// Restores one row. Returns `None` if its partition, source or group is missing.
 fn take(state: &mut EventsState, row: Row) -> Option<()> {
     if let Row::TracksFates = row {
         state.tracks_fates = true;
@@ -293,10 +299,11 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
     Some(())
 }
 
-/// Of rows that belong to none: partitions count from 1.
+/// The partition number of rows that belong to none. Partitions count from 1.
 const NO_PARTITION: u32 = 0;
 
-/// Whether a snapshot that goes on behind any of its rows gives those behind it.
+/// Returns true if the row keys ascend and resuming after any row yields exactly the remaining
+/// rows.
 #[cfg(test)]
 pub(super) fn goes_on_anywhere(state: &EventsState) -> bool {
     let places: Vec<(u32, Place)> = rows(state, None).map(|(place, _)| place).collect();

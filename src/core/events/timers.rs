@@ -1,4 +1,4 @@
-//! A schedule of its own, for who wants to know what one costs.
+//! A standalone timer store, for benchmarking the schedule without a partition.
 
 use crate::events::api::command::Stored;
 use crate::events::ids::PREFETCH_MAX;
@@ -6,17 +6,17 @@ use crate::events::name::NameTag;
 use crate::events::schedule::{Record, Schedule, Slot};
 use crate::types::{Op, Timestamp};
 
-/// Events that are not due yet, and nothing else: no names, no topic. What a partition has of each is here.
+/// A set of timers. Each takes the same memory as a scheduled event, without its message id.
 #[derive(Clone, Debug, Default)]
 pub struct Timers(Schedule);
 
 impl Timers {
-    /// How many are pending.
+    /// Returns the number of pending timers.
     pub fn pending(&self) -> u64 {
         self.0.len()
     }
 
-    /// Sets one for an event; `due_ms` is in milliseconds since the Unix epoch, and lies ahead.
+    /// Sets a timer. `due_ms` is in milliseconds since the Unix epoch and must be positive.
     pub fn set(&mut self, due_ms: i64, offset: u64) {
         let stored = Stored { op: Op::new(offset), index: 0, item: 0 };
         let record = Record { offset, due_ms, stored, name: NameTag::default(), key: offset, bytes: 0 };
@@ -24,7 +24,7 @@ impl Timers {
         assert!(due.is_none(), "a timer lies ahead");
     }
 
-    /// Sets many, each by its time and offset, as a command with as many events does.
+    /// Sets timers from `(due_ms, offset)` pairs, with the prefetching that a batch publish uses.
     pub fn set_all(&mut self, timers: &[(i64, u64)]) {
         for some in timers.chunks(PREFETCH_MAX) {
             self.0.prefetch(some.iter().map(|&(due_ms, offset)| Slot { due_ms, offset }));
@@ -32,12 +32,12 @@ impl Timers {
         }
     }
 
-    /// Takes back the one that was set so; whether there was one.
+    /// Cancels a timer. Returns false if there is none.
     pub fn cancel(&mut self, due_ms: i64, offset: u64) -> bool {
         self.0.take_back(Slot { due_ms, offset }).is_some()
     }
 
-    /// Takes out the next one whose time has come; the offset of its event.
+    /// Removes the earliest timer if it is due, and returns its offset.
     pub fn expire(&mut self, now: Timestamp) -> Option<u64> {
         self.0.take_due(now).map(|due| due.record().offset)
     }

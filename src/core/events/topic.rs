@@ -1,35 +1,40 @@
-//! How a topic behaves.
+//! Topic configuration, and the size limits of names and events.
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::Nanos;
 
-/// How a topic behaves, alike in all of its partitions.
+/// The configuration of a topic. It is the same in all partitions.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct TopicConfig {
-    /// Of two configurations the one with the higher revision holds.
+    /// The configuration with the higher revision wins.
     pub revision: u64,
-    /// Bytes of a payload.
+    /// The maximum size of a payload, in bytes.
     pub payload_bytes_max: u32,
-    /// Events of a partition that are not due yet.
+    /// The maximum number of scheduled events in a partition.
     pub pending_max: u64,
-    /// A message id is remembered for so long after it was accepted, and for as long as its event is open.
+    /// A message id is remembered this long after it was accepted, and while its event is
+    /// unfinished.
     pub dedup_window: Nanos,
-    /// Message ids that a partition remembers; the oldest whose event has ended is forgotten early.
+    /// The maximum number of message ids in a partition. At the limit, the oldest id of a finished
+    /// event is evicted early.
     pub dedup_ids_max: u64,
-    /// Refuse events when there are too many ids, instead of forgetting some early.
+    /// True to refuse events at `dedup_ids_max`, instead of evicting ids.
     pub strict: bool,
-    /// Events that every consumer group has settled and that are kept for groups that come later; the oldest goes.
+    /// The maximum number of fully settled events that a partition retains for future consumer
+    /// groups. The oldest is removed first.
     pub kept_max: u64,
-    /// Dead letters that a consumer group keeps in a partition; the oldest goes.
+    /// The maximum number of dead letters of a consumer group in a partition. The oldest is dropped
+    /// first.
     pub dead_max: u32,
-    /// What has been ready for so long goes.
+    /// Events that have been ready for this long are removed.
     pub retain_age: Option<Nanos>,
-    /// While the events of a partition that are ready have more bytes than this, the oldest go.
+    /// The oldest ready events are removed while a partition retains more bytes than this.
     pub retain_bytes: Option<u64>,
-    /// What goes by its age or by its bytes goes although a consumer group has not settled it: it has expired for that group.
+    /// True to apply `retain_age` and `retain_bytes` to unsettled events too. They expire for the
+    /// groups that have not settled them.
     pub expires_unsettled: bool,
-    /// Nothing is delivered, to no consumer group. Events are accepted, become ready at their time, and wait.
+    /// True to stop delivery to all consumer groups. Events are still accepted and become ready.
     pub is_paused: bool,
 }
 
@@ -52,13 +57,13 @@ impl Default for TopicConfig {
     }
 }
 
-/// Bytes of a topic's name, and of a consumer group's.
+/// The maximum length of a topic or consumer group name, in bytes.
 pub const NAME_BYTES_MAX: u32 = 255;
-/// Bytes of a message id.
+/// The maximum length of a message id, in bytes.
 pub const MESSAGE_ID_BYTES_MAX: u32 = 128;
-/// Bytes of a partition key or an ordering key.
+/// The maximum length of a partition key or ordering key, in bytes.
 pub const KEY_BYTES_MAX: u32 = 255;
-/// Bytes of an event's meta, keys and values together.
+/// The maximum size of an event's meta, keys and values together, in bytes.
 pub const META_BYTES_MAX: u32 = 64 << 10;
-/// Bytes that are kept of what a consumer says about a failure.
+/// A consumer's failure reason is truncated to this many bytes.
 pub const WHY_BYTES_MAX: usize = 512;

@@ -1,4 +1,5 @@
-//! A bank: accounts and transfers. Whatever happens, the sum of all balances is what was paid in.
+//! A demo application with accounts and transfers. Its invariant is that the balances always sum to
+//! the total deposited.
 
 use core::ops::Bound;
 
@@ -10,7 +11,7 @@ use crate::collections::PersistentMap;
 use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::types::{GroupInit, u64_of};
 
-/// What a client asks of the bank; the body of its command is `codec::encode` of this.
+/// A command to the bank. Its body is `codec::encode` of this value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum BankCommand {
@@ -18,28 +19,28 @@ pub enum BankCommand {
     Open {
         /// Its number.
         account: u64,
-        /// What is paid in.
+        /// The initial deposit.
         balance: u64,
     },
     /// Move money between two accounts.
     Transfer {
-        /// Who pays.
+        /// The account to debit.
         from: u64,
-        /// Who is paid.
+        /// The account to credit.
         to: u64,
-        /// How much.
+        /// The amount.
         amount: u64,
     },
-    /// The balance of an account.
+    /// Read the balance of an account.
     Balance {
         /// Its number.
         account: u64,
     },
-    /// The number of accounts and the sum of their balances.
+    /// Read the number of accounts and the sum of their balances.
     Audit,
 }
 
-/// What the bank answers.
+/// The reply to a [`BankCommand`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum BankAnswer {
@@ -49,16 +50,17 @@ pub enum BankAnswer {
     Transferred,
     /// The balance.
     Balance(u64),
-    /// The books.
+    /// The result of an audit.
     Audit {
-        /// How many accounts there are.
+        /// The number of accounts.
         accounts: u64,
         /// The sum of their balances.
         total: u64,
     },
 }
 
-/// Why the bank refuses.
+/// The reason that the bank refused a command. The encoded value is replicated; the `Display` text
+/// is not.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum BankError {
@@ -80,9 +82,9 @@ pub enum BankError {
     /// There is not enough money.
     #[error("account {account} holds {balance}, which is less than asked for")]
     Insufficient {
-        /// Who was to pay.
+        /// The account to debit.
         account: u64,
-        /// What is there.
+        /// Its balance.
         balance: u64,
     },
     /// The sum of all balances would not fit in 64 bits.
@@ -90,15 +92,15 @@ pub enum BankError {
     Overflow,
 }
 
-/// The application. It holds nothing itself.
+/// The bank application. All of its state is in [`BankState`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bank;
 
-/// The books.
+/// All accounts and their balances.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct BankState {
     balances: PersistentMap<u64, u64>,
-    /// What was paid in: keeps the sum of all balances within 64 bits.
+    /// The total of all deposits. Bounding it keeps the sum of the balances within 64 bits.
     paid_in: u64,
 }
 
@@ -154,7 +156,7 @@ impl ChrApplication for Bank {
 }
 
 impl BankState {
-    /// The sum of all balances, counted anew: for auditors that trust nobody.
+    /// Sums all balances, independently of the running total.
     pub fn recount(&self) -> u128 {
         self.balances.values().map(|balance| u128::from(*balance)).sum()
     }
@@ -171,7 +173,7 @@ impl BankState {
             }
             BankCommand::Balance { account } => Ok(BankAnswer::Balance(self.balance(account)?)),
             BankCommand::Audit => {
-                // Counted anew: a sum that is only carried along would say that all is well whatever happens.
+                // Sum the balances: the running total would hide a faulty transfer.
                 let total = self.balances.values().sum();
                 Ok(BankAnswer::Audit { accounts: u64_of(self.balances.len()), total })
             }
@@ -198,14 +200,14 @@ impl BankState {
         if from == to {
             return Ok(());
         }
-        // Cannot overflow: no balance exceeds what was paid in, which fits.
+        // Cannot overflow: no balance exceeds the total deposited, which fits in a `u64`.
         self.balances.insert(from, left);
         self.balances.insert(to, received + amount);
         Ok(())
     }
 }
 
-/// Accounts in one slice of a snapshot.
+/// The number of accounts in one snapshot chunk.
 const SLICE_ACCOUNTS: usize = 4096;
 
 #[cfg(test)]

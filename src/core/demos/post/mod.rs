@@ -1,4 +1,5 @@
-//! A post office: letters that take effect at their receivers once, and whose fate can be asked for.
+//! A demo application for side effects. It sends each message, a "letter", to a receiver with an
+//! idempotency key, and records the outcome for queries.
 
 use alloc::string::String;
 use core::ops::Bound;
@@ -14,45 +15,48 @@ use crate::kernel::{
 };
 use crate::types::{Blob, GroupInit, u64_of, usize_of};
 
-/// What a client asks of the post office; the body of its command is `codec::encode` of this.
+/// A command to the post application. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum PostCommand {
     /// Post a letter.
     Send {
-        /// Who receives it: a URL, where it is posted by HTTP.
+        /// The receiver: a URL to which the letter is sent by HTTP POST.
         target: String,
-        /// What it says.
+        /// The request body.
         body: Blob,
-        /// How often it is tried.
+        /// The retry policy.
         retry: Retry,
     },
 }
 
-/// What the post office answers.
+/// The reply to a [`PostCommand`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum PostAnswer {
-    /// The letter is under way.
+    /// The letter is queued for delivery.
     Sent {
-        /// Names it.
+        /// The letter's id.
         letter: SideEffectId,
     },
 }
 
-/// Why the post office refuses.
+/// The reason that a [`PostCommand`] was refused.
+///
+/// The encoded value is stored in the client's session and hashed into the group's digest. `Letter`
+/// holds the `Display` text of a [`SideEffectError`], so that text must never change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum PostError {
     /// The body is not a command of the post office.
     #[error("not a command of a post office")]
     Malformed,
-    /// The letter is none.
+    /// The target, body or retry policy is invalid.
     #[error("{0}")]
     Letter(String),
 }
 
-/// A letter and its fate.
+/// The delivery state of a letter.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Letter {
@@ -60,29 +64,29 @@ pub enum Letter {
     UnderWay,
     /// Its receiver has it.
     Delivered {
-        /// What the receiver answered.
+        /// The receiver's response.
         answer: Blob,
     },
-    /// It is tried no more; an attempt that is still on its way may arrive all the same.
+    /// It is no longer retried. An attempt that is still in flight may yet arrive.
     GivenUp {
-        /// Attempts that were made.
+        /// The number of attempts made.
         attempts: u32,
-        /// What was said last.
+        /// The reason for the last failure.
         why: Blob,
     },
 }
 
-/// The application. It holds nothing itself.
+/// The post application. All of its state is in [`PostState`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Post;
 
-/// The letters: all that are under way, and as many others as are kept.
+/// All pending letters, and the most recent finished ones.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct PostState {
     /// By number, in the order in which they were posted.
     letters: PersistentMap<u64, (SideEffectId, Letter)>,
     numbers: PersistentMap<SideEffectId, u64>,
-    /// Those whose fate is known.
+    /// The numbers of finished letters.
     ended: PersistentMap<u64, ()>,
 }
 
@@ -160,13 +164,13 @@ impl From<SideEffectError> for PostError {
 }
 
 impl PostState {
-    /// A letter, if it is kept.
+    /// Returns the state of a letter, if it is retained.
     pub fn letter(&self, id: SideEffectId) -> Option<&Letter> {
         let number = self.numbers.get(&id)?;
         self.letters.get(number).map(|(_, letter)| letter)
     }
 
-    /// All letters that are kept, oldest first.
+    /// Returns all retained letters, oldest first.
     pub fn letters(&self) -> impl Iterator<Item = (SideEffectId, &Letter)> {
         self.letters.values().map(|(id, letter)| (*id, letter))
     }
@@ -200,9 +204,9 @@ impl PostState {
     }
 }
 
-/// A slice of a snapshot ends with the letter that makes it so long.
+/// A snapshot chunk ends with the letter that brings it to this size.
 const SLICE_BYTES: usize = 64 << 10;
-/// Letters that are kept once their fate is known, the latest of them.
+/// The maximum number of finished letters retained. The oldest is dropped first.
 const ENDED_MAX: usize = 10_000;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Registers by key: read, write, compare-and-set. The application that linearizability is checked with.
+//! A demo key-value store with read, write and compare-and-set. The linearizability checks run
+//! against it.
 
 use core::ops::Bound;
 
@@ -13,11 +14,11 @@ use crate::types::{Blob, GroupInit, usize_of};
 /// A key or a value may have at most this many bytes.
 pub const BYTES_MAX: usize = 64 << 10;
 
-/// What a client asks of the registers; the body of its command is `codec::encode` of this.
+/// A command to the key-value store. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum RegisterCommand {
-    /// The value of a key.
+    /// Read the value of a key.
     Read {
         /// The key.
         key: Blob,
@@ -29,18 +30,18 @@ pub enum RegisterCommand {
         /// Its new value.
         value: Blob,
     },
-    /// Set the value of a key if it is what the client believes.
+    /// Set the value of a key if it currently equals `expected`.
     CompareAndSet {
         /// The key.
         key: Blob,
-        /// What the client believes; `None` for unset.
+        /// The expected value; `None` for unset.
         expected: Option<Blob>,
         /// Its new value.
         value: Blob,
     },
 }
 
-/// What the registers answer.
+/// The reply to a [`RegisterCommand`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum RegisterAnswer {
@@ -50,14 +51,15 @@ pub enum RegisterAnswer {
     Written,
     /// The compare-and-set took place.
     Swapped,
-    /// It did not: the value was another.
+    /// The compare-and-set failed, because the value differed.
     Mismatch {
         /// The value found.
         found: Option<Blob>,
     },
 }
 
-/// Why the registers refuse.
+/// The reason that a [`RegisterCommand`] was refused. The encoded value is replicated; the
+/// `Display` text is not.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum RegisterError {
@@ -72,7 +74,7 @@ pub enum RegisterError {
     },
 }
 
-/// The application. It holds nothing itself.
+/// The key-value application. All of its state is in [`RegisterState`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Registers;
 
@@ -180,5 +182,5 @@ fn get(reader: &mut ByteReader<'_>) -> Result<Bytes, RegisterError> {
     Ok(Bytes::copy_from_slice(bytes))
 }
 
-/// A slice of a snapshot ends with the key that makes it so long.
+/// A snapshot chunk ends with the key that brings it to this size.
 const SLICE_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! What partitions answer.
+//! Replies to the commands of the events application.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,180 +8,183 @@ use crate::events::api::command::{GrantId, GroupOptions, Stored};
 use crate::events::api::error::Refusal;
 use crate::types::{Op, Timestamp};
 
-/// What a partition answers.
+/// The reply to a successful [`EventsCommand`](crate::events::EventsCommand).
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum EventsAnswer {
     /// The group has a partition of the topic.
     Opened,
-    /// One result an event, in order.
+    /// One result for each event, in order.
     Published(Vec<Published>),
-    /// The event is never due.
+    /// The event was cancelled.
     Cancelled {
-        /// Which.
+        /// The event's offset.
         offset: u64,
     },
-    /// The event is due then.
+    /// The event has a new due time.
     Rescheduled {
-        /// Which.
+        /// The event's offset.
         offset: u64,
-        /// Milliseconds since the Unix epoch.
+        /// The due time, in milliseconds since the Unix epoch.
         due_ms: i64,
     },
-    /// There is such a schedule.
+    /// The recurring schedule was created, changed, paused or resumed.
     Recurs {
-        /// The op that made or changed it last.
+        /// The op that last created or changed the schedule.
         revision: Op,
-        /// Its next plan goes on behind this time, in milliseconds since the Unix epoch.
+        /// The next plan starts after this time, in milliseconds since the Unix epoch.
         until_ms: i64,
-        /// The offsets of the occurrences that it has taken back.
+        /// The offsets of the planned occurrences that were cancelled.
         withdrawn: Vec<u64>,
     },
     /// The occurrences were published.
     Occurred {
-        /// The next plan goes on behind this.
+        /// The next plan starts after this time, in milliseconds since the Unix epoch.
         until_ms: i64,
-        /// One result each, in order.
+        /// One result for each occurrence, in order.
         published: Vec<Published>,
     },
-    /// There is no such schedule any more.
+    /// The recurring schedule was deleted.
     Forgotten {
-        /// The offsets of the occurrences that it has taken back.
+        /// The offsets of the planned occurrences that were cancelled.
         withdrawn: Vec<u64>,
     },
-    /// There is such a consumer group.
+    /// The consumer group exists.
     GroupMade,
-    /// It is a member.
+    /// The member has joined the consumer group.
     Attached {
-        /// How the consumer group behaves.
+        /// The consumer group's options.
         options: GroupOptions,
-        /// What is open with the member.
+        /// The member's open deliveries.
         open: Deliveries,
     },
-    /// It has these in hand beside those that it had.
+    /// The member has claimed deliveries, in addition to those that it already held.
     Claimed {
-        /// How the consumer group behaves.
+        /// The consumer group's options.
         options: GroupOptions,
-        /// What was granted by this command.
+        /// The deliveries that this command granted.
         granted: Deliveries,
     },
-    /// One result a settlement, in order, and what was granted.
+    /// The settlements were applied.
     Settled {
-        /// The results.
+        /// One result for each settlement, in order.
         results: Vec<Settled>,
-        /// What was granted later than the member said.
+        /// The member's grants after the command's `after`.
         granted: Deliveries,
-        /// Everything below this place of the ready sequence is settled or dead.
+        /// Every event below this sequence number is settled or dead-lettered.
         floor: u64,
-        /// Nothing below this place is in hand: what was granted of it up to this op is over.
+        /// A watermark for forwarding: below its `seq`, every grant up to its `op` has finished.
         in_hand: GrantId,
     },
-    /// It is a member no more.
+    /// The member has left the consumer group.
     Detached,
-    /// So many dead letters are none any more.
+    /// The number of dead letters that were redriven or discarded.
     Revived(u32),
-    /// What has gone; as many as one entry lets go.
+    /// Retention has removed events, at most as many as one log entry may.
     Retained {
-        /// Events.
+        /// The number of events removed.
         events: u64,
-        /// Their bytes.
+        /// Their payload and meta bytes.
         bytes: u64,
     },
-    /// The consumer group behaves so.
+    /// The consumer group was altered, paused or resumed.
     GroupChanged {
-        /// How.
+        /// Its current options.
         options: GroupOptions,
-        /// Whether it pauses.
+        /// True if it is paused.
         is_paused: bool,
     },
-    /// The consumer group begins anew.
+    /// The consumer group was moved to another position.
     Sought {
-        /// With this place of the ready sequence.
+        /// The sequence number at which it resumes.
         seq: u64,
-        /// So many deliveries were open, and are over.
+        /// The number of open deliveries that were revoked.
         closed: u64,
     },
-    /// There is no such consumer group any more.
+    /// The consumer group was deleted.
     GroupDeleted {
-        /// So many deliveries were open, and are over.
+        /// The number of open deliveries that were revoked.
         closed: u64,
-        /// So many dead letters are gone.
+        /// The number of dead letters that were deleted.
         dead: u64,
     },
-    /// The group has no partition of the topic any more.
+    /// The topic's partition was deleted.
     Closed {
-        /// So many events were not due yet.
+        /// The number of events that were not due yet.
         scheduled: u64,
-        /// So many were ready, and not settled by all consumer groups.
+        /// The number of ready events that some consumer group had not settled.
         ready: u64,
-        /// So many dead letters there were.
+        /// The number of dead letters.
         dead: u64,
     },
-    /// One result an event, in order; none of what is here already, or of a delivery that is over.
+    /// One result for each event, in order. `None` if the event has already arrived, or its
+    /// delivery has finished at the source.
     Forwarded(Vec<Option<Published>>),
-    /// Under which offset each name is taken from here on, in order; none of what was taken before, is free again already, or finds no room.
+    /// The offset assigned to each message id, in order. `None` if the id is already known, its
+    /// deduplication window has passed, or the id table is full.
     Remembered(Vec<Option<u64>>),
-    /// Whether each event was held as was said, in order: it lies here from now on.
+    /// One result for each event, in order. True if its holder still existed and now points to the
+    /// new copy in the log.
     Carried(Vec<bool>),
 }
 
-/// What became of an event that was to be accepted.
+/// The result of publishing one event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Published {
-    /// From now on it is in exactly one state, and its fate can be asked for.
+    /// The event was accepted. From now on it is in exactly one state, which can be queried.
     Accepted {
-        /// Its number among all that the partition accepted, from 0.
+        /// Its position among all events that the partition has accepted, from 0.
         offset: u64,
-        /// Milliseconds since the Unix epoch.
+        /// The due time, in milliseconds since the Unix epoch.
         due_ms: i64,
     },
-    /// Its name is known already.
+    /// The partition already knows the message id.
     Duplicate {
-        /// The offset of the first event of this name.
+        /// The offset of the first event with this id.
         offset: u64,
     },
-    /// It was not accepted.
+    /// The event was refused.
     Refused(Refusal),
 }
 
-/// What became of one settlement.
+/// The result of one settlement.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Settled {
-    /// It was done.
+    /// The settlement was applied.
     Done,
-    /// Nothing was done: this attempt is not open with this member.
+    /// The settlement was ignored, because the member does not hold this attempt.
     Stale {
-        /// Why, in words.
+        /// The reason. Replies are hashed into the group's digest, so these texts must not change.
         why: String,
     },
 }
 
-/// Deliveries that are open with a member.
+/// Open deliveries of one member.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Deliveries {
-    /// In the order of their grants.
+    /// The deliveries, in grant order.
     pub deliveries: Vec<Delivery>,
-    /// There are more than one answer holds.
+    /// True if there are more than one reply holds.
     pub more: bool,
 }
 
-/// A delivery that is open with a member.
+/// An open delivery: an event that a member holds and has not settled.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Delivery {
-    /// When it was granted: later attempts have higher places.
+    /// The grant. Later attempts have higher grant ids.
     pub grant: GrantId,
-    /// Which attempt, from 1.
+    /// The attempt number, from 1.
     pub attempt: u32,
-    /// It has failed if it is not settled until then.
+    /// The ack deadline. The attempt fails unless it is settled by then.
     pub until: Timestamp,
-    /// The event's number among all that the partition accepted.
+    /// The event's offset.
     pub offset: u64,
-    /// When it was due, in milliseconds since the Unix epoch.
+    /// The event's due time, in milliseconds since the Unix epoch.
     pub due_ms: i64,
-    /// Where the log has what was published.
+    /// The event's location in the log.
     pub stored: Stored,
 }

@@ -1,4 +1,4 @@
-//! What clients ask of a partition.
+//! Commands of the events application, and the types that they carry.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,133 +10,138 @@ use crate::events::name::{EventName, NameHash};
 use crate::events::topic::TopicConfig;
 use crate::types::{Blob, Nanos, Op, Timestamp};
 
-/// A consumer, under the name that it gave itself: a new one for each life.
+/// A member of a consumer group. The consumer chooses the id, normally a new one for each run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct MemberId(pub u128);
 
-/// A command to a group of kind `events`; its body is `codec::encode` of this.
+/// A command to a consensus group of kind `events`. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum EventsCommand {
-    /// The group has a partition of this topic from now on; of several configurations the one of the latest revision holds.
+    /// Creates the topic's partition in this group, or updates its configuration. The configuration
+    /// with the highest revision wins.
     Open {
         /// The topic.
         topic: String,
-        /// How it is to behave.
+        /// The topic's configuration.
         config: TopicConfig,
-        /// Which topic of this name: a later one has a higher number.
+        /// The topic's id. A topic that is recreated under the same name has a higher one.
         id: u32,
     },
-    /// Accept events. Each has its own result.
+    /// Publishes events. Each has its own result.
     Publish {
         /// The topic.
         topic: String,
-        /// 4,096 at most.
+        /// At most 4,096 events.
         events: Vec<NewEvent>,
     },
-    /// An event that is not due yet is never to be.
+    /// Cancels an event that is not due yet.
     Cancel {
         /// The topic.
         topic: String,
-        /// Which event.
+        /// The event.
         event: EventName,
     },
-    /// An event that is not due yet is due then.
+    /// Moves an event that is not due yet to another time.
     Reschedule {
         /// The topic.
         topic: String,
-        /// Which event.
+        /// The event.
         event: EventName,
-        /// When.
+        /// The new due time.
         due: Due,
     },
-    /// There is to be a recurring schedule. One of this name is changed, and takes back what it has planned.
+    /// Creates a recurring schedule. An existing one of this name is replaced, and its planned
+    /// occurrences are cancelled.
     Recur {
         /// The topic.
         topic: String,
-        /// Its name.
+        /// The schedule's name.
         schedule: String,
-        /// Which instants it means.
+        /// The rule that gives the times of the occurrences.
         rule: Rule,
-        /// What is published at each; its name and its time are those of the occurrence.
+        /// The template for each occurrence. The occurrence supplies the name and the due time.
         event: NewEvent,
     },
-    /// The next occurrences of a schedule that wants a plan.
+    /// Publishes the next occurrences of a schedule that needs a plan.
     Occur {
         /// The topic.
         topic: String,
         /// The schedule.
         schedule: String,
-        /// As it is: a plan for another revision is refused.
+        /// The schedule's current revision. A plan for another revision is refused.
         revision: Op,
-        /// The plan goes on behind this time, in milliseconds since the Unix epoch: up to here was planned before.
+        /// The end of the previous plan, in milliseconds since the Unix epoch.
         after_ms: i64,
-        /// Up to this; [`i64::MAX`] when there are no more.
+        /// The end of this plan; [`i64::MAX`] if the rule has no more occurrences.
         until_ms: i64,
-        /// An event each, 64 at most.
+        /// One event for each occurrence, at most 64.
         events: Vec<NewEvent>,
     },
-    /// A schedule is to pause, and takes back what it has planned; or to go on from now.
+    /// Pauses a recurring schedule and cancels its planned occurrences, or resumes it from now.
     Pause {
         /// The topic.
         topic: String,
         /// The schedule.
         schedule: String,
-        /// Whether it pauses.
+        /// True to pause, false to resume.
         pauses: bool,
     },
-    /// There is to be no such schedule. It takes back what it has planned.
+    /// Deletes a recurring schedule and cancels its planned occurrences.
     Forget {
         /// The topic.
         topic: String,
         /// The schedule.
         schedule: String,
     },
-    /// Make a consumer group; one that there is already is to have been made with these options.
+    /// Creates a consumer group. If it exists, it must have these options.
     MakeGroup {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// How it behaves.
+        /// Its options.
         options: GroupOptions,
     },
-    /// A member of a consumer group, which is made if there is none. A member that is one already goes on, with what it has.
+    /// Joins a consumer group, creating the group if necessary. An existing member keeps its open
+    /// deliveries.
     Attach {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// How the consumer group behaves, if it is made now.
+        /// The consumer group's options, used if this command creates it.
         options: GroupOptions,
-        /// Nothing is done if it was made with other options.
+        /// True to refuse the command if the group exists with other options.
         insists: bool,
         /// The member.
         member: MemberId,
-        /// So many deliveries at most may be open with it; it is granted nothing more while that is 0.
+        /// The limit on the member's open deliveries. With 0 it is granted nothing more.
         credits: u32,
-        /// It is a member for so long after its last command, from a second to an hour.
+        /// The membership lasts this long after the member's last command: 100 ms to 1 hour.
         lease: Nanos,
     },
-    /// A member that asks for each of its deliveries takes what is buffered now. It is attached by that, without credits.
+    /// Pulls buffered deliveries. This attaches the member with no credits, so nothing is pushed to
+    /// it.
     Claim {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// How the consumer group behaves, if it is made now.
+        /// The consumer group's options, used if this command creates it.
         options: GroupOptions,
-        /// Nothing is done if it was made with other options.
+        /// True to refuse the command if the group exists with other options.
         insists: bool,
         /// The member.
         member: MemberId,
-        /// So many at most, from 1 to 1,000, beside those that are open with it.
+        /// The maximum number of new deliveries, 1 to 1,000.
         count: u32,
         /// As in [`EventsCommand::Attach`].
         lease: Nanos,
     },
-    /// How deliveries ended; and with none, that the member is still there.
+    /// Reports the outcomes of deliveries and renews the member's lease. With no settlements it is
+    /// a heartbeat.
     Settle {
         /// The topic.
         topic: String,
@@ -144,12 +149,12 @@ pub enum EventsCommand {
         group: String,
         /// The member.
         member: MemberId,
-        /// 4,096 at most.
+        /// At most 4,096 settlements.
         settlements: Vec<Settlement>,
-        /// The answer tells what was granted to the member later than this.
+        /// The reply lists the member's grants after this one.
         after: Option<GrantId>,
     },
-    /// It is a member no more: what is open with it goes to others, or to it in its next life.
+    /// Leaves a consumer group. The member's open deliveries become available to any member.
     Detach {
         /// The topic.
         topic: String,
@@ -157,317 +162,325 @@ pub enum EventsCommand {
         group: String,
         /// The member.
         member: MemberId,
-        /// What was granted to it later than this had not begun.
+        /// The last grant that the member began to process. Later grants use no attempt.
         begun: GrantId,
     },
-    /// Deliver dead letters again: as if they had become ready now, with all their attempts before them.
+    /// Delivers dead letters again, with their attempt counts reset.
     Redrive {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// By ready sequence, 4,096 at most.
+        /// Sequence numbers, at most 4,096.
         letters: Vec<u64>,
     },
-    /// Let go of the oldest events that are ready: those that one of the bounds tells to go. What a consumer group has not settled
-    /// stays, unless the topic says otherwise.
+    /// Removes the oldest ready events that exceed any of the given bounds. Unsettled events stay,
+    /// unless the topic has `expires_unsettled`.
     Retain {
         /// The topic.
         topic: String,
-        /// Ready for longer than this.
+        /// Removes events that have been ready for this long.
         age: Option<Nanos>,
-        /// While there are more bytes than this.
+        /// Removes events while the partition retains more bytes than this.
         bytes: Option<u64>,
-        /// Below this place of the ready sequence.
+        /// Removes events below this sequence number.
         below: Option<u64>,
     },
-    /// Forget dead letters.
+    /// Deletes dead letters.
     Discard {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// By ready sequence, 4,096 at most.
+        /// Sequence numbers, at most 4,096.
         letters: Vec<u64>,
     },
-    /// A consumer group is to pause: nothing is granted, and what is open may still be settled. Or it is to go on.
+    /// Pauses or resumes a consumer group. A paused group gets no grants, but can settle its open
+    /// deliveries.
     PauseGroup {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// Whether it pauses.
+        /// True to pause, false to resume.
         pauses: bool,
     },
-    /// A consumer group is to begin anew. What is open is over, and its late answers are refused; what lies behind the place is
-    /// delivered, once more if need be, with all its attempts before it. Dead letters stay what they are.
+    /// Moves a consumer group to another position. Open deliveries are revoked, and late
+    /// settlements for them are refused. Events from that position on are delivered, again if
+    /// necessary, with their attempt counts reset. Dead letters stay dead.
     Seek {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// Where it begins.
+        /// The new position.
         to: Start,
     },
-    /// A consumer group is to behave otherwise. What is open keeps its time.
+    /// Changes a consumer group's options. Open deliveries keep their deadlines.
     AlterGroup {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// How.
+        /// The change.
         change: GroupChange,
     },
-    /// There is to be no such consumer group: its deliveries are over, and its dead letters go. What nobody else has settled waits
-    /// for a group that comes later, as what becomes ready without one does.
+    /// Deletes a consumer group with its deliveries and dead letters. An event that no other group
+    /// has settled waits for a future group, like one published to a topic without groups.
     DeleteGroup {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// Although it has members.
+        /// True to delete the group even if it has members.
         force: bool,
     },
-    /// The topic is no more: its events, timers, recurring schedules and consumer groups end. The same topic is never opened again.
+    /// Deletes the topic's partition with its events, timers, recurring schedules and consumer
+    /// groups. A topic with this id cannot be opened again.
     Close {
         /// The topic.
         topic: String,
-        /// Which topic of this name.
+        /// The topic's id.
         id: u32,
     },
-    /// Accept events of a backup, which have come some way before. Each has its own result.
+    /// Accepts events from a backup, with their earlier delivery outcomes. Each has its own result.
     Restore {
         /// The topic.
         topic: String,
-        /// 4,096 at most.
+        /// At most 4,096 events.
         events: Vec<RestoredEvent>,
     },
-    /// Accept events from a partition of another topic, each of them once for ever.
+    /// Accepts events from a partition of another topic, each exactly once, regardless of the
+    /// deduplication window.
     Forward {
         /// The topic.
         topic: String,
-        /// Where they come from.
+        /// The source of the events.
         source: Source,
-        /// Of what lies below this place of the ready sequence there, all that was granted up to this op is over.
+        /// The source's watermark: below its `seq`, every grant up to its `op` has finished.
         settled: GrantId,
-        /// 4,096 at most.
+        /// At most 4,096 events.
         events: Vec<Forwarded>,
     },
-    /// Names of a backup are taken again for as long as they would have been, although there is nothing else of their events any more.
+    /// Restores the message ids of finished events from a backup, for the rest of their
+    /// deduplication window.
     Remember {
         /// The topic.
         topic: String,
-        /// 4,096 at most.
+        /// At most 4,096 ids.
         names: Vec<PastName>,
     },
-    /// The log has events once more, which stay what they are: what lies before them in the log is needed no more. And events that have
-    /// ended, and are kept for consumer groups that come later, are kept no longer.
+    /// Compacts the archive. It re-appends events to the log, so that their old entries are no
+    /// longer needed; their state does not change. It also removes finished events that were
+    /// retained only for future consumer groups.
     Carry {
         /// The topic.
         topic: String,
-        /// Which topic of this name.
+        /// The topic's id.
         id: u32,
-        /// 4,096 at most.
+        /// The events to relocate, at most 4,096.
         events: Vec<Carried>,
-        /// By ready sequence, 4,096 at most.
+        /// The sequence numbers of the finished events to remove, at most 4,096.
         ended: Vec<u64>,
     },
 }
 
-/// Who holds an event whose payload is to lie elsewhere in the log.
+/// The part of a partition's state that refers to a payload in the log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Holder {
     /// A recurring schedule.
     Recurring {
-        /// Its number.
+        /// The schedule's number.
         schedule: u32,
-        /// The op that made or changed it last.
+        /// The op that last created or changed the schedule.
         revision: Op,
     },
     /// An event that is not due yet.
     Scheduled {
-        /// When it is due, in milliseconds since the Unix epoch.
+        /// The due time, in milliseconds since the Unix epoch.
         due_ms: i64,
-        /// Its number among all that the partition accepted.
+        /// The event's offset.
         offset: u64,
     },
     /// An event that is ready.
     Ready {
-        /// Its place in the ready sequence.
+        /// The event's sequence number.
         seq: u64,
     },
 }
 
-/// An event that the log has once more.
+/// An event that compaction re-appends to the log.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Carried {
-    /// Who holds it.
+    /// The state that refers to the event.
     pub holder: Holder,
-    /// When it was accepted.
+    /// The time at which the event was first accepted.
     pub accepted_at: Timestamp,
-    /// As it was published.
+    /// The event as it was published.
     pub event: NewEvent,
 }
 
-/// Where events come from.
+/// The source of forwarded events.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Source {
-    /// A partition, under a number that no other one of the cluster has or had.
+    /// The partition's id, which no other partition of the cluster has or had.
     pub partition: u32,
-    /// The consumer group there whose member forwards them.
+    /// The consumer group in that partition whose member forwards the events.
     pub group: String,
 }
 
-/// An event that was delivered to whoever forwards it.
+/// An event that a forwarder received from its source.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Forwarded {
-    /// The delivery: the same event has the same place in the ready sequence of its source.
+    /// The delivery at the source. All deliveries of one event have the same `seq`.
     pub grant: GrantId,
-    /// As it is to be published.
+    /// The event to publish.
     pub event: NewEvent,
 }
 
-/// The name of an event that has ended and is kept no more.
+/// The message id of a finished event that is no longer retained.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct PastName {
-    /// The name.
+    /// The hash of the partition key and message id.
     pub name: NameHash,
-    /// When the event was accepted.
+    /// The time at which the event was accepted.
     pub accepted_at: Timestamp,
-    /// How it ended.
+    /// The event's final state.
     pub end: PastEnd,
 }
 
-/// How an event ended that is kept no more.
+/// The final state of an event that is no longer retained.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum PastEnd {
-    /// All consumer groups had settled it.
+    /// All consumer groups settled it.
     Settled,
-    /// Its publisher had taken it back.
+    /// It was cancelled.
     Cancelled,
-    /// It was of no use any more, or was let go.
+    /// It expired, or retention removed it before it was settled.
     Expired,
 }
 
-/// An event of a backup.
+/// An event from a backup.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct RestoredEvent {
-    /// As it was published.
+    /// The event as it was published.
     pub event: NewEvent,
-    /// The consumer groups that are done with it. It is delivered to all others, with all its attempts before it.
+    /// The consumer groups that have finished with it. All others receive it, starting at attempt
+    /// 1.
     pub endings: Vec<Ending>,
 }
 
-/// How a delivery had ended when its event was backed up.
+/// A delivery that had finished when its event was backed up.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Ending {
     /// The consumer group.
     pub group: String,
-    /// What it has instead, if it had given the event up.
+    /// The dead letter, if the group dead-lettered the event.
     pub dead: Option<DeadLetter>,
 }
 
-/// A dead letter.
+/// A delivery that is no longer retried.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct DeadLetter {
-    /// Attempts that were made.
+    /// The number of attempts made.
     pub attempts: u32,
-    /// When it died.
+    /// The time at which it was dead-lettered.
     pub at: Timestamp,
-    /// What was said last.
+    /// The reason for the last failure.
     pub why: String,
 }
 
-/// An event as its publisher tells it.
+/// An event as a publisher submits it.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct NewEvent {
-    /// Its name.
+    /// The partition key and message id.
     pub name: EventName,
-    /// What is not to overtake what: of an ordered consumer group, events with one key are delivered one after the other.
+    /// An ordered consumer group receives events with the same key one at a time, in order.
     pub ordering_key: String,
-    /// When it is due.
+    /// The due time.
     pub due: Due,
-    /// From when on it is of no use and delivered no more.
+    /// The expiry time, after which the event is no longer delivered.
     pub expires: Option<Expires>,
-    /// For its consumers.
+    /// Opaque bytes for consumers.
     pub payload: Blob,
-    /// For its consumers.
+    /// Key-value pairs for consumers.
     pub meta: Vec<(String, String)>,
-    /// It is accepted although its name is known.
+    /// True to accept the event even if its message id is already known.
     pub allow_duplicate: bool,
 }
 
-/// When an event is due, in consensus time.
+/// An event's due time, in consensus time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Due {
-    /// Then, in milliseconds since the Unix epoch; in the past it means at once.
+    /// Milliseconds since the Unix epoch. A time in the past means now.
     At(i64),
-    /// So many milliseconds after it was accepted.
+    /// Milliseconds after the event is accepted.
     In(u64),
 }
 
-/// When an event is of no use any more, in consensus time.
+/// An event's expiry time, in consensus time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Expires {
-    /// Then, in milliseconds since the Unix epoch.
+    /// Milliseconds since the Unix epoch.
     At(i64),
-    /// So many milliseconds after it is due.
+    /// Milliseconds after the event is due.
     After(u64),
 }
 
-/// Which instants a recurring schedule means.
+/// The rule that gives the occurrence times of a recurring schedule.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Rule {
-    /// Those of a cron expression, in the local time of a zone. What these mean is worked out by whoever plans.
+    /// A cron expression in the local time of a zone. The planner evaluates it, outside the core.
     Cron {
         /// The expression.
         expression: String,
         /// The zone's name in the IANA database.
         zone: String,
     },
-    /// The multiples of a span since the Unix epoch.
+    /// Every multiple of an interval since the Unix epoch.
     Every {
-        /// The span, in milliseconds.
+        /// The interval, in milliseconds.
         ms: u64,
     },
 }
 
-/// How a consumer group behaves. It is given when the group is made; mode, start and filter stay.
+/// The options of a consumer group. `mode`, `start` and `filter` are fixed at creation.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct GroupOptions {
-    /// What may overtake what.
+    /// The ordering guarantee.
     pub mode: Mode,
-    /// What it begins with.
+    /// The starting position.
     pub start: Start,
-    /// A delivery that is not settled for so long has failed.
+    /// A delivery fails unless it is settled within this time.
     pub ack_timeout: Nanos,
-    /// A delivery is tried so often; 0 is without end.
+    /// The number of attempts before a delivery is dead-lettered. 0 means no limit.
     pub attempts_max: u32,
-    /// How long a delivery rests after its first failure; twice as long after each further one.
+    /// The backoff after the first failure. It doubles after each further failure.
     pub rest: Nanos,
-    /// It rests no longer than this.
+    /// The maximum backoff.
     pub rest_max: Nanos,
-    /// It is for events whose meta has all of these, by key. States hold no meta: whoever delivers leaves the others out, and
-    /// acknowledges them.
+    /// The group receives only events whose meta has all of these pairs, sorted by key. The state
+    /// holds no meta, so the gateway applies the filter and acknowledges the other events.
     pub filter: Vec<(String, String)>,
 }
 
 impl GroupOptions {
-    /// What `wanted` has otherwise, in words; where a group begins is not looked at.
+    /// Describes each difference from `wanted`, ignoring `start`. The texts become part of a
+    /// replicated reply.
     pub(in crate::events) fn others(&self, wanted: &Self) -> Vec<String> {
         let Self { mode, start: _, ack_timeout, attempts_max, rest, rest_max, filter } = self;
         let mut others = Vec::new();
@@ -491,13 +504,13 @@ impl GroupOptions {
         others
     }
 
-    /// Whether the group is for an event.
+    /// Returns true if the event matches the group's filter.
     pub fn want(&self, event: &NewEvent) -> bool {
         self.filter.iter().all(|wanted| event.meta.contains(wanted))
     }
 }
 
-/// How a consumer group is to behave otherwise; what is not said stays as it is.
+/// A change to a consumer group's options. A field that is `None` keeps its value.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct GroupChange {
@@ -511,86 +524,89 @@ pub struct GroupChange {
     pub rest_max: Option<Nanos>,
 }
 
-/// What may overtake what.
+/// The ordering guarantee of a consumer group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Mode {
-    /// Anything anything: a queue.
+    /// No ordering: a work queue.
     Shared,
-    /// Of one ordering key, one delivery is open at a time; one that failed holds its key up until it was settled or is dead.
+    /// At most one open delivery for each ordering key. A failed delivery blocks its key until it
+    /// is acknowledged or dead-lettered.
     Ordered,
 }
 
-/// What a consumer group begins with.
+/// The starting position of a consumer group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Start {
-    /// The oldest event that is still kept.
+    /// The oldest retained event.
     Earliest,
-    /// What becomes ready from now on.
+    /// The next event that becomes ready.
     Latest,
-    /// This place of the ready sequence, or the oldest event that is still kept, if that is later.
+    /// This sequence number, or the oldest retained event if that is later.
     At(u64),
-    /// What is ready since this time, or first after it.
+    /// The first event that became ready at or after this time.
     Since(Timestamp),
 }
 
-/// How one delivery ended.
+/// A consumer's report on one delivery.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Settlement {
-    /// Which event, by its place in the ready sequence.
+    /// The event's sequence number.
     pub seq: u64,
-    /// Which attempt: another one than the last is refused.
+    /// The attempt number. Any attempt but the current one is refused.
     pub attempt: u32,
-    /// The op that granted it: after a redrive attempts count anew.
+    /// The op that granted the attempt. It tells attempts apart after a redrive has reset the
+    /// count.
     pub granted: Op,
-    /// How it ended.
+    /// The outcome.
     pub disposition: Disposition,
 }
 
-/// How a delivery ended.
+/// The outcome of a delivery attempt.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Disposition {
-    /// It was processed.
+    /// The consumer processed the event.
     Ack,
-    /// It failed, and is to be tried again: after its rest, or after this.
+    /// The attempt failed. The delivery is retried after a backoff.
     Nack {
-        /// Instead of what the group's options say.
+        /// A backoff to use instead of the group's.
         rest: Option<Nanos>,
-        /// In the consumer's words.
+        /// The consumer's reason.
         why: String,
     },
-    /// It is never to be tried again.
+    /// The attempt failed permanently. The delivery is dead-lettered.
     Term {
-        /// In the consumer's words.
+        /// The consumer's reason.
         why: String,
     },
-    /// It goes on: its time begins anew.
+    /// The consumer is still working. The ack timeout restarts.
     InProgress,
-    /// It had not begun: anybody may have it, and no attempt is spent.
+    /// The consumer has not started. Any member may receive the event, and no attempt is used.
     Release,
 }
 
-/// Where a grant stands among all of a member: by the op that made it, and the ready sequence.
+/// Identifies a grant, the assignment of a delivery to a member. Ordered by op, then by sequence
+/// number.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct GrantId {
-    /// The op.
+    /// The op that made the grant.
     pub op: Op,
-    /// The event's place in the ready sequence.
+    /// The event's sequence number.
     pub seq: u64,
 }
 
-/// Where the log has an event as it was published: states hold no payloads.
+/// The location of a published event in the log. The replicated state holds no payloads.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Stored {
-    /// The entry.
+    /// The log entry.
     pub op: Op,
-    /// The command's place in it.
+    /// The command's index in the entry.
     pub index: u32,
-    /// The event's place in the command.
+    /// The event's index in the command.
     pub item: u32,
 }

@@ -1,4 +1,4 @@
-//! Why a partition does nothing.
+//! Errors of the events application: refused commands and refused events.
 
 use alloc::string::{String, ToString};
 
@@ -6,11 +6,15 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::topic::NAME_BYTES_MAX;
 use crate::types::u64_of;
 
-/// Why nothing was done.
+/// The reason that a command was refused. The state is unchanged.
+///
+/// The encoded value is stored in the client's session and hashed into the group's digest. The
+/// texts inside its `String` fields must therefore never change. The `Display` text is not
+/// replicated.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum EventsError {
-    /// The body is not a command of a partition.
+    /// The body is not a command of the events application.
     #[error("not a command of an event partition")]
     Malformed,
     /// The group has no partition of this topic.
@@ -19,20 +23,20 @@ pub enum EventsError {
     /// The topic was deleted.
     #[error("topic {0} was deleted")]
     TopicDeleted(String),
-    /// Another topic of this name is there.
+    /// The group has another topic with this name.
     #[error("there is another topic {topic} here, number {id}")]
     OtherTopic {
-        /// Its name.
+        /// The topic's name.
         topic: String,
-        /// Its number.
+        /// The id of the existing topic.
         id: u32,
     },
     /// A name is empty or too long.
     #[error("{what} must have 1 to {max} bytes")]
     BadName {
-        /// Which.
+        /// The kind of name.
         what: String,
-        /// Bytes allowed.
+        /// The limit, in bytes.
         max: u32,
     },
     /// There is no such consumer group.
@@ -41,7 +45,7 @@ pub enum EventsError {
     /// There is no such recurring schedule.
     #[error("no such schedule: {0}")]
     UnknownSchedule(String),
-    /// The plan is not the next one of the schedule as it is.
+    /// The command does not match the schedule's revision, or is not the plan that it needs next.
     #[error("the schedule wants another plan, or none: {0}")]
     StalePlan(String),
     /// The consumer group has other options.
@@ -49,48 +53,48 @@ pub enum EventsError {
     OtherOptions {
         /// The consumer group.
         group: String,
-        /// What it has otherwise, and not as it was wanted.
+        /// The differences between its options and the requested ones.
         others: String,
     },
-    /// Somebody consumes.
+    /// The consumer group still has members.
     #[error("consumer group {group} has {members} members: they go first, or the deletion is forced")]
     HasMembers {
         /// The consumer group.
         group: String,
-        /// How many.
+        /// The number of members.
         members: u32,
     },
-    /// It is no member of the group, or no more.
+    /// The member never joined the consumer group, or is no longer in it.
     #[error("not a member of the consumer group any more: attach again")]
     NotAMember,
     /// A number is out of its range.
     #[error("{what} must be {allowed}")]
     OutOfRange {
-        /// Which.
+        /// The name of the value.
         what: String,
-        /// In words.
+        /// The allowed range.
         allowed: String,
     },
-    /// As many as there may be are there already.
+    /// A limit on a count has been reached.
     #[error("there are {max} {what} already, as many as there may be")]
     TooMany {
-        /// Of what.
+        /// The things counted.
         what: String,
-        /// How many.
+        /// The limit.
         max: u32,
     },
-    /// No event of this name is remembered.
+    /// The partition does not know this message id.
     #[error("no such event is remembered: {0}")]
     UnknownEvent(String),
-    /// The event would be due when it is of no use any more.
+    /// The new due time is not before the event's expiry time.
     #[error("schedule_ts must be earlier than expires_ts, which is {0}")]
     ExpiresEarlier(i64),
-    /// The event waits no more.
+    /// The event is no longer scheduled. The field names its state.
     #[error("the event is not scheduled any more: it is {0}")]
     NotScheduled(String),
 }
 
-/// Whether `name` may name a topic or a consumer group.
+/// Checks the length of the name of a topic or consumer group.
 ///
 /// # Errors
 /// [`EventsError::BadName`].
@@ -101,46 +105,49 @@ pub fn check_name(what: &str, name: &str) -> Result<(), EventsError> {
     Ok(())
 }
 
-/// Why an event is not accepted.
+/// The reason that one event was refused.
+///
+/// The encoded value is replicated, and forwarding writes the `Display` text to the log as a dead
+/// letter's reason. Neither may change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum Refusal {
-    /// Its name is empty.
+    /// The message id is empty.
     #[error("message_id is required")]
     NoMessageId,
-    /// Its name, or its partition key, is too long.
+    /// The message id, partition key or ordering key is too long.
     #[error("{what} exceeds {max} characters")]
     NameTooLong {
-        /// Which of them.
+        /// The name of the field.
         what: String,
-        /// Bytes allowed.
+        /// The limit, in bytes.
         max: u32,
     },
     /// Its payload is too long.
     #[error("payload exceeds {max} bytes")]
     PayloadTooLong {
-        /// Bytes allowed.
+        /// The limit, in bytes.
         max: u32,
     },
     /// Its meta is too long.
     #[error("meta exceeds {max} bytes")]
     MetaTooLong {
-        /// Bytes allowed.
+        /// The limit, in bytes.
         max: u32,
     },
-    /// It would be of no use before it is due, or is already.
+    /// The event would expire before it is due, or has already expired.
     #[error("expires_ts must be later than schedule_ts, and than now")]
     ExpiresTooEarly,
-    /// The topic holds as many events that are not due yet as it may.
+    /// The partition has reached `pending_max` scheduled events.
     #[error("the topic holds {max} events that are not due yet, as many as it may")]
     TooManyPending {
-        /// How many that is.
+        /// The limit.
         max: u64,
     },
-    /// The topic remembers as many names as it may, and forgets none early.
+    /// The partition has reached `dedup_ids_max` message ids, and cannot evict one.
     #[error("the topic remembers {max} message ids, as many as it may, and forgets none early")]
     TooManyIds {
-        /// How many that is.
+        /// The limit.
         max: u64,
     },
 }

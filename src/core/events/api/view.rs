@@ -1,4 +1,4 @@
-//! What is seen of a partition: questions and their answers.
+//! Read-only queries of the events application, and their results.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -12,11 +12,11 @@ use crate::events::name::EventName;
 use crate::events::topic::TopicConfig;
 use crate::types::{Op, Timestamp};
 
-/// A question to a group of kind `events`.
+/// A query to a consensus group of kind `events`.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum EventsQuery {
-    /// What is open with a member, of grants later than `after`. As a question that waits, it waits until there is something.
+    /// Lists a member's open deliveries after a grant. As a long poll, it waits until there is one.
     Deliveries {
         /// The topic.
         topic: String,
@@ -24,209 +24,214 @@ pub enum EventsQuery {
         group: String,
         /// The member.
         member: MemberId,
-        /// The last grant that it knows.
+        /// The last grant that the member has seen.
         after: GrantId,
     },
-    /// Whether something waits to be granted. As a question that waits, it waits until something does.
+    /// Checks for events that wait to be granted. As a long poll, it waits until there is one.
     Buffered {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
     },
-    /// The fate of an event.
+    /// Reads the state of an event.
     Event {
         /// The topic.
         topic: String,
-        /// Which.
+        /// The event.
         event: EventName,
     },
-    /// The fate of an event. As a question that waits, it waits until that is another than the one that is known.
+    /// Reads the state of an event. As a long poll, it waits until the state differs from `known`.
     Watch {
         /// The topic.
         topic: String,
-        /// Which.
+        /// The event.
         event: EventName,
-        /// What was answered before.
+        /// The last result that the caller has seen.
         known: Option<EventView>,
     },
-    /// The partition, its counts and its consumer groups.
+    /// Reads a partition's counters and consumer groups.
     Partition {
         /// The topic.
         topic: String,
     },
-    /// All partitions of the group behind this topic, in alphabetical order.
+    /// Lists the partitions whose topic names sort after this one.
     PartitionsAfter(String),
-    /// The names of all topics of which the group has a partition.
+    /// Lists the topics that have a partition in this group.
     Topics,
-    /// Events that are not due yet, the next one first; of one time, in the order of their offsets.
+    /// Lists events that are not due yet, by due time and then by offset.
     Scheduled {
         /// The topic.
         topic: String,
-        /// Behind the event that is due then, in milliseconds since the Unix epoch, and has this offset.
+        /// The last row of the previous page: its due time, in milliseconds since the Unix epoch,
+        /// and its offset.
         after: Option<(i64, u64)>,
     },
-    /// Events that are ready and kept, in the order in which they became ready.
+    /// Lists retained ready events, in sequence order.
     Kept {
         /// The topic.
         topic: String,
-        /// Tells where each stands in this consumer group, unless it is empty.
+        /// A consumer group whose delivery state each row includes, or empty for none.
         group: String,
-        /// The first one.
+        /// The position of the first row.
         from: KeptFrom,
     },
-    /// Events that are ready and kept, in the order in which they became ready, and which consumer groups are done with each.
+    /// Lists retained ready events in sequence order, each with the consumer groups that have
+    /// finished with it.
     Endings {
         /// The topic.
         topic: String,
-        /// The place of the first one in the ready sequence.
+        /// The sequence number of the first row.
         from: u64,
     },
-    /// Names of events that have ended and are kept no more, in the order in which they were accepted.
+    /// Lists the message ids of finished events that are no longer retained, in offset order.
     Past {
         /// The topic.
         topic: String,
-        /// Behind this offset.
+        /// The last offset of the previous page.
         after: Option<u64>,
     },
-    /// Recurring schedules of a topic.
+    /// Lists the recurring schedules of a topic.
     Recurring {
         /// The topic.
         topic: String,
     },
-    /// Recurring schedules that want a plan, of all topics. As a question that waits, it waits until there is one.
+    /// Lists the recurring schedules of all topics that need a plan. As a long poll, it waits until
+    /// there is one.
     Unplanned,
-    /// Dead letters of a consumer group.
+    /// Lists the dead letters of a consumer group.
     Dead {
         /// The topic.
         topic: String,
         /// The consumer group.
         group: String,
-        /// From this place of the ready sequence on.
+        /// The sequence number of the first row.
         from: u64,
     },
-    /// What lies in the log below an op and is needed still, of all topics.
+    /// Lists the payloads below an op that any topic still refers to. Compaction uses it.
     Held {
-        /// The op.
+        /// The exclusive upper bound.
         below: Op,
-        /// Behind the last that was looked at before.
+        /// The cursor from the previous page.
         after: Option<HeldPlace>,
     },
 }
 
-/// Where to begin with events that are ready.
+/// The start of a listing of retained events.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum KeptFrom {
-    /// With this place of the ready sequence.
+    /// This sequence number.
     Seq(u64),
-    /// With what became ready at this time, or first after it.
+    /// The first event that became ready at or after this time.
     Time(Timestamp),
 }
 
-/// What is seen.
+/// The result of an [`EventsQuery`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum EventsView {
-    /// The group has no partition of this topic, or the partition no such consumer group.
+    /// The group has no partition of this topic, or the partition has no such consumer group.
     Unknown,
-    /// It is no member, or no more.
+    /// The member never joined the consumer group, or is no longer in it.
     NotAMember,
-    /// What is open with the member.
+    /// The member's open deliveries.
     Deliveries(Deliveries),
-    /// Whether something waits to be granted.
+    /// True if an event waits to be granted.
     Buffered(bool),
-    /// The fate of the event; none when its name is not remembered.
+    /// The event's state, or `None` if its message id is not known.
     Event(Option<EventView>),
     /// The partition.
     Partition(PartitionView),
     /// Partitions by topic.
     Partitions {
-        /// When the group has something to do next.
+        /// The time of the group's next timer.
         next_alarm: Option<Timestamp>,
-        /// As many as an answer holds.
+        /// One page of partitions.
         partitions: Vec<(String, PartitionView)>,
     },
     /// The names of the topics.
     Topics(Vec<String>),
-    /// Events that are not due yet; as many as an answer holds.
+    /// One page of events that are not due yet.
     Scheduled(Vec<ScheduledView>),
-    /// Events that are ready; as many as an answer holds.
+    /// One page of retained ready events.
     Kept {
-        /// In the order in which they became ready.
+        /// The events, in sequence order.
         rows: Vec<KeptView>,
-        /// There are none behind these yet.
+        /// True if no later event is ready yet.
         is_end: bool,
     },
-    /// Events that are ready; as many as an answer holds.
+    /// One page of retained ready events, with their finished deliveries.
     Endings {
-        /// In the order in which they became ready, with the consumer groups that are never to get them, or not again.
+        /// The events in sequence order, each with the consumer groups that will not receive it, or
+        /// not again.
         rows: Vec<(KeptView, Vec<Ending>)>,
-        /// There are none behind these yet.
+        /// True if no later event is ready yet.
         is_end: bool,
     },
-    /// Names, by the offsets of their events; as many as an answer holds.
+    /// One page of message ids, each with its event's offset.
     Past(Vec<(u64, PastName)>),
-    /// Recurring schedules; as many as an answer holds.
+    /// One page of recurring schedules.
     Recurring(Vec<RecurringView>),
-    /// Dead letters; as many as an answer holds.
+    /// One page of dead letters.
     Dead(Vec<DeadView>),
-    /// What is needed of the log.
+    /// References into the log.
     Held {
-        /// As many as an answer holds.
+        /// One page of references.
         held: Vec<Held>,
-        /// Where to go on, unless that was all.
+        /// The cursor for the next page, or `None` at the end.
         next: Option<HeldPlace>,
     },
 }
 
-/// The fate of an event.
+/// The state of an event and of its deliveries.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct EventView {
-    /// Its number among all that the partition accepted.
+    /// The event's offset.
     pub offset: u64,
-    /// When it was accepted.
+    /// The time at which it was accepted.
     pub accepted_at: Timestamp,
-    /// Where it stands.
+    /// Its state.
     pub state: EventState,
-    /// When it is due, in milliseconds since the Unix epoch, and where the log has it: while it is open.
+    /// Its due time, in milliseconds since the Unix epoch, and its location in the log. Present
+    /// while it is scheduled or retained.
     pub open: Option<(i64, Stored)>,
-    /// Of an event that is ready, where it stands in each consumer group.
+    /// For a ready event, its delivery state in each consumer group.
     pub deliveries: Vec<(String, DeliveryState)>,
 }
 
-/// Where an event stands in a consumer group.
+/// The state of an event in one consumer group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum DeliveryState {
-    /// The group began later than the event became ready, or behind it.
+    /// The group's starting position is after the event.
     Skipped,
-    /// It waits for a member with room.
+    /// The event waits for a member with a free credit.
     Buffered,
-    /// It is open with a member.
+    /// A member holds the delivery.
     Processing {
-        /// With whom.
+        /// The member.
         member: MemberId,
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// It has failed if it is not settled until then.
+        /// The ack deadline. The attempt fails unless it is settled by then.
         until: Timestamp,
     },
-    /// It failed, and rests until then.
+    /// The last attempt failed, and the delivery is backing off.
     FailedRetryable {
-        /// Attempts that were made.
+        /// The number of attempts made.
         attempts: u32,
-        /// When it is tried again.
+        /// The end of the backoff.
         until: Timestamp,
-        /// What was said.
+        /// The reason for the failure.
         why: String,
     },
     /// It is a dead letter.
     FailedTerminal(DeadLetter),
-    /// It was not settled while it was of use.
+    /// The event expired before the group settled it.
     Expired,
-    /// It was a dead letter, and was to be forgotten.
+    /// An operator discarded the dead letter.
     Discarded,
     /// The group is done with it. [`FateQuery`](crate::events::FateQuery) tells an acknowledgement from a
     /// filtered delivery and from a dropped dead letter.
@@ -237,25 +242,26 @@ pub enum DeliveryState {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct PartitionView {
-    /// How it behaves.
+    /// The topic's configuration.
     pub config: TopicConfig,
     /// The offset of the next event that is accepted.
     pub next_offset: u64,
-    /// The place in the ready sequence of the next event that becomes ready.
+    /// The sequence number of the next event that becomes ready.
     pub next_seq: u64,
     /// Events that are not due yet.
     pub scheduled: u64,
     /// Events that are ready, and not settled by all consumer groups.
     pub ready: u64,
-    /// Events that are kept, settled or not, since they became ready.
+    /// Retained ready events, settled or not.
     pub kept: u64,
     /// Bytes of their payloads and meta.
     pub kept_bytes: u64,
-    /// The place in the ready sequence of the oldest of them.
+    /// The sequence number of the oldest retained event.
     pub first_seq: u64,
-    /// Message ids that are remembered.
+    /// Message ids in the deduplication table.
     pub ids: u64,
-    /// When the id was accepted that goes next, if there are so many that each new one pushes an old one out.
+    /// If the deduplication table is full and evicts, the time at which the next id to be evicted
+    /// was accepted.
     pub ids_since: Option<Timestamp>,
     /// The consumer groups.
     pub groups: Vec<GroupView>,
@@ -267,23 +273,23 @@ pub struct PartitionView {
 pub struct GroupView {
     /// Its name.
     pub name: String,
-    /// How it behaves.
+    /// Its options.
     pub options: GroupOptions,
-    /// Nothing is granted.
+    /// True if it is paused, so that nothing is granted.
     pub is_paused: bool,
-    /// Everything below is settled or dead.
+    /// Every event below this sequence number is settled or dead-lettered.
     pub floor: u64,
-    /// Events that became ready and are not settled: its lag.
+    /// Ready events that the group has not settled.
     pub lag: u64,
     /// Deliveries that are open.
     pub open: u64,
-    /// Deliveries that rest after a failure.
+    /// Deliveries that are backing off after a failure.
     pub resting: u64,
     /// Dead letters.
     pub dead: u64,
-    /// Dead letters that were dropped, for there were too many.
+    /// Dead letters that a limit of the topic removed.
     pub dead_dropped: u64,
-    /// Events that have expired before it had settled them.
+    /// Events that expired before the group settled them.
     pub expired: u64,
     /// Members.
     pub members: u32,
@@ -293,11 +299,11 @@ pub struct GroupView {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct ScheduledView {
-    /// Its number among all that the partition accepted.
+    /// The event's offset.
     pub offset: u64,
-    /// When it is due, in milliseconds since the Unix epoch.
+    /// The due time, in milliseconds since the Unix epoch.
     pub due_ms: i64,
-    /// Where the log has it.
+    /// The event's location in the log.
     pub stored: Stored,
 }
 
@@ -309,37 +315,38 @@ pub struct RecurringView {
     pub topic: String,
     /// Its name.
     pub name: String,
-    /// Which instants it means.
+    /// The rule that gives the times of its occurrences.
     pub rule: Rule,
-    /// Where the log has the command that made it, with the event.
+    /// The log location of the command that holds its event template.
     pub made: Stored,
-    /// The op that made or changed it last.
+    /// The op that last created or changed it.
     pub revision: Op,
-    /// All instants up to this have been planned, in milliseconds since the Unix epoch; [`i64::MAX`] when there are no more.
+    /// The end of its plan, in milliseconds since the Unix epoch; [`i64::MAX`] if it has no more
+    /// occurrences.
     pub until_ms: i64,
-    /// Whether it pauses.
+    /// True if it is paused.
     pub is_paused: bool,
     /// The occurrences of its last plan.
     pub planned: Vec<EventName>,
 }
 
-/// An event that is ready.
+/// A retained ready event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct KeptView {
-    /// Its place in the ready sequence.
+    /// The event's sequence number.
     pub seq: u64,
-    /// Its number among all that the partition accepted.
+    /// The event's offset.
     pub offset: u64,
-    /// When it was due, in milliseconds since the Unix epoch.
+    /// The due time, in milliseconds since the Unix epoch.
     pub due_ms: i64,
-    /// When it became ready.
+    /// The time at which it became ready.
     pub at: Timestamp,
-    /// Where the log has it.
+    /// The event's location in the log.
     pub stored: Stored,
     /// Every consumer group has settled it, or it has expired for those that had not.
     pub ended: bool,
-    /// Where it stands in the consumer group that was asked about.
+    /// Its delivery state in the consumer group that the query named.
     pub delivery: Option<DeliveryState>,
 }
 
@@ -347,55 +354,57 @@ pub struct KeptView {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct DeadView {
-    /// Its place in the ready sequence.
+    /// The event's sequence number.
     pub seq: u64,
-    /// Its number among all that the partition accepted.
+    /// The event's offset.
     pub offset: u64,
-    /// When and why it died.
+    /// The attempt count, time and reason.
     pub letter: DeadLetter,
-    /// Where the log has it.
+    /// The event's location in the log.
     pub stored: Stored,
 }
 
-/// Where the log has what somebody holds.
+/// A reference from a partition's state to a payload in the log.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Held {
     /// The topic.
     pub topic: String,
-    /// Which topic of this name.
+    /// The topic's id.
     pub id: u32,
-    /// Who.
+    /// The state that holds the reference.
     pub holder: Holder,
-    /// Where.
+    /// The payload's location in the log.
     pub stored: Stored,
-    /// Of its payload and meta, as far as they are counted.
+    /// The bytes of payload and meta. 0 for a recurring schedule.
     pub bytes: u32,
-    /// It has ended, and is kept for consumer groups that come later.
+    /// True if the event has finished and is retained only for future consumer groups.
     pub ended: bool,
 }
 
-/// The last that was looked at: the topic's number, and who holds it there.
+/// The cursor of [`EventsQuery::Held`]: the partition number and the holder that were examined
+/// last.
 pub type HeldPlace = (u32, Holder);
 
-/// In which state an event is.
+/// The state of an event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum EventState {
     /// It is not due yet.
     Scheduled,
-    /// It was due. Some consumer group has not settled it, or there is none, or it is kept for groups that come later.
+    /// It is due. A consumer group has not settled it, or the topic has no group, or it is retained
+    /// for future groups.
     Ready {
-        /// Its place in the ready sequence.
+        /// The event's sequence number.
         seq: u64,
     },
-    /// All consumer groups have settled it, processed it or given it up, and it is not kept for others any more.
+    /// All consumer groups have finished with it, and it is no longer retained.
     Settled,
-    /// Its publisher has taken it back before it was due.
+    /// It was cancelled before it was due.
     Cancelled,
-    /// It is of no use any more, or its topic does not keep it any longer, before all consumer groups had settled it.
+    /// It expired, or retention removed it, before all consumer groups had settled it.
     Expired {
-        /// Its place in the ready sequence.
+        /// The event's sequence number.
         seq: u64,
     },
 }

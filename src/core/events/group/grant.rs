@@ -1,4 +1,4 @@
-//! What is granted to whom.
+//! Assignment of buffered events to the members of a consumer group, by credits and ordering keys.
 
 use core::ops::Bound;
 
@@ -8,23 +8,26 @@ use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::types::u64_of;
 
-/// What is to be known of an event before it is granted.
+/// The backlog's state of an event that is about to be granted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::events) enum Candidate {
-    /// It may be granted. This is its ordering key.
+    /// The event can be granted. The value is the hash of its ordering key.
     Key(u64),
-    /// It is kept no more.
+    /// The event is no longer retained.
     Gone,
-    /// It is delivered no more.
+    /// The event has expired.
     Expired,
-    /// It is of no use any more, and the alarm that ends it is about to go off.
+    /// The event is past its expiry time, and its expiry alarm is about to fire.
     Expires,
 }
 
 impl Group {
-    /// Grants what is buffered to members with room, and no more than one entry may: the rest follows at once. Members take turns,
-    /// and each gets its share in one run, for what lies together in the log is read together. The ready sequence ends at `end`;
-    /// `candidate` tells what is in it.
+    /// Grants buffered events to members with free credits. Work beyond the limit of one log entry
+    /// is deferred to the next.
+    ///
+    /// Members are served round-robin. Each gets its share as one consecutive run, because
+    /// neighbouring payloads are read from the log together. `end` is the end of the ready
+    /// sequence, and `candidate` looks up an event in it.
     pub(in crate::events) fn grant(
         &mut self,
         place: Place,
@@ -79,7 +82,7 @@ impl Group {
         }
     }
 
-    /// The rest is to be granted, or let go of, by the next entry. The alarm of it has been taken, or there was none.
+    /// Sets an alarm so that the next log entry continues to grant or to retire, unless one is set.
     pub(in crate::events) fn owe(
         &mut self,
         Place { topic, group }: Place,
@@ -93,12 +96,12 @@ impl Group {
         }
     }
 
-    /// The alarm was taken.
+    /// Records that the alarm for deferred work has fired.
     pub(in crate::events) fn owes_no_more(&mut self) {
         self.head.owes = None;
     }
 
-    /// Whether something waits to be granted, before the end of the ready sequence.
+    /// Returns true if an event below `end` waits to be granted.
     pub(in crate::events) fn has_buffered(&self, end: u64) -> bool {
         self.buffered(end) > 0
     }
@@ -111,7 +114,7 @@ impl Group {
         self.members.get(&member).is_some_and(|member| member.room() > 0)
     }
 
-    /// What is to be granted next, with the attempts that were made.
+    /// Takes the next event to grant, with its attempts so far.
     fn next_buffered(&mut self, end: u64) -> Option<(u64, u32)> {
         if let Some(again) = self.again.pop_first() {
             return Some(again);
@@ -124,7 +127,8 @@ impl Group {
         Some((seq, 0))
     }
 
-    /// Whether another event holds the key up: then this one waits behind it.
+    /// Returns true if another event blocks the key, and queues this one behind it. Otherwise this
+    /// event takes the key.
     fn is_held_up(&mut self, seq: u64, attempts: u32, key: u64) -> bool {
         match self.busy.get(&key) {
             Some(holder) if *holder != seq => {
@@ -139,7 +143,7 @@ impl Group {
         }
     }
 
-    /// Of an ordered group: the event holds its key up no more, and whoever waits longest behind it comes next.
+    /// Unblocks an ordering key, and passes it to the oldest event that waits for it.
     pub(super) fn free_key(&mut self, seq: u64, key: u64) {
         if self.busy.get(&key) != Some(&seq) {
             return;
@@ -154,7 +158,8 @@ impl Group {
         }
     }
 
-    /// The member behind the last one that has room: one that is late only where all are, for it may hang.
+    /// Returns the next member with a free credit, round-robin. A late member may be hung, so it is
+    /// chosen only if all candidates are late.
     fn next_member(&mut self) -> Option<MemberId> {
         let behind = self.head.turn.map_or(Bound::Unbounded, Bound::Excluded);
         let in_turn = || self.members.range((behind, Bound::Unbounded)).chain(&self.members);
@@ -175,7 +180,7 @@ impl Group {
     ) {
         let (attempt, granted) = (attempts.saturating_add(1), moment.op);
         let until = moment.after(self.head.options.ack_timeout);
-        // It was discarded before the group began anew.
+        // The event may have been discarded before a seek.
         self.unsettled.remove(&seq);
         self.outcomes.remove(&seq);
         self.open.insert(seq, Open { member, attempt, granted, until, key });
@@ -186,5 +191,5 @@ impl Group {
     }
 }
 
-/// Events that one entry grants, or finds behind their keys.
+/// The maximum number of events that one log entry grants or queues behind their keys.
 const STEPS_MAX: u32 = 4096;

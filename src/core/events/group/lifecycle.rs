@@ -1,22 +1,25 @@
-//! How a group ends, and how it begins anew.
+//! Deletion and seek of a consumer group.
 //!
-//! Every event counts the groups that have settled it, so a group cannot just be gone: what it has settled is to be counted no more,
-//! and what it held up may end. That is done event by event, no more than one entry may. A group that is told to begin at another
-//! place leaves in that way as well, and another one with its name, members and dead letters is there at once: what was open
-//! belongs to the one that leaves, and is nobody's any more.
+//! Each event counts the groups that have settled it, so a group cannot vanish at once. It
+//! *retires*: event by event, a bounded number for each log entry, it withdraws its settlements and
+//! releases the events that waited for it.
+//!
+//! A seek retires the group too, and immediately creates a successor with the same name, members
+//! and dead letters. Open deliveries stay with the retiring group, so no member holds them any
+//! longer.
 
 use super::{Group, Head, Place};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::types::Op;
 
-/// Why a group leaves.
+/// The reason that a group is retiring.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum Leaves {
-    /// It was deleted: what it had not settled waits for other groups.
+    /// It was deleted. Its unsettled events wait for other groups.
     Deleted,
-    /// It has begun anew: what lies before the new place is passed over.
+    /// A seek replaced it. Events before the new position are skipped.
     Sought,
 }
 
@@ -25,7 +28,7 @@ impl Group {
         self.head.leaves.is_some()
     }
 
-    /// It leaves; the group that is there in its place, which begins at `start`.
+    /// Retires this group and returns its successor, which starts at `start`.
     pub(in crate::events) fn begin_anew(
         &mut self,
         (place, anew): (Place, Place),
@@ -48,7 +51,7 @@ impl Group {
             if *seq < start {
                 group.earlier.insert(*seq);
             } else {
-                // A redrive delivers it again, and nothing else.
+                // Only a redrive delivers a dead letter again.
                 group.settled.insert(*seq);
             }
         }
@@ -58,18 +61,19 @@ impl Group {
         group
     }
 
-    /// It is nobody's group any more.
+    /// Removes all members and marks the group as retiring.
     pub(in crate::events) fn leave(&mut self, why: Leaves, place: Place, agenda: &mut Agenda) {
         self.forget_members(place, agenda);
         self.head.leaves = Some(why);
     }
 
-    /// Ends what is open or rests, `most` at a time, with its alarms; how many these were.
+    /// Ends up to `most` open or backing-off deliveries and clears their alarms. Returns their
+    /// number.
     pub(in crate::events) fn end_deliveries(&mut self, place: Place, most: u64, agenda: &mut Agenda) -> u64 {
         let Place { topic, group } = place;
         let mut count = 0;
         while count < most {
-            // It has settled neither.
+            // Both kinds count as unsettled.
             if let Some((seq, open)) = self.open.pop_first() {
                 agenda.clear(open.until, Alarm::Unsettled { topic, group, seq });
                 self.again.insert(seq, open.attempt);
@@ -84,31 +88,31 @@ impl Group {
         count
     }
 
-    /// The first event that was for it before its start, which is for it no more.
+    /// Releases the first event that the group holds from before its starting position.
     pub(in crate::events) fn release_earlier(&mut self) -> Option<u64> {
         let first = self.earlier.first()?;
         self.earlier.remove(first);
         Some(first)
     }
 
-    /// No event up to this one is for it any more.
+    /// Releases all events up to and including `seq`.
     pub(in crate::events) fn release_to(&mut self, seq: u64) {
         self.head.start = seq + 1;
     }
 
-    /// Whether it has settled an event that it lets go of.
+    /// Returns true if the group's settlement is included in the event's count.
     pub(in crate::events) fn had_settled(&self, seq: u64, key: u64) -> bool {
         !self.dead.contains_key(&seq) && self.is_settled(seq, key)
     }
 
-    /// It has let go of everything.
+    /// Clears the alarm for deferred work, once the group has released everything.
     pub(in crate::events) fn clear_alarm(&mut self, place: Place, agenda: &mut Agenda) {
         if let Some(at) = self.head.owes.take() {
             agenda.clear(at, Alarm::Grant { topic: place.topic, group: place.group });
         }
     }
 
-    /// Whether an event that is next is never to be granted.
+    /// Returns true if an event that was never granted must be skipped.
     pub(super) fn is_passed_over(&self, seq: u64) -> bool {
         self.settled.contains(seq)
     }

@@ -1,4 +1,4 @@
-//! Members of a consumer group.
+//! Membership of a consumer group: joining, leases, credits and leaving.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,22 +11,22 @@ use crate::events::api::command::{GrantId, MemberId};
 use crate::events::api::error::EventsError;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
-/// A member, and what is open with it.
+/// A member and its open deliveries.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Member {
     pub credits: u32,
     pub lease: Nanos,
-    /// It is a member until then, if it says nothing.
+    /// The end of its lease.
     pub until: Timestamp,
-    /// By grant.
+    /// Its open deliveries, in grant order.
     pub open: BTreeSet<GrantId>,
-    /// It has not settled a delivery in time, and none since.
+    /// True if it missed an ack deadline and has settled nothing since.
     pub is_late: bool,
 }
 
 impl Member {
-    /// How many deliveries more it takes.
+    /// Returns the number of free credits.
     pub(super) fn room(&self) -> u64 {
         u64::from(self.credits).saturating_sub(u64_of(self.open.len()))
     }
@@ -37,10 +37,10 @@ impl Member {
 }
 
 impl Group {
-    /// A member comes, or goes on.
+    /// Adds a member, or updates its credits and renews its lease.
     ///
     /// # Errors
-    /// When there are too many.
+    /// [`EventsError::TooMany`] if the group is full.
     pub(in crate::events) fn attach(
         &mut self,
         place: Place,
@@ -66,11 +66,11 @@ impl Group {
         self.renew(place, member, moment, agenda)
     }
 
-    /// A member that asks for each of its deliveries comes, or goes on: it has credits for so many more, until
-    /// [`Group::takes_no_more`]. What is open with it already.
+    /// Attaches a pulling member with credits for `count` more deliveries, until
+    /// [`Group::takes_no_more`]. Returns the grants that it already holds.
     ///
     /// # Errors
-    /// When there are too many members.
+    /// [`EventsError::TooMany`] if the group is full.
     pub(in crate::events) fn claims(
         &mut self,
         place: Place,
@@ -84,7 +84,8 @@ impl Group {
         Ok(open)
     }
 
-    /// The member is granted nothing more before it asks. What it was granted beside `before`.
+    /// Withdraws a pulling member's credits. Returns the sequence numbers of its grants that are
+    /// not in `before`.
     pub(in crate::events) fn takes_no_more(
         &mut self,
         member: MemberId,
@@ -95,7 +96,7 @@ impl Group {
         known.open.difference(before).map(|grant| grant.seq).collect()
     }
 
-    /// A member has said something.
+    /// Renews a member's lease.
     ///
     /// # Errors
     /// [`EventsError::NotAMember`].
@@ -113,7 +114,8 @@ impl Group {
         Ok(())
     }
 
-    /// A member goes: what was open with it has failed, unless it was granted later than what had begun.
+    /// Removes a member. Its deliveries up to `begun` fail; later ones are released and use no
+    /// attempt.
     ///
     /// # Errors
     /// [`EventsError::NotAMember`].
@@ -132,7 +134,7 @@ impl Group {
         Ok(())
     }
 
-    /// A member has said nothing for as long as it may: it is none any more. Its alarm has been taken.
+    /// Removes a member whose lease alarm has fired.
     pub(in crate::events) fn lose(
         &mut self,
         place: Place,
@@ -159,7 +161,8 @@ impl Group {
         self.members.remove(&member);
     }
 
-    /// Who is a member comes along when the group begins anew, with nothing open. `from` and `to` are where its alarms belong.
+    /// Moves the members and their alarms to the group's successor after a seek, without their open
+    /// deliveries.
     pub(super) fn move_members(
         &mut self,
         from: Place,
@@ -175,14 +178,14 @@ impl Group {
         members
     }
 
-    /// Nobody is a member any more.
+    /// Removes all members.
     pub(in crate::events) fn forget_members(&mut self, place: Place, agenda: &mut Agenda) {
         for (member, known) in core::mem::take(&mut self.members) {
             agenda.clear(known.until, alarm(place, member));
         }
     }
 
-    /// What a snapshot holds.
+    /// Restores a member from a snapshot.
     pub(in crate::events) fn restore_member(
         &mut self,
         place: Place,
@@ -194,7 +197,7 @@ impl Group {
         self.members.insert(member, known);
     }
 
-    /// The members behind `after`.
+    /// Returns the members after `after`.
     pub(in crate::events) fn saved_members(
         &self,
         after: Option<MemberId>,
@@ -203,7 +206,7 @@ impl Group {
         self.members.range((from, Bound::Unbounded)).map(|(member, known)| (*member, known))
     }
 
-    /// A delivery is not open with its member any more.
+    /// Removes a delivery from its member's open set.
     pub(super) fn take_from_member(&mut self, member: MemberId, granted: Op, seq: u64) {
         if let Some(known) = self.members.get_mut(&member) {
             known.open.remove(&GrantId { op: granted, seq });
@@ -215,5 +218,5 @@ fn alarm(Place { topic, group }: Place, member: MemberId) -> Alarm {
     Alarm::Silent { topic, group, member }
 }
 
-/// Members of a consumer group in one partition.
+/// The maximum number of members of a consumer group in one partition.
 pub(in crate::events) const MEMBERS_MAX: u32 = 1024;

@@ -1,15 +1,15 @@
-//! A consumer group of a partition: which deliveries are open with whom, and how each ended.
+//! The delivery state of one consumer group in one partition.
 //!
 //! ```text
-//! buffered --grant--> open --ack--> settled
-//!    ^                 |  |
-//!    |                 |  '-- term, or the attempts are spent --> dead --redrive--> buffered
-//!    '---- rested <----'  nack, not settled in time, the member was lost
+//!   buffered --grant--> open --ack--> settled
+//!      ^                 |  |
+//!      |                 |  '-- term, or no attempts left --> dead --redrive--> buffered
+//!      '--- backoff <----'  nack, ack timeout, or member lost
 //! ```
 //!
-//! Buffered is what lies from `next` on in the ready sequence, what has rested (`again`), and what waits behind its ordering key
-//! (`held`). Everything below the floor is settled or dead, and nothing at the floor is. A group that begins anew, or is no more, is
-//! one that leaves (`leaving.rs`), and in the first case another one in its place.
+//! An event is buffered if it is at or after `next` in the ready sequence, waits for a retry
+//! (`again`), or waits for its ordering key (`held`). Every event below the floor is settled or
+//! dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek.
 
 mod grant;
 mod lifecycle;
@@ -35,7 +35,7 @@ use crate::events::api::error::EventsError;
 use crate::events::status::EventStatus;
 use crate::types::{Nanos, Op, Timestamp, u64_of};
 
-/// When something happens.
+/// The consensus time and op of the log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::events) struct Moment {
     pub now: Timestamp,
@@ -48,7 +48,7 @@ impl Moment {
     }
 }
 
-/// Which of a topic's consumer groups an alarm is for.
+/// The partition number and group number that identify a consumer group in the agenda.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Place {
     pub topic: u32,
@@ -63,11 +63,11 @@ pub(in crate::events) struct Open {
     pub attempt: u32,
     pub granted: Op,
     pub until: Timestamp,
-    /// The ordering key of the event.
+    /// The hash of the event's ordering key.
     pub key: u64,
 }
 
-/// A delivery that failed, and is to be tried again.
+/// A failed delivery that waits for its next attempt.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Rests {
@@ -76,26 +76,26 @@ pub(in crate::events) struct Rests {
     pub why: String,
 }
 
-/// Why a group is done with an event that it has not settled.
+/// The reason that a group has finished with an event without settling it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum Unsettled {
-    /// It was of no use any more, or was let go.
+    /// The event expired, or retention removed it.
     Expired,
-    /// It was a dead letter, and was to be forgotten.
+    /// An operator discarded the dead letter.
     Discarded,
 }
 
-/// What a snapshot holds of a group beside its deliveries.
+/// The snapshot row of a group, without its deliveries and members.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Head {
     pub name: String,
     pub options: GroupOptions,
-    /// The op that made it, or had it begin anew: what was granted before is over.
+    /// The op that created the group or last moved it. Earlier grants are void.
     pub since: Op,
     pub is_paused: bool,
-    /// It is no group any more, and lets go of its events.
+    /// Set while the group is retiring after a deletion or seek.
     pub leaves: Option<Leaves>,
     pub start: u64,
     pub floor: u64,
@@ -103,30 +103,31 @@ pub(in crate::events) struct Head {
     pub turn: Option<MemberId>,
     pub owes: Option<Timestamp>,
     pub dead_dropped: u64,
-    /// Events that have expired before it had settled them.
+    /// Events that expired before the group settled them.
     pub expired: u64,
 }
 
-/// The group.
+/// A consumer group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Group {
     pub(in crate::events) head: Head,
     open: PersistentMap<u64, Open>,
     resting: PersistentMap<u64, Rests>,
-    /// What is to be granted before anything new, with the attempts that were made.
+    /// Events to grant before any new one, with their attempts so far.
     again: PersistentMap<u64, u32>,
-    /// Of an ordered group: what waits behind its key.
+    /// Ordered mode: events that wait for their key, by key and sequence number.
     held: PersistentMap<(u64, u64), u32>,
-    /// Of an ordered group: by key, what holds it up.
+    /// Ordered mode: the event that blocks each key.
     busy: PersistentMap<u64, u64>,
-    /// What is settled above the floor; of what is not granted yet, what never is to be.
+    /// Finished events above the floor. This includes events that must never be granted.
     settled: IntervalSet,
-    /// What it has had from before its start: dead letters that it had when it began anew.
+    /// Events before the starting position that belong to the group: dead letters from before a
+    /// seek.
     earlier: IntervalSet,
     dead: PersistentMap<u64, DeadLetter>,
-    /// Dead letters that are none any more, and in hand again: the floor may have passed them.
+    /// Redriven dead letters that have not finished. They may be below the floor.
     revived: IntervalSet,
-    /// Of what is kept, what it is done with and has not settled.
+    /// Retained events that the group has finished with but not settled.
     unsettled: PersistentMap<u64, Unsettled>,
     /// See `outcomes.rs`. Empty under schema 1.
     outcomes: PersistentMap<u64, EventStatus>,
@@ -152,7 +153,7 @@ impl Group {
         })
     }
 
-    /// A group without its deliveries and members.
+    /// Returns a group without deliveries and members.
     pub(in crate::events) fn restored(head: Head) -> Self {
         Self {
             head,
@@ -171,12 +172,12 @@ impl Group {
         }
     }
 
-    /// Whether an event is for it.
+    /// Returns true if the event belongs to this group.
     pub(in crate::events) fn is_for(&self, seq: u64) -> bool {
         seq >= self.head.start || self.earlier.contains(seq)
     }
 
-    /// Whether `options` are those that it has, but for its start.
+    /// Checks that the group has these options, ignoring `start`.
     ///
     /// # Errors
     /// [`EventsError::OtherOptions`].
@@ -188,13 +189,14 @@ impl Group {
         Err(EventsError::OtherOptions { group: self.head.name.clone(), others: others.join(", ") })
     }
 
-    /// What is open, resting, waiting to be granted again or behind its key, and dead.
+    /// Counts the deliveries that are open, backing off, queued again and dead.
     pub(in crate::events) fn counts(&self) -> Counts {
         let again = self.again.len() + self.held.len();
         Counts { open: self.open.len(), resting: self.resting.len(), again, dead: self.dead.len() }
     }
 
-    /// Nothing below this place is in hand, or will be until somebody redrives it or sets the group back.
+    /// Returns the lowest sequence number that may be unfinished. Only a redrive or seek can reopen
+    /// a lower one.
     pub(in crate::events) fn in_hand_from(&self) -> u64 {
         self.revived.first().map_or(self.head.floor, |seq| self.head.floor.min(seq))
     }
@@ -215,13 +217,15 @@ impl Group {
         self.resting.get(&seq)
     }
 
-    /// So many events are still to be granted, or settled; the ready sequence ends at `end`.
+    /// Counts the events that are still to be granted or settled. `end` is the end of the ready
+    /// sequence.
     pub(in crate::events) fn lag(&self, end: u64) -> u64 {
         let Counts { open, resting, again, .. } = self.counts();
         end - self.head.next + u64_of(open + resting + again) - self.settled.count_from(self.head.next)
     }
 
-    /// Whether this group has settled the event, whose ordering key is `key`, and nobody is to deliver it again.
+    /// Returns true if the group has finished with the event and will not deliver it again. `key`
+    /// is the event's ordering key.
     pub(in crate::events) fn is_settled(&self, seq: u64, key: u64) -> bool {
         let is_passed = seq < self.head.floor || self.settled.contains(seq);
         let is_buffered = self.again.contains_key(&seq) || self.held.contains_key(&(key, seq));
@@ -250,7 +254,7 @@ impl Group {
     }
 }
 
-/// How many of each a group has.
+/// A group's delivery counts by state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Counts {
     pub open: usize,

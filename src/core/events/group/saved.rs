@@ -1,4 +1,4 @@
-//! A consumer group as a snapshot holds it: a row each for its members and deliveries.
+//! The snapshot rows of a consumer group: one for each member and each delivery.
 
 use core::ops::Bound;
 
@@ -9,7 +9,7 @@ use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::MemberId;
 use crate::events::status::EventStatus;
 
-/// A row, and with it its place.
+/// A snapshot row, including its key.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum GroupRow {
@@ -27,7 +27,7 @@ pub(in crate::events) enum GroupRow {
     Outcome(u64, EventStatus),
 }
 
-/// Where a row stands in its group. Rows are written in this order.
+/// The key of a row within its group. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum RowPlace {
@@ -66,7 +66,7 @@ impl GroupRow {
 }
 
 impl Group {
-    /// The rows behind `after`.
+    /// Returns the rows after `after`.
     pub(in crate::events) fn saved(&self, after: RowPlace) -> impl Iterator<Item = GroupRow> {
         let last = match after {
             RowPlace::Head => Some(None),
@@ -113,7 +113,7 @@ impl Group {
         open.chain(resting).chain(again).chain(held).chain(busy).chain(settled).chain(dead)
     }
 
-    /// Takes a row that a snapshot holds.
+    /// Restores a row from a snapshot.
     pub(in crate::events) fn restore(&mut self, place: Place, row: GroupRow, agenda: &mut Agenda) {
         let Place { topic, group } = place;
         match row {
@@ -155,7 +155,8 @@ impl Group {
     }
 }
 
-/// The rows of `map`, whose places are `first` to `last`, that come behind `after`, which has this key if it is one of them.
+/// Returns the rows of `map` that follow `after`. The map's rows span `first` to `last`. If `after`
+/// is in that span, `key` is its key in the map.
 fn section<'a, K: Ord, V>(
     map: &'a PersistentMap<K, V>,
     after: RowPlace,
@@ -166,7 +167,7 @@ fn section<'a, K: Ord, V>(
     (after <= last).then(|| map.range(from)).into_iter().flatten()
 }
 
-/// The same of a set.
+/// Like [`section`], for a set.
 fn numbers(
     set: &IntervalSet,
     after: RowPlace,

@@ -1,4 +1,6 @@
-//! How deliveries end.
+//! Settlement of deliveries: acknowledgement, retry with backoff, dead-lettering and expiry.
+//!
+//! Failure reasons and the texts of stale settlements are replicated, so they must not change.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -9,24 +11,24 @@ use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
 use crate::events::topic::WHY_BYTES_MAX;
 use crate::types::{Nanos, u64_of};
 
-/// What is settled for this group, for good: nothing but this room makes one.
+/// Proof that a group has finished with an event permanently. Only this module can create one.
 #[derive(Debug)]
 pub(in crate::events) struct Ended {
     seq: u64,
 }
 
 impl Ended {
-    /// The event's place in the ready sequence.
+    /// Returns the event's sequence number.
     pub(in crate::events) fn seq(&self) -> u64 {
         self.seq
     }
 }
 
 impl Group {
-    /// Settles a delivery; what has ended by that.
+    /// Applies a settlement. Returns [`Ended`] for an acknowledgement.
     ///
     /// # Errors
-    /// Why this attempt is not open with this member.
+    /// The reason, if the member does not hold this attempt.
     pub(in crate::events) fn settle(
         &mut self,
         place: Place,
@@ -52,7 +54,7 @@ impl Group {
         if open.member != member {
             return Err(format!("attempt {attempt} is open with another member"));
         }
-        // What had not begun says nothing of whoever consumes.
+        // A release does not show that the consumer is making progress.
         if disposition != Disposition::Release {
             self.set_late(member, false);
         }
@@ -73,7 +75,7 @@ impl Group {
         Ok(None)
     }
 
-    /// A delivery was not settled in time. Its alarm has been taken.
+    /// Fails a delivery whose ack timeout alarm has fired.
     pub(in crate::events) fn time_out(
         &mut self,
         place: Place,
@@ -83,7 +85,7 @@ impl Group {
     ) {
         if let Some(open) = self.open.get(&seq).copied() {
             self.set_late(open.member, true);
-            // Failing clears the alarm that just went off.
+            // `fail` clears the alarm, so the one that just fired must be set again.
             agenda.set(open.until, unsettled(place, seq));
             self.fail(place, seq, ("it was not settled in time", None), moment, agenda);
         }
@@ -95,7 +97,7 @@ impl Group {
         }
     }
 
-    /// A delivery has failed: it rests, or it has been tried often enough.
+    /// Fails a delivery. It backs off, or is dead-lettered if it has no attempts left.
     pub(super) fn fail(
         &mut self,
         place: Place,
@@ -109,28 +111,28 @@ impl Group {
         if most > 0 && attempt >= most {
             return self.die(seq, open, why, moment);
         }
-        // The next attempt comes with a later op, so that its grant has a higher place.
+        // The next attempt must be granted by a later op, so that its grant id is higher.
         let until = moment.after(rest.unwrap_or_else(|| self.rest_after(attempt))).max(moment.now.next());
         agenda.set(until, Alarm::Rested { topic: place.topic, group: place.group, seq });
         self.resting.insert(seq, Rests { attempts: attempt, until, why: cut(why) });
     }
 
-    /// A delivery had not begun: it is buffered again, with the attempts that there were before it.
+    /// Buffers an unstarted delivery again, without using an attempt.
     pub(super) fn release(&mut self, place: Place, seq: u64, agenda: &mut Agenda) {
         if let Some(open) = self.close(place, seq, agenda) {
             self.again.insert(seq, open.attempt.saturating_sub(1));
         }
     }
 
-    /// A delivery has rested: it is buffered again. Its alarm has been taken.
+    /// Buffers a delivery whose backoff alarm has fired.
     pub(in crate::events) fn rested(&mut self, seq: u64) {
         if let Some(rests) = self.resting.remove(&seq) {
             self.again.insert(seq, rests.attempts);
         }
     }
 
-    /// An event of a backup is ready, and this group was done with it before: it never gets it, and may have a dead letter instead.
-    /// What has ended by that.
+    /// Marks a restored event as finished for this group, or restores its dead letter. Returns
+    /// [`Ended`] in the first case.
     pub(in crate::events) fn had(&mut self, seq: u64, dead: Option<DeadLetter>) -> Option<Ended> {
         // A backup may name a group twice.
         if seq < self.head.floor || self.settled.contains(seq) {
@@ -145,7 +147,8 @@ impl Group {
         Some(Ended { seq })
     }
 
-    /// Dead letters are to be delivered again, with all their attempts before them; how many of these there are.
+    /// Buffers dead letters again, with their attempt counts reset. Returns how many of `letters`
+    /// were dead.
     pub(in crate::events) fn redrive(&mut self, letters: &[u64]) -> u32 {
         let mut count = 0;
         for seq in letters {
@@ -158,14 +161,14 @@ impl Group {
         count
     }
 
-    /// A dead letter is to be forgotten; what has ended by that.
+    /// Discards a dead letter, if there is one.
     pub(in crate::events) fn discard(&mut self, seq: u64) -> Option<Ended> {
         self.dead.remove(&seq)?;
         self.unsettled.insert(seq, Unsettled::Discarded);
         Some(Ended { seq })
     }
 
-    /// The oldest dead letter, when there are more than `most`.
+    /// Drops the oldest dead letter if there are more than `most`.
     pub(in crate::events) fn drop_oldest_letter(&mut self, most: u32) -> Option<Ended> {
         if u64_of(self.dead.len()) <= u64::from(most) {
             return None;
@@ -175,7 +178,8 @@ impl Group {
         Some(Ended { seq })
     }
 
-    /// The event is delivered no more; what has ended by that, unless it had before or is a dead letter.
+    /// Expires an event for this group. Returns `None` if it had already finished or is a dead
+    /// letter.
     pub(in crate::events) fn expire(
         &mut self,
         place: Place,
@@ -199,7 +203,7 @@ impl Group {
         Some(Ended { seq })
     }
 
-    /// It is not to be delivered to this group any more.
+    /// Records an event as expired and moves past it.
     pub(super) fn pass_expired(&mut self, seq: u64, key: u64) {
         if self.unsettled.insert(seq, Unsettled::Expired).is_none() {
             self.head.expired += 1;
@@ -207,28 +211,28 @@ impl Group {
         self.pass(seq, key);
     }
 
-    /// The event is kept no more.
+    /// Drops the records of an event that has left the backlog.
     pub(in crate::events) fn forget(&mut self, seq: u64) {
         self.unsettled.remove(&seq);
         self.outcomes.remove(&seq);
         self.earlier.remove(seq);
     }
 
-    /// This dead letter is to go, for its event does; what has ended by that.
+    /// Drops a dead letter because retention is removing its event.
     pub(in crate::events) fn drop_letter(&mut self, seq: u64) -> Option<Ended> {
         self.dead.remove(&seq)?;
         self.head.dead_dropped += 1;
         Some(Ended { seq })
     }
 
-    /// It is tried no more, and kept as a dead letter.
+    /// Dead-letters a delivery.
     fn die(&mut self, seq: u64, open: Open, why: &str, moment: Moment) {
         let letter = DeadLetter { attempts: open.attempt, at: moment.now, why: cut(why) };
         self.dead.insert(seq, letter);
         self.pass(seq, open.key);
     }
 
-    /// Nothing waits for it any more: the floor may rise, and its key is free.
+    /// Moves past a finished event: frees its key and raises the floor if possible.
     pub(super) fn pass(&mut self, seq: u64, key: u64) {
         if self.head.options.mode == Mode::Ordered {
             self.free_key(seq, key);
@@ -244,11 +248,11 @@ impl Group {
 
     pub(super) fn raise_floor(&mut self) {
         self.head.floor = self.settled.remove_from(self.head.floor).unwrap_or(self.head.floor);
-        // What has expired may lie before what was granted last.
+        // Expiry can raise the floor past events that were never granted.
         self.head.next = self.head.next.max(self.head.floor);
     }
 
-    /// How long a delivery rests after so many attempts.
+    /// Returns the backoff after `attempts` failures.
     fn rest_after(&self, attempts: u32) -> Nanos {
         let doublings = attempts.saturating_sub(1).min(DOUBLINGS_MAX);
         let rest = self.head.options.rest.times(1 << doublings);
@@ -263,7 +267,7 @@ impl Group {
         }
     }
 
-    /// A delivery is open no more.
+    /// Removes an open delivery and its alarm.
     fn close(&mut self, place: Place, seq: u64, agenda: &mut Agenda) -> Option<Open> {
         let open = self.open.remove(&seq)?;
         agenda.clear(open.until, unsettled(place, seq));
@@ -276,11 +280,11 @@ fn unsettled(Place { topic, group }: Place, seq: u64) -> Alarm {
     Alarm::Unsettled { topic, group, seq }
 }
 
-/// As much of a consumer's words as is kept.
+/// Truncates a failure reason to [`WHY_BYTES_MAX`], at a character boundary.
 fn cut(why: &str) -> String {
     let end = (0..=WHY_BYTES_MAX.min(why.len())).rev().find(|end| why.is_char_boundary(*end));
     why.get(..end.unwrap_or_default()).unwrap_or_default().to_string()
 }
 
-/// A rest doubles so often at most.
+/// The maximum number of times that a backoff doubles.
 const DOUBLINGS_MAX: u32 = 32;

@@ -1,8 +1,8 @@
-//! The names of events that a partition remembers: what is published twice is accepted once, and who knows a name can ask for the
-//! fate of its event.
+//! The message id table of a partition, used for deduplication and for looking up an event's state.
 //!
-//! A name is remembered while its event is open, and for a window of time after it was accepted. What is kept of it is 128 bits of
-//! a hash over partition key and message id.
+//! An event's *name* is its partition key and message id. The table stores a 128-bit hash of the
+//! name. It keeps the name while the event is unfinished, and for the deduplication window after
+//! the event was accepted.
 
 mod duplicates;
 mod keyed;
@@ -24,7 +24,8 @@ use crate::events::status::EventStatus;
 use crate::events::topic::TopicConfig;
 use crate::types::{Nanos, Timestamp, u64_of};
 
-/// The same, as the partition keeps it: of what is scheduled it knows where.
+/// The stored form of [`EventState`]. A scheduled event also has its due time, which locates it in
+/// the schedule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) enum Fate {
@@ -68,7 +69,7 @@ impl Fate {
     }
 }
 
-/// What is known of a name.
+/// The table's entry for a name.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub(in crate::events) struct Named {
@@ -78,7 +79,8 @@ pub(in crate::events) struct Named {
 }
 
 impl Named {
-    /// Whether it is known for so long that another event may have the name.
+    /// Returns true if the deduplication window has passed, so that another event may take the
+    /// name.
     pub(in crate::events) fn is_over(&self, now: Timestamp, window: Nanos) -> bool {
         self.accepted_at.as_nanos().saturating_add(window.as_nanos()) <= now.as_nanos()
     }
@@ -99,11 +101,11 @@ impl Named {
     }
 }
 
-/// All names that are remembered.
+/// The message id table.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Ids {
     names: RadixMap<NameHash, Named>,
-    /// Those whose events have ended, in the order in which they were accepted.
+    /// The names of finished events, by offset.
     ended: PersistentMap<u64, NameHash>,
     /// Empty under schema 1.
     pub(in crate::events) duplicates: Duplicates,
@@ -159,7 +161,7 @@ impl Ids {
         self.add(name, named);
     }
 
-    /// These names are to be added, one after the other; each may push an old one out.
+    /// Prefetches the memory for inserting these names, and for the evictions that this may cause.
     pub(in crate::events) fn prefetch(&self, names: &[NameHash], now: Timestamp, config: &TopicConfig) {
         self.names.prefetch(names);
         if self.len() >= config.dedup_ids_max || self.is_oldest_over(now, config.dedup_window) {
@@ -167,7 +169,7 @@ impl Ids {
         }
     }
 
-    /// The events whose names have these tags are to have other fates, one after the other.
+    /// Prefetches the entries with these tags, before their fates are updated.
     pub(in crate::events) fn foresee_fates(&self, tags: impl Iterator<Item = NameTag>) {
         self.names.prefetch(&tags.map(|tag| tag.names().0).collect::<Vec<_>>());
     }
@@ -178,7 +180,8 @@ impl Ids {
         self.names.add(name, named);
     }
 
-    /// Adds the name of an event of a backup, of which there is nothing else; whether that is of any use.
+    /// Adds the name of a finished event from a backup. Returns false if it is known, too old, or
+    /// does not fit.
     pub(in crate::events) fn remember(
         &mut self,
         past: &PastName,
@@ -200,7 +203,7 @@ impl Ids {
         true
     }
 
-    /// The names whose events have ended, behind this offset, in the order in which they were accepted.
+    /// Returns the names of finished events after this offset, in offset order.
     pub(in crate::events) fn past(&self, after: Option<u64>) -> impl Iterator<Item = (u64, PastName)> {
         let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         self.ended.range(from).filter_map(|(offset, name)| {
@@ -209,14 +212,14 @@ impl Ids {
         })
     }
 
-    /// What a snapshot holds.
+    /// Restores a name from a snapshot.
     pub(in crate::events) fn restore(&mut self, name: NameHash, named: Named) {
         self.note_end(name, &named);
         self.names.insert(name, named);
     }
 
-    /// The event at `offset`, whose name has this tag, has another fate from here on. Of one that has no name, or whose name is
-    /// another's by now, nothing is known.
+    /// Sets the fate of the event with this tag and offset. Does nothing if the table does not
+    /// track the event.
     pub(in crate::events) fn moved(&mut self, tag: NameTag, offset: u64, fate: Fate) {
         self.keyed.set_fate(offset, fate);
         let Some(name) = self.name_of(tag, offset) else {
@@ -246,7 +249,7 @@ impl Ids {
         }
     }
 
-    /// An event that was taken back is no reason any more not to accept another of this name.
+    /// Forgets the name of a cancelled event, so that it can be published again.
     pub(in crate::events) fn forget_cancelled(&mut self, name: &EventName) {
         let name = NameHash::of(name);
         if let Some(known) = self.names.get(&name).filter(|known| matches!(known.fate, Fate::Cancelled)) {
@@ -256,17 +259,17 @@ impl Ids {
         }
     }
 
-    /// Another event may have the name of one that is ready.
+    /// Frees the name of a ready event for another event.
     pub(in crate::events) fn free(&mut self, name: NameHash) {
         self.names.remove(&name);
     }
 
-    /// Whether the event of this name is not due yet.
+    /// Returns true if the event with this name is not due yet.
     pub(in crate::events) fn is_scheduled(&self, name: &EventName) -> bool {
         self.names.get(&NameHash::of(name)).is_some_and(|named| matches!(named.fate, Fate::Scheduled { .. }))
     }
 
-    /// Forgets names whose window is over, `most` at a time.
+    /// Forgets up to `most` names whose window has passed.
     pub(in crate::events) fn forget_old(&mut self, now: Timestamp, window: Nanos, most: usize) {
         for _ in 0..most {
             if !self.is_oldest_over(now, window) {
@@ -276,7 +279,7 @@ impl Ids {
         }
     }
 
-    /// Forgets a name, of a topic that is no more; whether there was one.
+    /// Forgets one name of a deleted topic. Returns false if there is none.
     pub(in crate::events) fn forget_any(&mut self) -> bool {
         let ended = self.ended.pop_first();
         self.names.pop_first().is_some()
@@ -285,7 +288,8 @@ impl Ids {
             || self.keyed.forget_any()
     }
 
-    /// Makes room for one more name; whether there is some.
+    /// Evicts a name if the table is full and the topic allows it. Returns true if another name
+    /// fits.
     pub(in crate::events) fn make_room(&mut self, config: &TopicConfig) -> bool {
         if self.len() < config.dedup_ids_max {
             return true;
@@ -293,7 +297,7 @@ impl Ids {
         !config.strict && self.forget_oldest()
     }
 
-    /// The names behind `after`, ascending, as a snapshot holds them.
+    /// Returns the snapshot rows after `after`, in ascending order.
     pub(in crate::events) fn saved(
         &self,
         after: Option<NameHash>,
@@ -301,7 +305,7 @@ impl Ids {
         self.names.behind(after.as_ref()).map(|(name, named)| (*name, *named))
     }
 
-    /// When the name was accepted that the next one pushes out, if that does.
+    /// Returns the acceptance time of the name that the next insertion would evict, if any.
     pub(in crate::events) fn crowded_since(&self, config: &TopicConfig) -> Option<Timestamp> {
         let is_crowded = self.len() >= config.dedup_ids_max && !config.strict;
         self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
@@ -333,7 +337,9 @@ impl Ids {
     }
 }
 
-/// Names that are foreseen together: the first is in the caches still when the last has come.
+/// The size of a prefetch batch: small enough that the first entry is still cached when the last
+/// has loaded.
 pub(in crate::events) const PREFETCH_MAX: usize = 64;
-/// The place in the ready sequence of what was ready in another cluster alone: no event has it.
+/// The sequence number of an event that was ready only in the cluster that a backup came from. No
+/// real event has it.
 const NOWHERE: u64 = u64::MAX;

@@ -1,4 +1,4 @@
-//! What an operator orders about a partition's consumer groups: to pause, to begin at another place, to behave otherwise, to be gone.
+//! Admin commands for a partition's consumer groups: pause, seek, alter and delete.
 
 use crate::events::BATCH_MAX;
 use crate::events::agenda::Agenda;
@@ -10,7 +10,7 @@ use crate::events::partition::{GROUPS_MAX, Partition, check_options};
 use crate::types::u64_of;
 
 impl Partition {
-    /// Has a group pause, or go on.
+    /// Pauses or resumes a group.
     ///
     /// # Errors
     /// [`EventsError::UnknownGroup`].
@@ -28,7 +28,7 @@ impl Partition {
         Ok(answer)
     }
 
-    /// Has a group behave otherwise.
+    /// Changes a group's options.
     ///
     /// # Errors
     /// [`EventsError::UnknownGroup`], [`EventsError::OutOfRange`].
@@ -49,10 +49,10 @@ impl Partition {
         Ok(changed(group))
     }
 
-    /// Has a group begin at another place.
+    /// Moves a group to another position.
     ///
     /// # Errors
-    /// [`EventsError::UnknownGroup`]; [`EventsError::TooMany`] while too many groups leave.
+    /// [`EventsError::UnknownGroup`]; [`EventsError::TooMany`] while too many groups are retiring.
     pub(in crate::events) fn seek(
         &mut self,
         name: &str,
@@ -73,10 +73,11 @@ impl Partition {
         Ok(EventsAnswer::Sought { seq: start, closed })
     }
 
-    /// Deletes a group; one with members only by `force`.
+    /// Deletes a group. One that has members needs `force`.
     ///
     /// # Errors
-    /// [`EventsError::UnknownGroup`], [`EventsError::HasMembers`]; [`EventsError::TooMany`] while too many groups leave.
+    /// [`EventsError::UnknownGroup`], [`EventsError::HasMembers`]; [`EventsError::TooMany`] while
+    /// too many groups are retiring.
     pub(in crate::events) fn delete_group(
         &mut self,
         name: &str,
@@ -98,7 +99,8 @@ impl Partition {
         Ok(EventsAnswer::GroupDeleted { closed: u64_of(counts.open), dead: u64_of(counts.dead) })
     }
 
-    /// A group that leaves lets go of its deliveries and events, of as many as one entry may: the rest follows at once.
+    /// Releases a batch of a retiring group's deliveries and events, and defers the rest to the
+    /// next log entry.
     pub(in crate::events) fn take_leave(&mut self, number: u32, moment: Moment, agenda: &mut Agenda) {
         let place = self.place(number);
         let Some(group) = self.groups.get_mut(&number) else { return };
@@ -118,7 +120,7 @@ impl Partition {
         self.keep_to_bounds(moment, agenda);
     }
 
-    /// Lets go of one event for a group; whether there was one.
+    /// Releases one event of a retiring group. Returns false if none is left.
     fn release_next(&mut self, number: u32) -> bool {
         let Some(group) = self.groups.get_mut(&number) else { return false };
         let seq = if let Some(seq) = group.release_earlier() {
@@ -154,5 +156,5 @@ fn changed(group: &Group) -> EventsAnswer {
     EventsAnswer::GroupChanged { options: group.head.options.clone(), is_paused: group.head.is_paused }
 }
 
-/// Events and deliveries that a group lets go of in one entry.
+/// The maximum number of events and deliveries that a retiring group releases in one log entry.
 const LET_GO_AT_ONCE: u64 = BATCH_MAX;

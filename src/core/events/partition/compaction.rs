@@ -1,6 +1,9 @@
-//! Events that are written to the log once more. One that waits for long would hold up the whole length of the group's archive. So whoever
-//! leads the group has the log have such events again ([`EventsCommand::Carry`](crate::events::EventsCommand::Carry)), as a log-structured store
-//! cleans its segments (Rosenblum and Ousterhout 1991): the event stays what it is, and its payload lies elsewhere.
+//! Archive compaction: relocates long-lived events to the head of the log.
+//!
+//! A pending event pins the archive from its entry on. The primary's gateway therefore re-appends
+//! such events with [`EventsCommand::Carry`](crate::events::EventsCommand::Carry), as a
+//! log-structured store cleans its segments (Rosenblum and Ousterhout 1991). Only the location of
+//! the payload changes.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -15,14 +18,14 @@ use crate::events::schedule::Slot;
 use crate::types::Op;
 
 impl EventsState {
-    /// The log is needed from here on.
+    /// Returns the op from which the log must be retained.
     pub(in crate::events) fn oldest_referenced_op(&self) -> Option<Op> {
         let open = self.partitions.values().filter(|partition| partition.closes.is_none());
         open.filter_map(|partition| partition.references.first()).min()
     }
 
-    /// What lies below an op in the log, behind `after`; and where to go on, unless that was all. No more is looked at than one
-    /// question may.
+    /// Returns one page of the references to entries below `below`, and the cursor for the next
+    /// page. The work for each query is bounded.
     pub(in crate::events) fn held_below(
         &self,
         below: Op,
@@ -52,7 +55,7 @@ impl EventsState {
 }
 
 impl Partition {
-    /// All that refer to the log, behind `after`.
+    /// Returns the references into the log that follow `after`.
     fn holders(&self, after: Option<Holder>) -> impl Iterator<Item = (Holder, Stored, u32, bool)> {
         let is_behind = move |holder: &Holder| after.is_none_or(|after| *holder > after);
         let recurring = self.recurring.iter().map(|(schedule, known)| {
@@ -77,7 +80,7 @@ impl Partition {
         recurring.chain(scheduled).chain(ready)
     }
 
-    /// The log has an event once more: whether anybody still holds it there.
+    /// Points an event's holder at the new copy. Returns false if the holder no longer exists.
     pub(in crate::events) fn carry(&mut self, carried: &Carried, stored: Stored) -> bool {
         let before = match carried.holder {
             Holder::Recurring { schedule, revision } => {
@@ -94,7 +97,7 @@ impl Partition {
         before.is_some()
     }
 
-    /// Lets go of an event that has ended and is kept for others, unless one of these has come.
+    /// Removes an ended event that is retained for future groups, unless a new group now needs it.
     pub(in crate::events) fn let_go_of(&mut self, seq: u64, agenda: &mut Agenda) {
         let holders = self.groups_that_hold(seq);
         if let Some(ready) = self.backlog.drop_ended(seq, holders) {
@@ -103,7 +106,7 @@ impl Partition {
     }
 }
 
-/// What one question looks at.
+/// The maximum number of references that one query examines.
 const LOOKED_AT_MAX: usize = 50_000;
-/// What it tells.
+/// The maximum number of references that one query returns.
 const HELD_MAX: usize = 1000;

@@ -1,5 +1,6 @@
-//! How a topic that was deleted ends here: it lets go of what it has, no more than one entry may. Nobody can name it any more, and its
-//! name may belong to another topic already.
+//! Topic deletion: frees a partition's state in batches, one for each log entry.
+//!
+//! The partition is unreachable by name from the start, so a new topic may already use the name.
 
 use crate::events::BATCH_MAX;
 use crate::events::agenda::{Agenda, Alarm};
@@ -9,7 +10,7 @@ use crate::events::partition::Partition;
 use crate::types::u64_of;
 
 impl Partition {
-    /// Nothing is due any more, and nothing is granted.
+    /// Stops the partition's schedule and grants, and starts to free its state.
     pub(in crate::events) fn close(&mut self, moment: Moment, agenda: &mut Agenda) -> EventsAnswer {
         let topic = self.number;
         if let Some(at) = self.schedule.next() {
@@ -23,7 +24,8 @@ impl Partition {
         answer
     }
 
-    /// Lets go of as much as one entry may. The alarm has been taken; it is set again when there is more, and else nothing is left.
+    /// Frees one batch after the `Close` alarm has fired. Sets the alarm again unless nothing is
+    /// left.
     pub(in crate::events) fn close_further(&mut self, moment: Moment, agenda: &mut Agenda) {
         self.closes = None;
         let mut left = LET_GO_AT_ONCE;
@@ -44,7 +46,8 @@ impl Partition {
         agenda.set(at, Alarm::Close { topic: self.number });
     }
 
-    /// Ends deliveries of the first group, or the group once it has none; how much that was. None when there is no group.
+    /// Ends deliveries of the first group, or removes the group if it has none. Returns the work
+    /// done, or `None` if there is no group.
     fn end_first_group(&mut self, most: u64, agenda: &mut Agenda) -> Option<u64> {
         let number = *self.groups.first_key_value()?.0;
         let place = self.place(number);
@@ -58,7 +61,7 @@ impl Partition {
         Some(ended.max(1))
     }
 
-    /// Forgets one event, or one name; whether there was any.
+    /// Drops one event, name or other record. Returns false if none is left.
     fn forget_one(&mut self, agenda: &mut Agenda) -> bool {
         if let Some((seq, ready)) = self.backlog.forget_oldest() {
             self.references.remove(ready.record.stored.op);
@@ -76,5 +79,5 @@ impl Partition {
     }
 }
 
-/// What a topic lets go of in one entry.
+/// The maximum number of records that a deleted topic frees in one log entry.
 const LET_GO_AT_ONCE: u64 = BATCH_MAX;

@@ -1,4 +1,4 @@
-//! Events that are of no use from some time on. From then on none is delivered: whoever has not settled it never will.
+//! Event expiry: once an event's time to live has passed, no consumer group receives or settles it.
 
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::group::Place;
@@ -7,13 +7,14 @@ use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
 
 impl Partition {
-    /// An event that is ready is of no use any more. Its alarm has been taken.
+    /// Expires a ready event whose alarm has fired.
     pub(in crate::events) fn expire(&mut self, seq: u64, agenda: &mut Agenda) {
         self.backlog.expires_no_more(seq);
         self.expire_for_all(seq, false, agenda);
     }
 
-    /// Ends an event for all groups that have not settled it; and for those of which it is a dead letter, if those go too.
+    /// Expires an event for every group that has not settled it. With `letters_too`, also drops its
+    /// dead letters.
     pub(in crate::events) fn expire_for_all(&mut self, seq: u64, letters_too: bool, agenda: &mut Agenda) {
         let Some(ready) = self.backlog.get(seq).copied().filter(|ready| !ready.expired || letters_too) else {
             return;

@@ -1,7 +1,8 @@
-//! Events that come from partitions of other topics: each is accepted once, however often it is sent and however long ago that was.
+//! Exactly-once acceptance of events that are forwarded from other topics.
 //!
-//! `arrivals.rs` knows what has come. Who sets the consumer group that forwards to an earlier place wants what lies there again: it is
-//! accepted once more unless something of it is still known.
+//! `forwarding_dedup.rs` records the events that have arrived, without a time limit. Seeking the
+//! forwarding consumer group backwards requests events again. They are then accepted again, unless
+//! their record or message id is still known.
 
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
@@ -12,7 +13,7 @@ use crate::events::in_place::EventInPlace;
 use crate::events::partition::Partition;
 
 impl Partition {
-    /// The number of a source, which has said how far it is.
+    /// Advances a source's watermark, adding the source if it is new. Returns its number.
     pub(in crate::events) fn hear_source(&mut self, source: &Source, settled: GrantId, events: usize) -> u32 {
         let known = self.sources.iter().find(|(_, known)| known.from.source == *source);
         let number = known.map(|(number, _)| *number).unwrap_or_else(|| self.new_source(source));
@@ -22,7 +23,7 @@ impl Partition {
         number
     }
 
-    /// One too many takes the place of the oldest from which nothing has to be known.
+    /// Adds a source. At the limit, it replaces the oldest source that has no records.
     fn new_source(&mut self, source: &Source) -> u32 {
         let idle = self.sources.iter().find(|(_, known)| known.is_idle()).map(|(number, _)| *number);
         if let Some(idle) = idle.filter(|_| self.sources.len() >= SOURCES_MAX) {
@@ -33,7 +34,8 @@ impl Partition {
         number
     }
 
-    /// Accepts an event from this source, or says why not; `None` when it is here already, or its delivery is over.
+    /// Publishes a forwarded event. Returns `None` if it has already arrived, or its delivery has
+    /// finished.
     pub(in crate::events) fn forward(
         &mut self,
         source: u32,
@@ -55,7 +57,7 @@ impl Partition {
         Some(published)
     }
 
-    /// Forgets a place from which an event came, or a source; whether there was any.
+    /// Drops one forwarding record or source. Returns false if there is none.
     pub(in crate::events) fn forget_arrival(&mut self) -> bool {
         let Some(mut last) = self.sources.last_entry() else { return false };
         if !last.get_mut().forget_any() {
@@ -65,7 +67,7 @@ impl Partition {
     }
 }
 
-/// Places that are looked at for each event: so that they go faster than they come.
+/// Records examined for each forwarded event, so that they are dropped faster than they are added.
 const LOOKED_AT_FOR_EACH: usize = 4;
-/// Sources that are known, unless something has to be known of more of them.
+/// The limit on sources. It is exceeded only if all of them still have records.
 const SOURCES_MAX: usize = 10_000;

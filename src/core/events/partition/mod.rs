@@ -1,4 +1,4 @@
-//! A topic's share of a group: what was accepted, what waits, what is ready, and who consumes it.
+//! One partition of a topic: its message ids, scheduled events, ready events and consumer groups.
 
 pub(super) mod administration;
 pub(super) mod compaction;
@@ -33,14 +33,14 @@ use crate::events::status::EventStatus;
 use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
 use crate::types::{Hash, Nanos, Timestamp, u64_of};
 
-/// The partition. Its groups are numbered as they come.
+/// A partition. Its consumer groups are numbered in order of creation.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(in crate::events) struct Partition {
     pub(in crate::events) number: u32,
     pub(in crate::events) name: String,
-    /// Which topic of this name.
+    /// The topic's id, which tells apart topics that have had the same name.
     pub(in crate::events) id: u32,
-    /// Its topic was deleted: it lets go of what it has, more of it then.
+    /// Set once the topic is deleted: the time at which the next batch of state is freed.
     pub(in crate::events) closes: Option<Timestamp>,
     pub(in crate::events) config: TopicConfig,
     pub(in crate::events) next_offset: u64,
@@ -48,15 +48,15 @@ pub(in crate::events) struct Partition {
     pub(in crate::events) schedule: Schedule,
     pub(in crate::events) backlog: Backlog,
     pub(in crate::events) groups: BTreeMap<u32, Group>,
-    /// Of events that are not due yet, by offset: from when on they are of no use.
+    /// The expiry times of scheduled events, by offset.
     pub(in crate::events) expiries: PersistentMap<u64, i64>,
-    /// Schedules that publish again and again. They are numbered as they come.
+    /// Recurring schedules, numbered in order of creation.
     pub(in crate::events) recurring: BTreeMap<u32, Recurring>,
-    /// Partitions of other topics from which events come. They are numbered as they come.
+    /// Sources of forwarded events, numbered in order of arrival.
     pub(in crate::events) sources: BTreeMap<u32, Arrivals>,
-    /// When it looks again at what is too old.
+    /// The time of the next check of the retention age.
     pub(in crate::events) retain_at: Option<Timestamp>,
-    /// What of the log is needed: it follows from the rest.
+    /// The parts of the log that hold payloads. Derived from the other fields.
     pub(in crate::events) references: References,
     /// True once schema 2 is active.
     pub(in crate::events) tracks_fates: bool,
@@ -92,7 +92,7 @@ impl Partition {
         }
     }
 
-    /// These events, of these names, are to be published one after the other.
+    /// Prefetches the memory that publishing these events will touch.
     pub(in crate::events) fn prefetch(
         &self,
         events: &[EventInPlace<'_>],
@@ -107,7 +107,7 @@ impl Partition {
         self.schedule.prefetch(slots.filter(|slot| at_ms(slot.due_ms) > moment.now));
     }
 
-    /// Accepts an event, or says why not.
+    /// Accepts an event, or returns the reason for not accepting it.
     pub(in crate::events) fn publish(
         &mut self,
         (event, name): (&EventInPlace<'_>, NameHash),
@@ -155,8 +155,8 @@ impl Partition {
         Published::Accepted { offset: record.offset, due_ms }
     }
 
-    /// The event that has this name. One that is over is kept for consumer groups that come later: its name is not, once its window is
-    /// over.
+    /// Returns the event that holds this name. An ended event that is retained for future groups
+    /// gives up its name once the deduplication window has passed.
     fn holder_of(&mut self, name: NameHash, now: Timestamp) -> Option<Named> {
         let named = *self.ids.get(name)?;
         if let Fate::Ready { seq } = named.fate
@@ -169,10 +169,10 @@ impl Partition {
         Some(named)
     }
 
-    /// Accepts an event of a backup. Consumer groups that were done with it never get it.
+    /// Accepts an event from a backup. Consumer groups that had finished with it do not receive it.
     ///
     /// # Errors
-    /// [`EventsError::UnknownGroup`], for an event that is ready by then.
+    /// [`EventsError::UnknownGroup`], if the event is already due and names such a group.
     pub(in crate::events) fn restore(
         &mut self,
         (restored, statuses): (&RestoredEvent, &[EventStatus]),
@@ -183,7 +183,7 @@ impl Partition {
         let seq = self.backlog.next_seq();
         let event = EventInPlace::from(&restored.event);
         let published = self.publish((&event, event.name()), stored, moment, agenda);
-        // One that still waits, or was not accepted, was never delivered.
+        // An event that is still scheduled, or was not accepted, has no deliveries.
         if self.backlog.next_seq() > seq {
             let mut statuses = statuses.iter().copied();
             for Ending { group, dead } in &restored.endings {
@@ -200,7 +200,7 @@ impl Partition {
         Ok(published)
     }
 
-    /// Takes a name of a backup; the offset that its event would have.
+    /// Adds a message id from a backup. Returns the offset that it assigned, if any.
     pub(in crate::events) fn remember(&mut self, past: &PastName, now: Timestamp) -> Option<u64> {
         let offset = self.next_offset;
         let is_taken = self.ids.remember(past, offset, now, &self.config);
@@ -208,8 +208,8 @@ impl Partition {
         is_taken.then_some(offset)
     }
 
-    /// The time of the next events has come: at most so many become ready that are due at `at`. Their alarm has been taken; how many
-    /// it was.
+    /// Makes up to `most` events ready that are due at `at`, after their alarm has fired. Returns
+    /// their number.
     pub(in crate::events) fn fire(
         &mut self,
         at: Timestamp,
@@ -226,10 +226,10 @@ impl Partition {
         u32::try_from(fired.len()).unwrap_or(most)
     }
 
-    /// Takes an event back that is not due yet; its offset.
+    /// Cancels a scheduled event. Returns its offset.
     ///
     /// # Errors
-    /// Why it cannot be taken back.
+    /// [`EventsError::UnknownEvent`], [`EventsError::NotScheduled`].
     pub(in crate::events) fn cancel(
         &mut self,
         event: &EventName,
@@ -254,10 +254,11 @@ impl Partition {
         Ok(record.offset)
     }
 
-    /// Has an event that is not due yet be due at another time; its offset and that time.
+    /// Moves a scheduled event to another time. Returns its offset and that time.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// [`EventsError::UnknownEvent`], [`EventsError::NotScheduled`],
+    /// [`EventsError::ExpiresEarlier`].
     pub(in crate::events) fn reschedule(
         &mut self,
         event: &EventName,
@@ -293,11 +294,11 @@ impl Partition {
         Ok((record.offset, record.due_ms))
     }
 
-    /// The number of a consumer group, which is made if there is none of this name. Who `insists` takes only one that was made with
-    /// these options.
+    /// Returns the number of a consumer group, creating the group if necessary. With `insists`, an
+    /// existing group must have these options.
     ///
     /// # Errors
-    /// When it was made with other options, or there are too many.
+    /// The options differ, the name or options are invalid, or there are too many groups.
     pub(in crate::events) fn group_or_new(
         &mut self,
         name: &str,
@@ -322,12 +323,12 @@ impl Partition {
         Ok(number)
     }
 
-    /// The number of the next group: higher than that of any other, those that leave among them.
+    /// Returns a group number above all existing ones, including those of retiring groups.
     pub(in crate::events) fn next_group(&self) -> u32 {
         self.groups.last_key_value().map_or(1, |(last, _)| last + 1)
     }
 
-    /// The place in the ready sequence with which a group begins.
+    /// Resolves a starting position to a sequence number.
     pub(in crate::events) fn place_of(&self, start: Start) -> u64 {
         match start {
             Start::Earliest => self.backlog.first_seq(),
@@ -337,13 +338,13 @@ impl Partition {
         }
     }
 
-    /// The consumer groups, but for those that leave.
+    /// Returns the consumer groups that are not retiring.
     pub(in crate::events) fn present(&self) -> impl Iterator<Item = (u32, &Group)> {
         let groups = self.groups.iter().filter(|(_, group)| !group.leaves());
         groups.map(|(number, group)| (*number, group))
     }
 
-    /// The consumer group of this name.
+    /// Returns the number of the consumer group with this name.
     ///
     /// # Errors
     /// [`EventsError::UnknownGroup`].
@@ -352,12 +353,13 @@ impl Partition {
         found.map(|(number, _)| number).ok_or_else(|| EventsError::UnknownGroup(name.to_string()))
     }
 
-    /// Where the alarms of a group belong.
+    /// Returns a group's key in the agenda.
     pub(in crate::events) fn place(&self, group: u32) -> Place {
         Place { topic: self.number, group }
     }
 
-    /// Gives what is buffered to those who have room, in one group or in all, and lets go of what is too much or too old.
+    /// Grants buffered events in one group or in all, then applies the dead letter limit and
+    /// retention.
     pub(in crate::events) fn grant(&mut self, group: Option<u32>, moment: Moment, agenda: &mut Agenda) {
         if self.closes.is_some() {
             return;
@@ -395,10 +397,10 @@ impl Partition {
         self.keep_to_bounds(moment, agenda);
     }
 
-    /// A member takes of what is buffered, so many at most.
+    /// Grants up to `count` buffered events to a pulling member.
     ///
     /// # Errors
-    /// When the consumer group has too many members.
+    /// [`EventsError::TooMany`] if the consumer group is full.
     pub(in crate::events) fn claim(
         &mut self,
         number: u32,
@@ -417,13 +419,13 @@ impl Partition {
         Ok(Deliveries { deliveries, more: false })
     }
 
-    /// Dead letters of a consumer group are to be delivered again, but for those that are of no use any more; how many.
+    /// Redrives the given dead letters, except expired ones. Returns their number.
     pub(in crate::events) fn redrive(&mut self, number: u32, mut letters: Vec<u64>) -> u32 {
         letters.retain(|seq| self.backlog.get(*seq).is_some_and(|ready| !ready.expired));
         self.groups.get_mut(&number).map_or(0, |group| group.redrive(&letters))
     }
 
-    /// The time of an event has come that was scheduled.
+    /// Makes a scheduled event ready.
     fn open(&mut self, due: &schedule::Due, moment: Moment, agenda: &mut Agenda) {
         let fate = self.make_ready(due, moment, agenda);
         self.ids.moved(due.record().name, due.record().offset, fate);
@@ -439,7 +441,7 @@ impl Partition {
         Fate::Ready { seq }
     }
 
-    /// Has an event wait until it is due; one that is due is ready.
+    /// Schedules an event, or makes it ready if it is already due.
     fn wait(&mut self, record: Record, moment: Moment, agenda: &mut Agenda) -> Fate {
         let before = self.schedule.next();
         match self.schedule.accept(record, moment.now) {
@@ -451,7 +453,7 @@ impl Partition {
         }
     }
 
-    /// The schedule has changed: the alarm follows, which is set for `before`.
+    /// Moves the `Due` alarm from `before` to the earliest scheduled event.
     pub(in crate::events) fn follow(&self, before: Option<Timestamp>, agenda: &mut Agenda) {
         let (next, alarm) = (self.schedule.next(), Alarm::Due { topic: self.number });
         if before == next || self.closes.is_some() {
@@ -502,7 +504,7 @@ impl Partition {
     }
 }
 
-/// When an event that is due at `due` is of no use any more.
+/// Returns the expiry time of an event that is due at `due`, in milliseconds since the Unix epoch.
 pub(in crate::events) fn expires_ms(expires: Option<Expires>, due: Timestamp) -> Option<i64> {
     match expires? {
         Expires::At(at) => Some(at),
@@ -513,19 +515,20 @@ pub(in crate::events) fn expires_ms(expires: Option<Expires>, due: Timestamp) ->
     }
 }
 
-/// What is in the past is due at once.
+/// Resolves a due time to milliseconds since the Unix epoch.
 pub(in crate::events) fn due_ms(due: Due, moment: Moment) -> i64 {
     match due {
         Due::At(at) => at,
         Due::In(delay) => {
             let at = (moment.now.as_nanos() / NANOS_PER_MS).saturating_add(delay);
-            // Never early: the millisecond has begun already.
+            // Round up, so that the event is never early: the current millisecond has already
+            // begun.
             i64::try_from(at.saturating_add(u64::from(delay > 0))).unwrap_or(i64::MAX)
         }
     }
 }
 
-/// What has no ordering key is ordered by what partitions it, or stands alone.
+/// Hashes the ordering key. It defaults to the partition key, and then to the message id.
 fn key_of(event: &EventInPlace<'_>) -> u64 {
     let EventInPlace { ordering_key, partition_key, message_id, .. } = event;
     let keys = [ordering_key, partition_key, message_id];
@@ -554,12 +557,13 @@ pub(in crate::events) fn check_options(options: &GroupOptions) -> Result<(), Eve
     Ok(())
 }
 
-/// Bytes of what a consumer group filters by.
+/// The maximum size of a consumer group's filter, in bytes.
 const FILTER_BYTES_MAX: usize = 4096;
-/// Consumer groups of a partition.
+/// The maximum number of consumer groups in a partition.
 pub(in crate::events) const GROUPS_MAX: u32 = 256;
-/// A delivery may be open for so long, in milliseconds.
+/// The allowed ack timeouts, in milliseconds.
 const ACK_TIMEOUT_MS: core::ops::RangeInclusive<u64> = 10..=12 * 3600 * 1000;
-/// Old names that each event pushes out, at most: so that they go faster than they come.
+/// Old names forgotten for each published event, so that they are dropped faster than they are
+/// added.
 const IDS_FORGOTTEN_AT_ONCE: usize = 4;
 const NANOS_PER_MS: u64 = 1_000_000;

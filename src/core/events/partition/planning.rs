@@ -1,4 +1,4 @@
-//! How a partition sees to its recurring schedules.
+//! Commands for a partition's recurring schedules: create, plan, pause and delete.
 
 use alloc::format;
 use alloc::string::String;
@@ -19,10 +19,10 @@ use crate::events::schedule::at_ms;
 use crate::types::u64_of;
 
 impl Partition {
-    /// Makes a schedule, or changes one.
+    /// Creates or replaces a recurring schedule.
     ///
     /// # Errors
-    /// When there may be none such.
+    /// The name, rule or payload is invalid, or there are too many schedules.
     pub(in crate::events) fn recur(
         &mut self,
         name: String,
@@ -67,10 +67,11 @@ impl Partition {
         Ok(EventsAnswer::Recurs { revision, until_ms, withdrawn })
     }
 
-    /// Takes the next occurrences.
+    /// Publishes the occurrences of a plan.
     ///
     /// # Errors
-    /// When they are not the next ones of this schedule as it is.
+    /// [`EventsError::UnknownSchedule`], or [`EventsError::StalePlan`] if the schedule does not
+    /// need this plan.
     pub(in crate::events) fn occur(
         &mut self,
         name: &str,
@@ -101,7 +102,8 @@ impl Partition {
             published.push(result);
         }
         dues.sort_unstable();
-        // With half of them over there is time to plan the next; of a rule that has no more instants nothing is ever wanted.
+        // Asking for the next plan halfway leaves the planner enough time. A rule with no more
+        // occurrences never asks again.
         let half = dues.get(dues.len() / 2).copied().unwrap_or(plan.until_ms);
         let wants_at = (plan.until_ms < i64::MAX).then(|| at_ms(half).max(moment.now.next()));
         if let Some(at) = wants_at {
@@ -109,7 +111,8 @@ impl Partition {
         }
         agenda.want_no_plan(self.number, number);
         if let Some(known) = self.recurring.get_mut(&number) {
-            // What of the plan before is not due yet may have to be taken back as well.
+            // Occurrences of the previous plan that are still scheduled may also have to be
+            // cancelled.
             let before = core::mem::take(&mut known.planned);
             let keeps = |name: &EventName| self.ids.is_scheduled(name);
             known.planned = before.into_iter().filter(keeps).chain(planned).collect();
@@ -119,7 +122,7 @@ impl Partition {
         Ok(EventsAnswer::Occurred { until_ms: plan.until_ms, published })
     }
 
-    /// Half of what was planned is over. The alarm has been taken.
+    /// Requests the next plan, after the `Plan` alarm has fired.
     pub(in crate::events) fn wants_plan(&mut self, number: u32, agenda: &mut Agenda) {
         if let Some(known) = self.recurring.get_mut(&number) {
             known.wants_at = None;
@@ -127,7 +130,7 @@ impl Partition {
         }
     }
 
-    /// Pauses a schedule, which takes back what it has planned; or has it go on from now.
+    /// Pauses a schedule and cancels its planned occurrences, or resumes it from now.
     ///
     /// # Errors
     /// [`EventsError::UnknownSchedule`].
@@ -153,7 +156,7 @@ impl Partition {
         Ok(EventsAnswer::Recurs { revision: known.revision, until_ms: known.until_ms, withdrawn })
     }
 
-    /// Forgets a schedule, which takes back what it has planned.
+    /// Deletes a schedule and cancels its planned occurrences.
     ///
     /// # Errors
     /// [`EventsError::UnknownSchedule`].
@@ -170,7 +173,7 @@ impl Partition {
         Ok(EventsAnswer::Forgotten { withdrawn })
     }
 
-    /// Forgets all schedules: the topic is no more, and neither is what they have planned.
+    /// Drops all schedules of a deleted topic. Their occurrences are freed with the other events.
     pub(in crate::events) fn forget_schedules(&mut self, agenda: &mut Agenda) {
         for (number, known) in core::mem::take(&mut self.recurring) {
             if let Some(at) = known.wants_at {
@@ -181,7 +184,7 @@ impl Partition {
         }
     }
 
-    /// What a snapshot holds.
+    /// Restores a schedule from a snapshot.
     pub(in crate::events) fn restore_recurring(
         &mut self,
         number: u32,
@@ -198,7 +201,7 @@ impl Partition {
         self.recurring.insert(number, recurring);
     }
 
-    /// The schedule of this name.
+    /// Returns the number of the schedule with this name.
     ///
     /// # Errors
     /// [`EventsError::UnknownSchedule`].
@@ -207,7 +210,8 @@ impl Partition {
         found.map(|(number, _)| *number).ok_or_else(|| EventsError::UnknownSchedule(name.into()))
     }
 
-    /// Takes back the occurrences that are not due yet: their offsets. It wants nothing until somebody says so.
+    /// Cancels the occurrences that are not due yet, and any request for a plan. Returns their
+    /// offsets.
     fn withdraw(&mut self, number: u32, agenda: &mut Agenda) -> Vec<u64> {
         let Some(known) = self.recurring.get_mut(&number) else { return Vec::new() };
         if let Some(at) = known.wants_at.take() {
@@ -215,10 +219,10 @@ impl Partition {
         }
         agenda.want_no_plan(self.number, number);
         let planned = core::mem::take(&mut known.planned);
-        // What is due already stays as it is, and so does what somebody else has cancelled.
+        // Occurrences that are already due, or that a user has cancelled, stay as they are.
         let withdrawn = planned.iter().filter_map(|name| {
             let offset = self.cancel(name, agenda).ok()?;
-            // The schedule may mean the instant again.
+            // A later plan may contain the same occurrence.
             self.ids.forget_cancelled(name);
             Some(offset)
         });

@@ -1,7 +1,8 @@
-//! How long what is ready is kept: by count once every consumer group has settled it, by age, by bytes, and by order.
+//! Retention of ready events: by count once all consumer groups have settled them, by age, by
+//! bytes, and on an operator's command.
 //!
-//! What a consumer group has not settled is kept, unless the topic says otherwise; then it has expired for that group. What no
-//! consumer group is there for is held up by none.
+//! An event that a group has not settled is retained, unless the topic has `expires_unsettled`; it
+//! then expires for that group. An event that belongs to no group has no such protection.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,14 +17,14 @@ use crate::events::partition::Partition;
 use crate::types::{Timestamp, u64_of};
 
 impl Partition {
-    /// Keeps to what the topic says, as far as one entry may: the rest follows.
+    /// Applies the topic's retention to a bounded number of events. Later log entries continue.
     pub(in crate::events) fn keep_to_bounds(&mut self, moment: Moment, agenda: &mut Agenda) {
         let bounds = Bounds::of(&self.config, moment.now);
         self.let_go(&bounds, EVENTS_AT_ONCE, agenda);
         self.set_retain_alarm(moment, agenda);
     }
 
-    /// Lets go of what is beyond the bounds, `most` events of it; how many these are, and their bytes.
+    /// Removes up to `most` events that exceed the bounds. Returns their number and bytes.
     pub(in crate::events) fn let_go(
         &mut self,
         bounds: &Bounds,
@@ -50,24 +51,24 @@ impl Partition {
         (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
     }
 
-    /// The alarm was taken.
+    /// Records that the retention alarm has fired.
     pub(in crate::events) fn retain_alarm_was_taken(&mut self) {
         self.retain_at = None;
     }
 
-    /// The alarm of another configuration is cleared.
+    /// Clears the retention alarm, for example because the configuration has changed.
     pub(in crate::events) fn clear_retain_alarm(&mut self, agenda: &mut Agenda) {
         if let Some(at) = self.retain_at.take() {
             agenda.clear(at, Alarm::Retain { topic: self.number });
         }
     }
 
-    /// Consumer groups that an event is for.
+    /// Counts the consumer groups that an event belongs to.
     pub(in crate::events) fn groups_for(&self, seq: u64) -> u32 {
         groups_for(&self.groups, seq)
     }
 
-    /// A consumer group has settled an event for good.
+    /// Records that a consumer group has finished with an event.
     pub(in crate::events) fn settled(&mut self, ended: &Ended) {
         let groups = &self.groups;
         self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready));
@@ -78,12 +79,12 @@ impl Partition {
         self.backlog.drop_oldest(bounds, |seq, ready| groups_that_hold(groups, seq, ready))
     }
 
-    /// Groups that must have settled an event before it has ended.
+    /// Counts the groups that must settle an event before it ends.
     pub(in crate::events) fn groups_that_hold(&self, seq: u64) -> u32 {
         self.backlog.get(seq).map_or(0, |ready| groups_that_hold(&self.groups, seq, ready))
     }
 
-    /// It has left the backlog: nothing else may speak of it.
+    /// Removes every reference to an event that has left the backlog.
     pub(in crate::events) fn forget(&mut self, seq: u64, ready: &Ready, agenda: &mut Agenda) {
         self.references.remove(ready.record.stored.op);
         if let Some(at) = ready.expires {
@@ -106,7 +107,7 @@ impl Partition {
     }
 }
 
-/// Of an event that is delivered no more, those that hold it as a dead letter and those that have settled it.
+/// For an expired event, counts only the groups that have settled it or hold it as a dead letter.
 fn groups_that_hold(groups: &BTreeMap<u32, Group>, seq: u64, ready: &Ready) -> u32 {
     if !ready.expired {
         return groups_for(groups, seq);
@@ -121,5 +122,6 @@ fn groups_for(groups: &BTreeMap<u32, Group>, seq: u64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// Events that one entry lets go unasked: more than it can end.
+/// The maximum number of events that automatic retention removes in one log entry. It exceeds the
+/// number that one command can settle.
 const EVENTS_AT_ONCE: u64 = 2 * BATCH_MAX;

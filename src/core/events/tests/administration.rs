@@ -1,4 +1,4 @@
-//! What operators order about consumer groups.
+//! Tests of admin commands: pause, seek, alter, delete and restore.
 
 use alloc::string::ToString;
 use alloc::vec;
@@ -14,7 +14,7 @@ use crate::events::{
 };
 use crate::types::{Nanos, Timestamp};
 
-/// A partition with events `a` to `d` that are ready; group `g` has member 1, which has two of them open.
+/// Returns a partition with ready events `a` to `d`. Member 1 of group `g` holds two of them.
 fn four() -> Lone {
     let mut lone = Lone::keeping(100, TopicConfig::default());
     for id in ["a", "b", "c", "d"] {
@@ -119,7 +119,7 @@ fn a_seek_goes_to_a_time_and_to_the_end() {
     assert_eq!(lone.open("g", 1), []);
     lone.publish("d", "", Due::In(0));
     assert_eq!(lone.open("g", 1), [(3, 1)]);
-    // Nobody has settled b and c, and nobody is to any more: they are kept like what is settled.
+    // The seek skipped b and c, so they are retained like settled events.
     assert_eq!(kept(&lone, KeptFrom::Seq(0)), [0, 1, 2, 3]);
     let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
     lone.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
@@ -163,7 +163,7 @@ fn a_group_that_is_deleted_is_another_one_when_it_is_made_again() {
     assert_eq!(groups(&lone), []);
     assert_eq!(lone.restored(), lone.state);
     assert_eq!(delete(&mut lone, true), Err(EventsError::UnknownGroup("g".to_string())));
-    // What it had not settled waits for whoever comes next.
+    // The unsettled events wait for the next group.
     let open = lone.attach("g", 1, 9, patient());
     assert_eq!(open.len(), 4);
     assert!(open.iter().all(|open| open.grant > late[1].grant), "{open:?}");

@@ -1,4 +1,4 @@
-//! From topic to topic: whatever goes wrong on the way, an event arrives once.
+//! Tests that an event forwarded between topics arrives exactly once, despite losses and retries.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -16,18 +16,18 @@ use crate::events::{
 };
 use crate::types::{Blob, Nanos, Op};
 
-/// What is told of an event that comes.
+/// The target's result for a forwarded event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Came {
     /// It is accepted.
     New,
-    /// There is nothing to do.
+    /// It is a duplicate or obsolete.
     Known,
     Refused,
 }
 
 impl Lone {
-    /// The event of this delivery comes; one that is too long is refused.
+    /// Forwards the event of a delivery. A long one is refused.
     fn comes(&mut self, settled: GrantId, grant: GrantId, is_long: bool) -> Came {
         let source = Source { partition: 9, group: "endpoint:copies".to_string() };
         let payload = Blob::from(vec![b'x'; if is_long { 9 } else { 1 }]);
@@ -42,7 +42,7 @@ impl Lone {
             },
             other => panic!("{other:?}"),
         };
-        // Whatever came is consumed at once: no name is remembered for its event's sake.
+        // Consume the event at once, so that it does not keep its message id in the table.
         self.attach("g", 1, 1, options(Mode::Shared));
         let acked = |open: Delivery| settlement(open.grant.seq, open.attempt, Disposition::Ack);
         let settlements = self.deliveries("g", 1).into_iter().map(acked).collect();
@@ -50,7 +50,8 @@ impl Lone {
         came
     }
 
-    /// Of whoever forwards: settles a delivery; whether it was done, and how far the source says that it is.
+    /// Settles a delivery as the forwarder. Returns true if it was applied, and the source's
+    /// watermark.
     fn forwarded(&mut self, delivery: &Delivery, disposition: Disposition) -> (bool, GrantId) {
         let GrantId { op: granted, seq } = delivery.grant;
         let settlement = Settlement { granted, ..settlement(seq, delivery.attempt, disposition) };
@@ -67,7 +68,7 @@ fn place(op: u64, seq: u64) -> GrantId {
     GrantId { op: Op::new(op), seq }
 }
 
-/// Names are as good as not remembered at all.
+/// Returns a configuration that forgets message ids almost at once.
 fn forgetful() -> TopicConfig {
     let dedup_window = Nanos::from_nanos(0);
     TopicConfig { dedup_window, dedup_ids_max: 2, payload_bytes_max: 8, ..TopicConfig::default() }
@@ -80,7 +81,7 @@ fn what_has_come_is_known_when_its_name_is_forgotten() {
     assert_eq!(target.comes(nothing, place(1, 0), false), Came::New);
     (1..20).for_each(|seq| assert_eq!(target.comes(nothing, place(2, seq), false), Came::New));
     assert_eq!(target.comes(nothing, place(3, 0), false), Came::Known, "its answer was lost");
-    // Everything below 20 is settled: nothing has to be kept for that, and what still comes of it is too late.
+    // Everything below 20 is settled, so those records are dropped and late deliveries are ignored.
     (20..26).for_each(|seq| assert_eq!(target.comes(place(9, 20), place(10, seq), false), Came::New));
     assert_eq!(target.comes(nothing, place(3, 0), false), Came::Known);
     assert_eq!(target.comes(nothing, place(9, 19), false), Came::Known);
@@ -93,7 +94,7 @@ fn what_has_come_is_known_when_its_name_is_forgotten() {
             .collect::<Vec<_>>()
     };
     assert_eq!(kept(&target), (20..26).collect::<Vec<_>>());
-    // Somebody wants it again: that is another delivery than those that were over.
+    // A redrive or seek has a later grant, so the event is accepted again.
     assert_eq!(target.comes(nothing, place(11, 0), false), Came::New);
     assert_eq!(target.comes(place(9, 20), place(12, 0), false), Came::Known);
     assert_eq!(target.restored(), target.state);
@@ -109,26 +110,26 @@ fn a_delivery_from_before_a_refusal_does_not_arrive() {
     assert_eq!(target.comes(nothing, place(9, 3), false), Came::New, "it was redriven");
 }
 
-/// What happens on the way.
+/// One step of a generated run.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Publish,
-    /// The forwarder takes what it is granted; it may have done so before.
+    /// The forwarder reads its grants, possibly not for the first time.
     Take,
-    /// One of all the deliveries that it ever had goes to the other topic, and says how far the source was at some time.
+    /// The forwarder sends any of its past deliveries, with any past watermark of the source.
     Forward {
         which: u16,
         said: u16,
         is_long: bool,
     },
-    /// Of the same one the source hears how that ended, if the answer came.
+    /// The forwarder settles a delivery by the target's reply, or fails it if the reply was lost.
     Settle {
         which: u16,
         is_heard: bool,
     },
-    /// Dead letters are none any more.
+    /// All dead letters are redriven.
     Redrive,
-    /// What the source does next it does in the same entry.
+    /// The source's next command shares a log entry with the previous one.
     Stay,
     Pass {
         ms: u64,

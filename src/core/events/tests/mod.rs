@@ -1,4 +1,4 @@
-//! Handlers of a partition, one after the other; and long courses of commands, whose snapshots must give the same state.
+//! The test fixture for a partition, and tests of publishing, delivery and settlement.
 
 mod administration;
 mod forwarding;
@@ -24,7 +24,7 @@ use crate::types::{Blob, Nanos, Op, Timestamp};
 pub(super) const MS: u64 = 1_000_000;
 pub(super) const LEASE: Nanos = Nanos::from_millis(10_000);
 
-/// A partition of topic `t`, and a log that only it has.
+/// One partition of topic `t`, with a simulated op counter and clock.
 pub(super) struct Lone {
     pub(super) state: EventsState,
     op: u64,
@@ -37,7 +37,7 @@ impl Lone {
         Self::keeping(0, config)
     }
 
-    /// Keeps so many events that have ended.
+    /// Returns a partition that retains `kept_max` ended events.
     pub(super) fn keeping(kept_max: u64, config: TopicConfig) -> Self {
         let config = TopicConfig { kept_max, ..config };
         let mut lone = Self { state: EventsState::default(), op: 0, now_ms: 1000, stays: false };
@@ -45,7 +45,7 @@ impl Lone {
         lone
     }
 
-    /// The next command comes in the same entry as the last one.
+    /// Puts the next command in the same log entry as the previous one.
     pub(super) fn stay(&mut self) {
         self.stays = true;
     }
@@ -60,7 +60,7 @@ impl Lone {
         self.state.execute(command, 0, moment)
     }
 
-    /// Time passes, and everything that is due happens.
+    /// Advances the clock and handles all alarms that become due.
     pub(super) fn pass(&mut self, ms: u64) {
         self.stays = false;
         let end = self.now_ms + ms;
@@ -96,7 +96,7 @@ impl Lone {
         }
     }
 
-    /// Offsets and attempts of what a claim gives.
+    /// Claims deliveries, and returns their offsets and attempt numbers.
     fn claim(&mut self, group: &str, member: u128, count: u32) -> Vec<(u64, u32)> {
         let (topic, group, member) = ("t".to_string(), group.to_string(), MemberId(member));
         let (options, insists) = (options(Mode::Shared), true);
@@ -529,7 +529,7 @@ fn an_event_that_is_not_due_can_be_taken_back_or_put_off_and_one_that_is_due_can
     assert_eq!(taken, Err(EventsError::NotScheduled("ready".to_string())));
 }
 
-/// The question of who watches an event.
+/// Returns a `Watch` query.
 fn watch(id: &str, known: Option<EventView>) -> EventsQuery {
     EventsQuery::Watch { topic: "t".to_string(), event: name(id), known }
 }

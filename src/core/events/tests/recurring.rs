@@ -1,4 +1,4 @@
-//! Recurring schedules: what is planned, taken back, and planned again.
+//! Tests of recurring schedules: planning, cancelling and replanning.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -51,7 +51,7 @@ impl Lone {
         }
     }
 
-    /// The revision of the schedule that wants a plan, and up to when it has one.
+    /// Returns the revision and plan end of the schedule that needs a plan.
     fn wanting(&self) -> (Op, i64) {
         match self.state.view(&EventsQuery::Unplanned) {
             EventsView::Recurring(rows) => (rows[0].revision, rows[0].until_ms),

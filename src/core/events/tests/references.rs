@@ -1,4 +1,4 @@
-//! Which part of the log is needed, and events that are written to it once more.
+//! Tests of log references and archive compaction.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -14,7 +14,7 @@ use crate::events::{
 use crate::types::{Op, Timestamp};
 
 impl Lone {
-    /// What lies below `op`.
+    /// Returns the references to entries below `op`.
     fn held(&self, op: u64) -> Vec<Held> {
         match self.state.view(&EventsQuery::Held { below: Op::new(op), after: None }) {
             EventsView::Held { held, next: None } => held,
@@ -40,7 +40,7 @@ impl Lone {
         }
     }
 
-    /// Ops go by, and leave nothing.
+    /// Advances the op counter without changing the state.
     fn idle(&mut self, ops: u64) {
         for _ in 0..ops {
             assert!(self.ask(Command::Cancel { topic: "t".to_string(), event: name("nobody") }).is_err());

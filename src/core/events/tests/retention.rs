@@ -1,4 +1,4 @@
-//! What expires, and how long what is ready is kept.
+//! Tests of expiry and retention.
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -52,7 +52,7 @@ fn what_expires_is_delivered_no_more_and_its_fate_says_so() {
     lone.pass(100);
     assert_eq!(lone.open("g", 1), [(0, 1)]);
     lone.pass(300);
-    // What was open and what waited have expired; what is of use still comes next.
+    // Both open and buffered events have expired, so the unexpired one is next.
     assert_eq!(lone.open("g", 1), [(3, 1)]);
     let stale = lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     assert!(matches!(stale[..], [Settled::Stale { .. }]), "{stale:?}");

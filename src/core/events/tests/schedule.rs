@@ -1,4 +1,4 @@
-//! A schedule beside the simplest thing that behaves like one.
+//! A property test of the timer store against a `BTreeMap` model.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,13 +12,13 @@ use crate::types::{Op, Timestamp};
 
 #[derive(Clone, Debug)]
 enum Act {
-    /// An event that is due so many milliseconds from now.
+    /// Schedules an event this many milliseconds from now.
     Accept(i64),
-    /// One of the events that were accepted, whatever became of it.
+    /// Cancels any accepted event, in whatever state.
     TakeBack(prop::sample::Index),
-    /// Time passes; events that are due are taken out, so many at most.
+    /// Advances the clock and removes up to `most` due events.
     Pass { ms: u64, most: usize },
-    /// What is there now is to stay as it is.
+    /// Takes a clone, which later changes must not affect.
     Keep,
 }
 
@@ -97,7 +97,7 @@ proptest! {
                 let rest = schedule.saved(Some(record.slot())).collect::<Vec<_>>();
                 prop_assert_eq!(rest, expected.get(place + 1..).unwrap_or_default());
             }
-            // Whatever came and went: a schedule is what is in it.
+            // Equality depends only on the contents, not on their history.
             let mut restored = Schedule::default();
             expected.iter().for_each(|record| restored.restore(*record));
             prop_assert_eq!(restored, schedule);

@@ -1,4 +1,5 @@
-//! Long courses of commands: their snapshots give the same state, and everything ends once consumers are live.
+//! Property tests over long command sequences: snapshots restore the same state, and live consumers
+//! finish every event.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -18,7 +19,7 @@ use crate::events::{
 use crate::kernel::{ChrApplication, Cursor};
 use crate::types::{Nanos, Op, Timestamp};
 
-/// One thing that clients do, or time.
+/// A client command, or the passing of time.
 #[derive(Clone, Debug)]
 enum Step {
     Publish {
@@ -32,7 +33,7 @@ enum Step {
         group: u8,
         member: u8,
     },
-    /// A member of its own, which has nothing come by itself.
+    /// A claim by a dedicated member that has no credits.
     Claim {
         group: u8,
         count: u32,
@@ -46,7 +47,7 @@ enum Step {
     Detach {
         group: u8,
         member: u8,
-        /// So many of its deliveries.
+        /// The number of its deliveries that it has started.
         begun: usize,
     },
     Cancel {
@@ -92,7 +93,7 @@ enum Step {
         group: u8,
         force: bool,
     },
-    /// From another partition, which has said so much about itself by then.
+    /// An event from another partition, with that partition's watermark.
     Forward {
         group: u8,
         grant: (u64, u64),
@@ -282,7 +283,7 @@ impl Lone {
         }
     }
 
-    /// What a snapshot in slices gives.
+    /// Returns the state after a round trip through a chunked snapshot.
     pub(in crate::events) fn restored(&self) -> EventsState {
         let mut restored = EventsState::default();
         let mut cursor = Some(Cursor::START);
@@ -294,13 +295,14 @@ impl Lone {
         restored
     }
 
-    /// The topic's number, or that of the last one.
+    /// Returns the topic's id, or that of the last deleted topic.
     fn id(&self) -> u32 {
         let open = self.state.partitions.values().find(|known| known.closes.is_none()).map(|known| known.id);
         open.or_else(|| self.state.closed.last_key_value().map(|(id, _)| *id)).unwrap_or(1)
     }
 
-    /// Of an ordered group no key is open twice; nobody has more than its credits; the floor passes nothing that is in hand.
+    /// Checks that an ordered group has no key open twice, no member exceeds its credits, and the
+    /// floor passes nothing unfinished.
     fn check(&self) {
         let Some((_, partition)) = self.state.partitions.last() else { return };
         for group in partition.groups.values() {
@@ -396,5 +398,5 @@ proptest! {
     }
 }
 
-/// The members below it have credits.
+/// The member that pulls. Members with lower ids have credits.
 const CLAIMER: u8 = 3;
