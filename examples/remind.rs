@@ -1,27 +1,27 @@
-//! A reminder: published for two seconds later, and delivered then.
+//! Publishes a reminder that is due in two seconds, and waits for its delivery.
 //!
 //! ```text
-//! cargo run --release -- serve --dev                                     a node, in another terminal
-//! cargo run --release --example remind -- http://127.0.0.1:9000 "tea"    any gateways of a cluster, separated by commas
-//! cargo test --example remind                                            the same, with a node within the process
+//! cargo run --release -- serve --dev                                  # in another terminal
+//! cargo run --release --example remind -- http://127.0.0.1:9000 "tea" # one URL, or several with commas
+//! cargo test --example remind                                         # with an embedded node
 //! ```
 
 use std::time::{Duration, SystemTime};
 
 use chronon::client::events::{Due, Events, EventsError, NewEvent, Subscribe};
 
-/// Has `words` come back after `delay`; how long that took.
+/// Schedules `words` for delivery after `delay`. Returns the delivered text and the elapsed time.
 async fn remind(events: &Events, words: &str, delay: Duration) -> Result<(String, Duration), EventsError> {
     let start = SystemTime::now();
     let name =
         format!("reminder-{}", start.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos());
-    // Published again under its name, it would be a duplicate: no reminder comes twice.
+    // The message id makes publishing idempotent: a retry cannot create a second reminder.
     let reminder = NewEvent::new("reminders", words.to_owned()).named(&name).due(Due::In(delay));
     events.publish(reminder).await?;
     let mut deliveries = events.subscribe(Subscribe::new("reminders", "me"))?;
     while let Some(delivered) = deliveries.next().await {
         let delivered = delivered?;
-        // Until it is acknowledged it is delivered again: to this program, or the next one that is a member of the group.
+        // An unacknowledged event is delivered again, to any member of the consumer group.
         delivered.ack().await?;
         if delivered.event().is_some_and(|event| event.message_id == name) {
             let said = String::from_utf8_lossy(delivered.payload()).into_owned();

@@ -1,15 +1,15 @@
-//! An application of one's own: seats that are reserved for a while, each with a confirmation that is posted once.
+//! A custom replicated application: seat reservations that expire, each confirmed by a webhook.
 //!
 //! ```text
-//! cargo run --release --example seats -- swarm          simulate clusters of it, seed by seed
-//! cargo run --release --example seats -- replay 7       one of these runs again; shrink, explain: as chronon-sim does
-//! cargo run --release --example seats -- serve --dev    serve it
+//! cargo run --release --example seats -- swarm          # simulate clusters, one for each seed
+//! cargo run --release --example seats -- replay 7       # rerun one seed; also: shrink, explain
+//! cargo run --release --example seats -- serve --dev    # run a real node
 //! cargo run --release --example seats -- reserve 3 me http://127.0.0.1:8080/health
 //! cargo run --release --example seats -- show 3
-//! cargo test --example seats                            the same simulation, as a test
+//! cargo test --example seats                            # the simulation as a test
 //! ```
 //!
-//! The contracts that are met here: `chronon_core::kernel::ChrApplication`, `chronon_sim::workload::Workload`.
+//! It implements `chronon_core::kernel::ChrApplication` and `chronon_sim::workload::Workload`.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -19,7 +19,8 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use chronon::client::{Client, ClientConfig, ClientError, query};
 use chronon_core::codec::{self, CodecError};
-// The derives name the crate that they come from, so yours needs no `bincode`: hence the `#[bincode(crate = ...)]` below.
+// `#[bincode(crate = ...)]` below points the derives at this re-export, so your crate needs no
+// `bincode` dependency.
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
 use chronon_core::kernel::{
@@ -31,9 +32,9 @@ use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Timestamp};
 use chronon_sim::random::Draw;
 use chronon_sim::workload::{Asking, Workload};
 
-// ---- 1. Implement: a state, and what a command does to it.
+// ---- 1. Implement the state and its commands.
 
-/// Asks for a seat; the confirmation goes to `confirm_to`.
+/// The command that reserves a seat. The confirmation is posted to `confirm_to`.
 #[derive(Clone, Debug, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 struct Reserve {
@@ -43,7 +44,7 @@ struct Reserve {
     confirm_to: String,
 }
 
-/// Why a seat is not reserved.
+/// The reason that a reservation was refused.
 #[derive(Clone, Debug, Encode, Decode, thiserror::Error)]
 #[bincode(crate = "chronon_core::codec::wire")]
 enum SeatsError {
@@ -61,21 +62,23 @@ struct Reservation {
     who: String,
     until: Timestamp,
     confirmation: SideEffectId,
-    /// Whether that has arrived, once it has ended.
+    /// True if the confirmation was delivered, false if it was dead-lettered, `None` while it is
+    /// pending.
     is_confirmed: Option<bool>,
 }
 
-/// Maps whose clones cost nothing: one is taken for each snapshot.
+/// The replicated state. It uses persistent maps, because each snapshot clones it.
 #[derive(Clone, Default)]
 struct Hall {
     taken: PersistentMap<u32, Reservation>,
-    /// Which seat is free again when. It follows from the above, so `restore` makes it and no snapshot holds it.
+    /// Reservations by expiry time. This is derived from `taken`, so snapshots omit it and
+    /// `restore` rebuilds it.
     ends: PersistentMap<(Timestamp, u32), ()>,
-    /// How often each seat was reserved.
+    /// The number of times that each seat was reserved.
     counts: PersistentMap<u32, u32>,
 }
 
-/// A row of a snapshot, which holds two maps, one after the other.
+/// A snapshot row. All `Taken` rows come before all `Count` rows.
 #[derive(Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 enum Row {
@@ -108,7 +111,8 @@ impl ChrApplication for Seats {
                 let command = codec::decode(body).map_err(|_: CodecError| SeatsError::Malformed)?;
                 hall.reserve(command, ctx)?;
             }
-            // What is due has to go, or the next wake-up comes at once, and for ever.
+            // Remove everything that is due. Otherwise `next_wakeup` stays in the past and fires
+            // forever.
             Event::Wakeup => {
                 while let Some((&(until, seat), ())) = hall.ends.first()
                     && until <= ctx.timestamp()
@@ -122,7 +126,8 @@ impl ChrApplication for Seats {
                 if let Some(reservation) =
                     own.map(|(seat, _)| *seat).and_then(|seat| hall.taken.get_mut(&seat))
                 {
-                    // One that was given up may have arrived all the same, or be sent again by an operator: the seat stays taken.
+                    // A dead-lettered confirmation may still have arrived, or an operator may retry
+                    // it, so the seat stays taken.
                     reservation.is_confirmed = Some(matches!(outcome, SideEffectOutcome::Done(_)));
                 }
             }
@@ -139,7 +144,7 @@ impl ChrApplication for Seats {
     }
 
     fn snapshot(&self, hall: &Hall, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
-        // Where the last slice ended: in which map, behind which seat.
+        // The cursor holds the map and the seat at which the previous chunk ended.
         let (taken, counts) = match from.get::<(u8, u32)>() {
             None => (Unbounded, Unbounded),
             Some((0, last)) => (Excluded(last), Unbounded),
@@ -174,7 +179,7 @@ impl Hall {
         if let Some(taken) = self.taken.get(&seat) {
             return Err(SeatsError::Taken { seat, by: taken.who.clone() });
         }
-        // The only time there is: that of the log, the same on every replica.
+        // Use only the log entry's timestamp, which is the same on every replica.
         let until = ctx.timestamp().after(lasts);
         let letter = Blob::from(format!("seat {seat} is reserved for {who} until {until}").into_bytes());
         let retry = Retry { attempts_max: 5, ..Retry::default() };
@@ -188,9 +193,9 @@ impl Hall {
     }
 }
 
-// ---- 2. Simulate: what clients ask, and what must be true in the end.
+// ---- 2. Simulate: generate commands, and check the outcome.
 
-/// Many want few seats. It remembers the confirmations that have arrived.
+/// A workload in which many clients compete for few seats. It records the delivered confirmations.
 #[derive(Clone, Default)]
 struct Rush(BTreeSet<(GroupId, Blob)>);
 
@@ -224,18 +229,18 @@ impl Workload<Seats> for Rush {
     }
 }
 
-// ---- 3. Serve, and ask.
+// ---- 3. Run a real node and a client.
 
-/// What a cluster consists of, unless `format` is told otherwise.
+/// The default consensus groups of a cluster, as pairs of number and kind.
 const GROUPS: &[(u32, &str)] = &[(0, "seats")];
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1).peekable();
     match arguments.peek().and_then(|verb| verb.to_str()) {
-        Some("format") => told(chronon::cli::format_own("seats format", arguments.skip(1), GROUPS)),
-        Some("serve") => told(chronon::cli::serve_own("seats serve", arguments.skip(1), Seats, GROUPS)),
-        Some("reserve") => told(reserve(&arguments.skip(1).collect::<Vec<_>>())),
-        Some("show") => told(show(arguments.nth(1))),
+        Some("format") => exit_code(chronon::cli::format_own("seats format", arguments.skip(1), GROUPS)),
+        Some("serve") => exit_code(chronon::cli::serve_own("seats serve", arguments.skip(1), Seats, GROUPS)),
+        Some("reserve") => exit_code(reserve(&arguments.skip(1).collect::<Vec<_>>())),
+        Some("show") => exit_code(show(arguments.nth(1))),
         _ => chronon_sim::cli::main_of("seats", arguments, Seats, Rush::default()),
     }
 }
@@ -255,7 +260,7 @@ fn reserve(arguments: &[OsString]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Asks the state, which takes no entry of the log.
+/// Reads a seat with a query, which writes nothing to the log.
 fn show(seat: Option<OsString>) -> anyhow::Result<()> {
     let seat: u32 = seat.as_deref().and_then(OsStr::to_str).unwrap_or_default().parse()?;
     let (op, found): (_, Option<Reservation>) =
@@ -269,7 +274,7 @@ fn nodes() -> anyhow::Result<ClientConfig> {
     Ok(ClientConfig::new(nodes.split(',').map(str::parse).collect::<Result<_, _>>()?))
 }
 
-fn told(result: anyhow::Result<()>) -> ExitCode {
+fn exit_code(result: anyhow::Result<()>) -> ExitCode {
     if let Err(error) = result {
         eprintln!("error: {error:#}");
         return ExitCode::FAILURE;

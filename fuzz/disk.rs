@@ -1,4 +1,5 @@
-//! Data directories of nonsense: what the checksums of every structure on disk would let pass, and nobody wrote.
+//! Fuzz targets for the storage engine. They mutate valid files and then recompute the checksums,
+//! so that the malformed data reaches the parsers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::LazyLock;
@@ -16,20 +17,20 @@ use chronon_core::types::{
 const CLUSTER: ClusterId = ClusterId::new(7);
 const NODE: NodeId = NodeId::new(1);
 const BLOCK: usize = 4096;
-/// More operations than any start of so small a directory takes.
+/// More disk operations than opening so small a directory can need.
 const OPERATIONS_MAX: usize = 10_000;
 
 type Files = BTreeMap<FileId, Vec<u8>>;
 
 static WRITTEN: LazyLock<Files> = LazyLock::new(written);
 
-/// A data directory that an engine wrote, changed as `data` says, its checksums made right again: whoever opens it goes
-/// on or refuses, and neither panics nor runs for ever.
+/// Mutates a valid data directory as `data` directs, and opens it. The engine must open or refuse
+/// it, without panicking or looping.
 pub fn directories(data: &[u8]) {
     opens(data);
 }
 
-/// Whether the directory opens.
+/// Returns true if the mutated directory opens.
 fn opens(data: &[u8]) -> bool {
     let mut files = WRITTEN.clone();
     edit(&mut files, data);
@@ -49,7 +50,8 @@ fn opens(data: &[u8]) -> bool {
     opens
 }
 
-/// A chunk of an archive as a peer sends it, changed and made right in the same way: it is refused, or kept and read.
+/// Mutates an archive chunk and hands it to the engine as if a peer had sent it. The engine must
+/// refuse it, or store and read it.
 pub fn chunks(data: &[u8]) {
     takes_chunk(data);
 }
@@ -68,7 +70,7 @@ fn takes_chunk(data: &[u8]) -> bool {
     is_taken
 }
 
-/// Has entries sought all over the archive, by op and by time.
+/// Looks up entries across the archive, by op and by time.
 fn look_up(engine: &mut Engine, files: &mut Files) {
     let mut ops = Vec::new();
     for at in
@@ -101,7 +103,8 @@ fn formatted() -> Files {
     files
 }
 
-/// Two runs of a node: several segments, promises, a truncation, a snapshot, chunks of an archive.
+/// Returns the files of two engine runs: several segments, hard states, truncations, a snapshot and
+/// archive chunks.
 fn written() -> Files {
     let mut files = formatted();
     for first in [1, 41] {
@@ -112,7 +115,7 @@ fn written() -> Files {
     files
 }
 
-/// Gives the engine so many entries, each in a flush, and other records between them.
+/// Appends `entries` entries, one for each flush, with other records between them.
 fn work(engine: &mut Engine, files: &mut Files, first: u64, entries: u64) {
     let (mut parent, mut unarchived) = (group().genesis(), Vec::new());
     for op in 1..first + entries {
@@ -148,11 +151,11 @@ fn start(engine: &mut Engine, files: &mut Files) -> Result<(), EngineError> {
     let mut ops = Vec::new();
     engine.start(CLUSTER, NODE, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
     let opened = drive(engine, files, ops)?;
-    assert!(opened, "a start ends in one way or the other");
+    assert!(opened, "startup must succeed or fail");
     Ok(())
 }
 
-/// Whether the engine opened.
+/// Runs disk operations until none is left. Returns true if the engine opened.
 fn drive(engine: &mut Engine, files: &mut Files, ops: Vec<DiskOp>) -> Result<bool, EngineError> {
     let mut queue = VecDeque::from(ops);
     let mut opened = false;
@@ -164,7 +167,7 @@ fn drive(engine: &mut Engine, files: &mut Files, ops: Vec<DiskOp>) -> Result<boo
         opened |= matches!(engine.on_done(Monotonic::default(), done, out)?, Some(EngineEvent::Opened(_)));
         queue.extend(more);
     }
-    panic!("it runs for ever");
+    panic!("the engine does not terminate");
 }
 
 fn run(files: &mut Files, op: DiskOp) -> DiskDone {
@@ -202,7 +205,7 @@ fn run(files: &mut Files, op: DiskOp) -> DiskDone {
     DiskDone { id, outcome }
 }
 
-/// Each edit: which file, where in it, what to put there.
+/// Applies the edits in `data`. Each has a file, a position and the bytes to write.
 fn edit(files: &mut Files, data: &[u8]) {
     let ids: Vec<FileId> = files.keys().copied().collect();
     let mut rest = data;
@@ -211,7 +214,7 @@ fn edit(files: &mut Files, data: &[u8]) {
         let (put, behind) = tail.split_at(length);
         rest = behind;
         let Some(file) = files.get_mut(&id).filter(|file| !file.is_empty()) else { continue };
-        // Most of what there is to be wrong stands at the front of a block.
+        // Most fields worth mutating are at the start of a block.
         let within = usize::from(u16::from_be_bytes([*high, *low])) % 512;
         let at = (usize::from(*block) * BLOCK + within) % file.len();
         for (place, byte) in file[at..].iter_mut().zip(put) {
@@ -220,7 +223,8 @@ fn edit(files: &mut Files, data: &[u8]) {
     }
 }
 
-/// Makes every checksum in `file` right, as far as what it covers is there. The layouts are those that the engine draws.
+/// Recomputes every checksum in `file` whose range lies within the file. The offsets follow the
+/// layout diagrams in the engine.
 fn seal(file: &mut [u8]) {
     let length = |bytes: &[u8], at: usize| {
         let field = bytes.get(at..at + 4)?;
@@ -264,7 +268,7 @@ fn seal(file: &mut [u8]) {
 pub(crate) mod tests {
     use super::{edit, opens, seal, takes_chunk, written};
 
-    /// Numbers that look like chance and are the same each time.
+    /// Returns a deterministic pseudo-random byte stream.
     pub(crate) fn words() -> impl Iterator<Item = u8> {
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         std::iter::repeat_with(move || {

@@ -1,4 +1,5 @@
-//! What the fuzz targets do with an input, so that it can be done without a fuzzer as well.
+//! The bodies of the fuzz targets, as a library, so that inputs can also be replayed without a
+//! fuzzer.
 
 mod disk;
 mod states;
@@ -16,8 +17,8 @@ use chronon_core::types::{Entry, EntryHeader};
 pub use disk::{chunks, directories};
 pub use states::{promises, snapshots};
 
-/// A stream from a peer or a client: frames are cut from it until it is wrong or too short, and each body is read as
-/// everything that a body can be.
+/// Splits a byte stream into frames until it is invalid or too short, and decodes each body as
+/// every message type.
 pub fn frames(data: &[u8]) {
     let mut stream = BytesMut::from(data);
     let mut before = stream.len();
@@ -27,10 +28,11 @@ pub fn frames(data: &[u8]) {
         messages(&frame.body);
         is_canonical_in(frame.version, &frame.body);
     }
-    assert_eq!(stream.len(), before, "what is no frame is not taken from the stream");
+    assert_eq!(stream.len(), before, "a failed read must consume nothing");
 }
 
-/// A body: whatever it is read as, it is that value's only encoding, and the value's text is read back.
+/// Decodes a body as every message type. Each decoded value must encode to the same bytes, and its
+/// text must parse back.
 pub fn messages(data: &[u8]) {
     is_canonical::<Message>(data);
     is_canonical::<Request>(data);
@@ -39,7 +41,7 @@ pub fn messages(data: &[u8]) {
     is_canonical::<Entry>(data);
 }
 
-/// Messages between nodes, as their version has them.
+/// Checks that peer messages of this protocol version encode back to the same bytes.
 fn is_canonical_in(version: ProtocolVersion, data: &[u8]) {
     let Ok(messages) = read_messages(version, data) else { return };
     let again: Vec<_> = messages.iter().map(|message| Worded(version, message)).collect();
@@ -56,7 +58,7 @@ where
     assert_eq!(text.parse::<T>().expect("the notation reads what it writes"), value, "{text}");
 }
 
-/// Gives every file named on the command line to `target`.
+/// Runs `target` on every file named on the command line.
 pub fn replay(target: fn(&[u8])) -> ExitCode {
     for path in std::env::args_os().skip(1) {
         match std::fs::read(&path) {

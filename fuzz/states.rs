@@ -1,4 +1,5 @@
-//! What the engine keeps for others and does not look into: snapshots of every application, and the promises of replicas.
+//! Fuzz targets for data that the storage engine treats as opaque: application snapshots and
+//! replicas' hard state.
 
 use bytes::Bytes;
 use chronon_core::builtin::Builtin;
@@ -12,7 +13,8 @@ use crate::disk::group;
 
 const KINDS: [&str; 5] = ["bank", "catalog", "events", "post", "register"];
 
-/// Nonsense is refused or restored: as a whole snapshot, and as a slice of each application behind a head that is right.
+/// Restores `data` as a whole snapshot, and as a chunk of each application after a valid header.
+/// Neither may panic.
 pub fn snapshots(data: &[u8]) {
     restores(group(), data);
     for kind in KINDS {
@@ -34,7 +36,8 @@ fn restores(init: GroupInit, snapshot: &[u8]) -> bool {
     restored.inspect(|(executor, last)| assert_eq!(executor.applied(), last.op())).is_ok()
 }
 
-/// A promise of nonsense is refused, or a replica is made of it.
+/// Recovers a replica from `data` as its hard state. Recovery must succeed or refuse, without
+/// panicking.
 pub fn promises(data: &[u8]) {
     recovers(data);
 }
@@ -54,7 +57,7 @@ mod tests {
     use super::{KINDS, group, recovers, restores_slice, snapshots};
     use crate::disk::tests::words;
 
-    /// Mostly zeros and small numbers, as lengths and tags are.
+    /// Returns mostly zeros and small numbers, which resemble lengths and tags.
     fn row(words: &mut impl Iterator<Item = u8>) -> Vec<u8> {
         words.take(200).map(|word| word.saturating_sub(248)).collect()
     }
@@ -67,7 +70,8 @@ mod tests {
             snapshots(&words.by_ref().take(bytes).collect::<Vec<u8>>());
         }
         for kind in KINDS {
-            // How long a row is only its reader knows. Letters have a number before them, and registers nothing at all.
+            // Only the decoder knows a row's length, so every prefix is tried. A post row starts
+            // with a number, and a register row has no header.
             let slice = |row: Vec<u8>| match kind {
                 "post" => encode(&(1_u64, row)),
                 "register" => row,

@@ -1,13 +1,17 @@
-//! A node within this process, for a program that schedules its own work, and for tests: the same code as that of a cluster's node,
-//! without a server to be run beside.
+//! A single Chronon node inside the calling process, for programs that schedule their own work and
+//! for tests. It runs the same code as a cluster node and needs no separate server.
 //!
 //! ```no_run
-//! # async fn remind() -> Result<(), Box<dyn std::error::Error>> {
+//! use std::time::Duration;
+//!
 //! use chronon::client::events::{Due, NewEvent, Subscribe};
 //! use chronon::embedded::Embedded;
 //!
+//! # async fn remind() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Embedded::open("reminders.data").await?;
-//! node.events().publish(NewEvent::new("tea", "it is ready").due(Due::In(std::time::Duration::from_secs(180)))).await?;
+//! let event = NewEvent::new("tea", "it is ready").due(Due::In(Duration::from_secs(180)));
+//! node.events().publish(event).await?;
+//!
 //! let mut deliveries = node.events().subscribe(Subscribe::new("tea", "me"))?;
 //! while let Some(delivered) = deliveries.next().await {
 //!     delivered?.ack().await?;
@@ -44,19 +48,19 @@ use chronon_server::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_server::stop::Stop;
 
-/// Why there is no node.
+/// The reason that an embedded node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum EmbeddedError {
-    /// The data directory holds no node that can be run alone.
+    /// The data directory cannot be formatted or opened as a single node.
     #[error(transparent)]
     Founding(#[from] FoundingError),
-    /// The data directory cannot be used, in particular while another process does.
+    /// The data directory cannot be used, for example because another process has locked it.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The node cannot be started.
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
-    /// The operating system gives no thread or no port.
+    /// The operating system could not supply a thread or a port.
     #[error("cannot start a node in this process: {0}")]
     Io(#[from] io::Error),
     /// The node does not answer.
@@ -64,16 +68,17 @@ pub enum EmbeddedError {
     Events(#[from] EventsError),
 }
 
-/// A node that ends when this is dropped. What was accepted is on the disk, and goes on when the directory is opened again.
+/// An embedded node. Dropping it stops the node. Accepted events are on disk, and are delivered
+/// after the directory is opened again.
 #[derive(Debug)]
 pub struct Embedded {
     events: Events,
-    // They end in this order.
+    // Fields drop in order: the gateway must stop before the node.
     _gateway: Serving,
     _node: NodeThread,
 }
 
-/// The thread of the node, which ends with this.
+/// The node's thread. Dropping this stops it.
 #[derive(Debug)]
 struct NodeThread {
     stop: Stop,
@@ -81,8 +86,8 @@ struct NodeThread {
 }
 
 impl Embedded {
-    /// Starts the node of `data_dir`, which is made on first use. Topics are made on first use as well. It listens on ports of the
-    /// loopback interface alone, which the system chooses.
+    /// Starts the node in `data_dir`. The directory and topics are created on first use. The node
+    /// listens only on loopback ports that the system chooses.
     ///
     /// # Errors
     /// [`EmbeddedError`].
@@ -108,15 +113,15 @@ impl Embedded {
         let (status, metrics) = (StatusCell::default(), Metrics::default());
         let room = ConnectionLimits::claim();
         let config = RuntimeConfig { node, disk, peers, nodes, webhooks, clients_max: room.requests };
-        // A disk belongs to the thread that made it.
-        let (told, started) = oneshot::channel();
+        // The disk backend must be created on the thread that uses it.
+        let (reply, started) = oneshot::channel();
         let (seen, driver) = (status.clone(), metrics.driver);
         let thread = thread::Builder::new().name("chronon".to_owned()).spawn(move || {
             let runtime = match Runtime::new(Builtin, config, directory, listeners, seen, driver) {
                 Ok(runtime) => runtime,
-                Err(error) => return drop(told.send(Err(error))),
+                Err(error) => return drop(reply.send(Err(error))),
             };
-            let _nobody_waits = told.send(Ok(runtime.stop()));
+            let _nobody_waits = reply.send(Ok(runtime.stop()));
             match runtime.run_within() {
                 RuntimeError::Stopped => {}
                 error => tracing::error!(%error, "the node has stopped"),
@@ -124,35 +129,35 @@ impl Embedded {
         })?;
         let stop = started.await.map_err(io::Error::other)??;
         let node = NodeThread { stop, thread: Some(thread) };
-        let beside = NodeHandle { status, disk: DiskUsage { data_dir }, metrics: metrics.gateway, room };
-        let gateway = chronon_frontend::grpc::start(grpc, None, map, true, poster, beside)?;
-        let events = Events::connect([format!("http://{served_at}")], PATIENCE).await?;
+        let handle = NodeHandle { status, disk: DiskUsage { data_dir }, metrics: metrics.gateway, room };
+        let gateway = chronon_frontend::grpc::start(grpc, None, map, true, poster, handle)?;
+        let events = Events::connect([format!("http://{served_at}")], CALL_TIMEOUT).await?;
         Ok(Self { events, _gateway: gateway, _node: node })
     }
 
-    /// The event database. Clones of it are of no use any more once the node has ended.
+    /// Returns the client of this node. Its clones stop working when the node is dropped.
     pub fn events(&self) -> &Events {
         &self.events
     }
 }
 
 impl Drop for NodeThread {
-    /// Waits for it, so that the data directory may be opened again.
+    /// Joins the thread, so that the data directory can be opened again.
     fn drop(&mut self) {
         self.stop.stop();
         if let Some(thread) = self.thread.take() {
-            // A panic there was shown when it happened.
+            // The panic hook has already reported any panic of the thread.
             let _ = thread.join();
         }
     }
 }
 
-/// The catalog of topics, and their events.
+/// The consensus groups: the topic catalog and one group for events.
 const GROUPS: [(u32, &str); 2] = [(0, "catalog"), (1, "events")];
-/// Where endpoints of topics may post.
+/// The webhook targets that an embedded node allows.
 const THIS_MACHINE: &str = "http://127.0.0.1:*/,http://localhost:*/";
-/// For an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout of each client call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -162,7 +167,7 @@ mod tests {
     use chronon_client::events::{Due, NewEvent, Subscribe};
 
     #[tokio::test]
-    async fn what_was_accepted_goes_on_when_the_directory_is_opened_again() {
+    async fn accepted_events_survive_reopening() {
         let folder = tempfile::tempdir().unwrap();
         let data_dir = folder.path().join("node");
         let node = Embedded::open(&data_dir).await.unwrap();

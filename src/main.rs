@@ -1,15 +1,17 @@
-//! The `chronon` binary.
+//! The `chronon` binary: configures the allocator and runs the command line.
 
 use std::process::ExitCode;
 
-// It keeps large buffers for the next who needs one: to have the system map 16 MiB anew takes as long as to hash them.
+// mimalloc reuses large buffers. Mapping 16 MiB afresh takes as long as hashing them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Milliseconds after which the allocator gives back to the system what nobody has needed: longer than it takes until a log is cut
-/// again, or every page of it is mapped and cleared once more, which took a tenth of the time of publishing in batches.
+/// The delay before the allocator returns unused memory to the system, in milliseconds. It exceeds
+/// the interval between log truncations. Otherwise each page of the log is mapped and zeroed again,
+/// which costs a tenth of the time of batch publishing.
 const GIVEN_BACK_AFTER: i64 = 10_000;
-/// The number of that among the allocator's options (`mi_option_purge_delay`), and what it is unless somebody has said otherwise.
+/// The index of `mi_option_purge_delay`. The next constant is its default; any other value is the
+/// user's and stays.
 const PURGE_DELAY: i32 = 15;
 const USUAL: i64 = 1000;
 
@@ -26,7 +28,7 @@ fn main() -> ExitCode {
 
 #[expect(unsafe_code, reason = "the allocator is told in C")]
 fn keep_memory() {
-    // SAFETY: no other thread runs yet, and nothing is pointed to.
+    // SAFETY: no other thread runs yet, and the calls take no pointers.
     unsafe {
         if libmimalloc_sys::mi_option_get(PURGE_DELAY) == USUAL {
             libmimalloc_sys::mi_option_set(PURGE_DELAY, GIVEN_BACK_AFTER);

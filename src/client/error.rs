@@ -1,4 +1,4 @@
-//! What can go wrong for a client.
+//! Errors of the blocking client.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,60 +6,63 @@ use std::time::Duration;
 use chronon_core::builtin::BuiltinError;
 use chronon_core::types::Blob;
 
-/// Why a request has no answer.
+/// The reason that a request of the blocking client failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The client was told of no node.
+    /// The configuration has no node address.
     #[error("no address of a node was given")]
     NoAddress,
-    /// A node cannot be asked at all.
+    /// The connection to a node failed.
     #[error("node at {address}: {what}")]
     Unreachable {
-        /// Where it should be.
+        /// The node's address.
         address: SocketAddr,
-        /// What happened.
+        /// The cause.
         what: String,
     },
-    /// No answer came in time. Whether the command was executed is not known.
-    #[error("no answer within {after:?}; the last that happened: {last}")]
+    /// No answer came in time. The command may or may not have been executed.
+    #[error("no answer within {after:?}; last error: {last}")]
     TimedOut {
-        /// How long the client waited.
+        /// The time that the client waited.
         after: Duration,
-        /// What it heard last.
+        /// The last failure before the timeout.
         last: String,
     },
-    /// The cluster has forgotten the session. Whether the command was executed is not known.
-    #[error("the cluster has forgotten this session, as too many others were opened since")]
+    /// The cluster has evicted the session. The command may or may not have been executed.
+    #[error(
+        "the cluster evicted this session because too many newer ones were opened; the command may or may not have been executed"
+    )]
     Evicted,
-    /// The application refused, with its error as `codec::decode` reads it; nothing has changed.
-    #[error("the application refused")]
+    /// The application refused the command, and nothing changed. Read its error with
+    /// `codec::decode`.
+    #[error("the application refused the command")]
     Refused(Blob),
-    /// The application panicked over the command, and an operator had it skipped; nothing has changed.
-    #[error("the application could not execute the command, and an operator had it skipped at op {op}")]
+    /// The application panicked on the command, and an operator skipped it. Nothing changed.
+    #[error("the application could not execute the command, and an operator skipped it at op {op}")]
     Skipped {
-        /// The entry that held it.
+        /// The op of the skipped command.
         op: u64,
     },
-    /// The application panicked over a question.
-    #[error("the application could not answer the question, and panicked: {what}")]
+    /// The application panicked on a query.
+    #[error("the application panicked on the query: {what}")]
     Panicked {
-        /// What it said.
+        /// The panic message.
         what: String,
     },
-    /// What an operator wants of a group cannot be done.
+    /// The group refused an admin request, or it is halted.
     #[error("{what}")]
     Declined {
-        /// What a node said.
+        /// The node's explanation.
         what: String,
     },
-    /// A worker's lease is in force no more, or nobody knows whether what it did is recorded: unless the side effect has ended it is
-    /// granted again, to anybody, under the same idempotency key.
-    #[error("the lease is of no more use: {what}")]
+    /// A worker's lease has ended, or its result may not have been recorded. Unless the side effect
+    /// has finished, it is granted again to any worker, with the same idempotency key.
+    #[error("the lease is no longer valid: {what}")]
     Stale {
-        /// What a node said.
+        /// The node's explanation.
         what: String,
     },
-    /// An application that the binary ships refused; nothing has changed.
+    /// A built-in application refused the command. Nothing changed.
     #[error("{0}")]
     RefusedBuiltin(BuiltinError),
     /// No such group.
@@ -68,33 +71,33 @@ pub enum ClientError {
         /// The group.
         group: u32,
     },
-    /// The command or the question is too long; nothing has changed.
-    #[error("command or question of {bytes} bytes; at most {max} are allowed")]
+    /// The command or query is too long. Nothing changed.
+    #[error("the command or query has {bytes} bytes; at most {max} are allowed")]
     TooLong {
-        /// Its length.
+        /// Its length, in bytes.
         bytes: usize,
-        /// What is allowed.
+        /// The limit, in bytes.
         max: u32,
     },
-    /// The state that was asked for is longer than an answer may be.
+    /// The result of a query exceeds the size limit.
     #[error("the answer is longer than {max} bytes; ask for less at a time")]
     AnswerTooLong {
-        /// Bytes allowed.
+        /// The limit, in bytes.
         max: u32,
     },
-    /// There is no such session, or it waits for an answer already.
-    #[error("session {session}: there is none, or it still waits for an answer")]
+    /// The pool has no such session, or the session already has a request in flight.
+    #[error("session {session} does not exist, or already has a request in flight")]
     NoSession {
         /// The session.
         session: usize,
     },
-    /// The other side answered what cannot be an answer.
-    #[error("an answer that makes no sense: {what}")]
+    /// The node's response violates the protocol.
+    #[error("invalid response from the node: {what}")]
     Protocol {
-        /// What is wrong with it.
+        /// The violation.
         what: String,
     },
-    /// There is no randomness to draw a client id from.
-    #[error("the operating system gives no random bytes: {0}")]
+    /// The operating system could not supply random bytes for a client id.
+    #[error("cannot get random bytes from the operating system: {0}")]
     Entropy(getrandom::Error),
 }

@@ -1,7 +1,53 @@
-//! A blocking client library.
+//! The Rust client for Chronon, a replicated database that delivers events at their due time.
 //!
-//! [`Client`] asks one thing at a time. [`SessionPool`] keeps many sessions busy over one connection. Both send a
-//! request again, under the same number, until it is answered or its time is up: a retry never executes twice.
+//! # Publishing and consuming events
+//!
+//! Most programs need only [`events::Events`], an asynchronous gRPC client that runs on Tokio.
+//! Start a node with `chronon serve --dev`, then:
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use chronon_client::events::{Due, Events, EventsError, NewEvent, Subscribe};
+//!
+//! async fn remind() -> Result<(), EventsError> {
+//!     let events = Events::connect(["http://127.0.0.1:9000"], Duration::from_secs(10)).await?;
+//!
+//!     // The message id makes publishing idempotent.
+//!     let event = NewEvent::new("reminders", "tea is ready").named("tea-1");
+//!     events.publish(event.due(Due::In(Duration::from_secs(2)))).await?;
+//!
+//!     let mut deliveries = events.subscribe(Subscribe::new("reminders", "kitchen"))?;
+//!     while let Some(delivered) = deliveries.next().await {
+//!         let delivered = delivered?;
+//!         println!("{}", String::from_utf8_lossy(delivered.payload()));
+//!         delivered.ack().await?;
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! Give it the addresses of several nodes, and it fails over between them. Delivery is at least
+//! once: an event comes again until a consumer acknowledges it.
+//!
+//! # Talking to your own application
+//!
+//! The rest of this crate is a blocking client for the nodes' native protocol (port 9100 by
+//! default). Use it for a replicated application of your own, for the demos, and for
+//! administration.
+//!
+//! | Item | Purpose |
+//! |---|---|
+//! | [`Client`] | Sends one command at a time. |
+//! | [`SessionPool`] | Keeps many commands in flight on one connection. |
+//! | [`query`], [`Reader`] | Read a group's state without writing to the log. |
+//! | [`Worker`] | Pulls side effects and reports their results. |
+//! | [`status`], [`order`], [`look_up`] | Read a node's status, send an admin request, read a log entry. |
+//!
+//! [`Client`] and [`SessionPool`] retry a command under the same request number until it is
+//! answered or times out, so a retry never executes it twice.
+//!
+//! The `chronon` crate re-exports this crate as `chronon::client`.
 
 mod error;
 pub mod events;
@@ -37,25 +83,28 @@ use chronon_wire::protocol::{
 use chronon_wire::status::StatusReport;
 use link::{Link, LinkError};
 
-/// Whom a client talks to, and how patiently.
+/// The node addresses and timeouts of a blocking client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Where nodes of the cluster listen for requests. Any of them will do, for they know each other; with more, more may be away.
+    /// The request addresses of nodes. One is enough to find the primary; more let the client
+    /// survive node failures.
     pub addresses: Vec<SocketAddr>,
-    /// A request without an answer for this long is sent again, to another node.
+    /// A request that gets no answer within this time is sent again, to another node.
     pub attempt_timeout: Duration,
-    /// A request without an answer for this long is given up.
+    /// A request that gets no answer within this time fails.
     pub request_timeout: Duration,
-    /// Where [`query`] and [`order`] begin, so that a silent node is waited for once and not each time.
+    /// The address at which [`query`] and [`order`] start, so that a dead node delays only the
+    /// first call.
     pub last_answered: LastAnswered,
 }
 
-/// Which of a client's addresses answered last; the first one to begin with. Clones share it.
+/// The index of the address that answered last, initially the first. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct LastAnswered(Arc<AtomicUsize>);
 
 impl ClientConfig {
-    /// A client of these nodes, with the usual patience.
+    /// Returns a configuration with timeouts of 1 second for each attempt and 10 seconds for each
+    /// request.
     pub fn new(addresses: Vec<SocketAddr>) -> Self {
         Self {
             addresses,
@@ -65,7 +114,7 @@ impl ClientConfig {
         }
     }
 
-    /// The addresses, round and round, from the one that answered last.
+    /// Cycles through the addresses, starting with the one that answered last.
     fn in_turn(&self) -> impl Iterator<Item = SocketAddr> {
         self.addresses.iter().copied().cycle().skip(self.last_answered.0.load(Ordering::Relaxed))
     }
@@ -77,25 +126,25 @@ impl ClientConfig {
     }
 }
 
-/// Asks one thing at a time.
+/// A blocking client that sends one command at a time.
 #[derive(Debug)]
 pub struct Client {
     config: ClientConfig,
-    /// A session of each group that was asked.
+    /// One session for each group that the client has used.
     pools: BTreeMap<GroupId, SessionPool>,
 }
 
 impl Client {
-    /// A client that connects when it is first asked to do something.
+    /// Creates a client. It connects on first use.
     pub fn new(config: ClientConfig) -> Self {
         Self { config, pools: BTreeMap::new() }
     }
 
-    /// Asks registers.
+    /// Sends a command to the key-value demo.
     ///
     /// # Errors
-    /// [`ClientError`]. After [`ClientError::TimedOut`] and [`ClientError::Evicted`] nobody knows whether the command
-    /// was executed.
+    /// [`ClientError`]. After [`ClientError::TimedOut`] or [`ClientError::Evicted`], the command
+    /// may or may not have been executed.
     pub fn register(
         &mut self,
         group: GroupId,
@@ -104,7 +153,7 @@ impl Client {
         self.call(group, command)
     }
 
-    /// Asks a bank.
+    /// Sends a command to the bank demo.
     ///
     /// # Errors
     /// As for [`Client::register`].
@@ -112,7 +161,7 @@ impl Client {
         self.call(group, command)
     }
 
-    /// Asks a post office.
+    /// Sends a command to the post demo.
     ///
     /// # Errors
     /// As for [`Client::register`].
@@ -136,7 +185,8 @@ impl Client {
         codec::decode(answer.as_slice()).map_err(|error| ClientError::Protocol { what: error.to_string() })
     }
 
-    /// Asks anything; the op that holds the command, and the application's answer.
+    /// Sends an encoded command to any application. Returns the command's op and the application's
+    /// encoded reply.
     ///
     /// # Errors
     /// As for [`Client::register`].
@@ -150,7 +200,7 @@ impl Client {
         pool.submit(0, body)?;
         let mut completions = Vec::new();
         loop {
-            // The pool gives up by itself when the request's time is up.
+            // The loop ends, because the pool fails the request when it times out.
             pool.poll(self.config.request_timeout, &mut completions);
             if let Some(completion) = completions.pop() {
                 return completion.result;
@@ -159,7 +209,7 @@ impl Client {
     }
 }
 
-/// Asks for side effects of a group that were given up.
+/// Queries a group's dead-lettered side effects.
 ///
 /// # Errors
 /// As for [`query`].
@@ -172,10 +222,11 @@ pub fn query_dead(
     query_about(config, group, About::Dead, question, freshness)
 }
 
-/// Asks for the state of a group, of whichever node answers first; the op that the answer reflects, and the answer.
+/// Queries a group's state, trying the nodes in turn. Returns the op that the result reflects, and
+/// the result.
 ///
 /// # Errors
-/// [`ClientError`]. A question changes nothing, so after any of them it can be asked again.
+/// [`ClientError`]. A query changes nothing, so it is always safe to retry.
 pub fn query<A: Decode<()>>(
     config: &ClientConfig,
     group: GroupId,
@@ -212,16 +263,16 @@ fn query_about<A: Decode<()>>(
                 return Err(ClientError::UnknownGroup { group: group.get() });
             }
             Ok(Some(QueryAnswer::Malformed)) => {
-                let what = "the group's application cannot read the question".to_owned();
+                let what = "the group's application cannot decode the query".to_owned();
                 return Err(ClientError::Protocol { what });
             }
             Ok(Some(QueryAnswer::TooLong { max })) => return Err(ClientError::AnswerTooLong { max }),
             Ok(Some(QueryAnswer::Panicked { what })) => {
                 return Err(ClientError::Panicked { what });
             }
-            Ok(Some(QueryAnswer::Busy)) => format!("{address} was busy, or finds no quorum"),
+            Ok(Some(QueryAnswer::Busy)) => format!("{address} was busy, or cannot reach a quorum"),
             Ok(Some(QueryAnswer::Halted(halt))) => {
-                format!("group {group} {} at {address}", stands_still(&halt))
+                format!("group {group} {} at {address}", describe_halt(&halt))
             }
             // The deadline cut this attempt short, so the previous reason is the real one.
             Ok(None) | Err(_) if last.is_some() && start.elapsed() >= config.request_timeout => break,
@@ -235,7 +286,7 @@ fn query_about<A: Decode<()>>(
     Err(ClientError::TimedOut { after: config.request_timeout, last })
 }
 
-/// What one node answers within this time, if anything.
+/// Sends a query to one node. Returns `None` if it does not answer in time.
 fn ask_for_state(
     address: SocketAddr,
     timeout: Duration,
@@ -252,7 +303,7 @@ fn ask_for_state(
     Ok(None)
 }
 
-/// Whether a frame holds a command or question with this body.
+/// Checks that a command or query fits in a frame.
 fn check_length(body: &Blob) -> Result<(), ClientError> {
     let bytes = body.as_slice().len();
     if bytes > ASK_BYTES_MAX as usize {
@@ -261,32 +312,32 @@ fn check_length(body: &Blob) -> Result<(), ClientError> {
     Ok(())
 }
 
-/// Asks one node how it is.
+/// Returns the status of one node.
 ///
 /// # Errors
-/// [`ClientError`] when it does not answer in time.
+/// [`ClientError`] if the node does not answer in time.
 pub fn status(address: SocketAddr, timeout: Duration) -> Result<StatusReport, ClientError> {
     ask(address, timeout, |link| link.ask(STATUS_QUESTION), STATUS_ANSWER)
 }
 
-/// Where `node` listens for requests, if the node at `address` knows.
-fn whereabouts(address: SocketAddr, timeout: Duration, node: NodeId) -> Option<SocketAddr> {
+/// Asks the node at `address` for the request address of `node`.
+fn resolve_node(address: SocketAddr, timeout: Duration, node: NodeId) -> Option<SocketAddr> {
     let report = status(address, timeout).ok()?;
     report.peers.iter().find(|peer| peer.node == node.get())?.requests.as_ref()?.parse().ok()
 }
 
-/// Asks the node at `address` for an entry that was committed and applied there.
+/// Reads a log entry that the node at `address` has committed and applied.
 ///
 /// # Errors
-/// [`ClientError`] when it does not answer in time.
+/// [`ClientError`] if the node does not answer in time.
 pub fn look_up(address: SocketAddr, timeout: Duration, look_up: LookUp) -> Result<LookupResult, ClientError> {
     ask(address, timeout, |link| link.ask_for(LOOK_UP, &look_up), FOUND)
 }
 
-/// Has an order put into its group's log; its op.
+/// Sends an admin request to its group's primary. Returns the op at which it was committed.
 ///
 /// # Errors
-/// [`ClientError::Declined`] when it cannot be done, and others when no primary answers in time.
+/// [`ClientError::Declined`] if the group refuses it; other errors if no primary answers in time.
 pub fn order(config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientError> {
     let start = Instant::now();
     let (mut last, mut primary_at) = (None, None);
@@ -305,13 +356,13 @@ pub fn order(config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientErr
         let why = match asked.map(|replies| replies.into_iter().next().map(|reply| reply.answer)) {
             Ok(Some(Answer::Committed { op, .. })) => return Ok(op),
             Ok(Some(Answer::Halted(halt))) => {
-                let what = format!("group {} {}", order.group, stands_still(&halt));
+                let what = format!("group {} {}", order.group, describe_halt(&halt));
                 return Err(ClientError::Declined { what });
             }
             Ok(Some(Answer::Declined { why })) => {
                 return Err(ClientError::Declined { what: format!("group {}: {why}", order.group) });
             }
-            // It knows best, and would be asked again in the end.
+            // This node is the primary, so retry it directly.
             Ok(Some(Answer::NotYet { why })) => {
                 primary_at = Some(address);
                 why
@@ -320,14 +371,14 @@ pub fn order(config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientErr
                 return Err(ClientError::UnknownGroup { group: order.group.get() });
             }
             Ok(Some(Answer::NotPrimary { primary, .. })) => {
-                primary_at = whereabouts(address, patience, primary).filter(|at| *at != address);
-                format!("{address} is not the group's primary; node {primary} is, as far as it knows")
+                primary_at = resolve_node(address, patience, primary).filter(|at| *at != address);
+                format!("{address} is not the group's primary; it redirects to node {primary}")
             }
             Ok(Some(Answer::NoTime)) => CLOCKS_DISAGREE.to_owned(),
             Ok(Some(Answer::Busy | Answer::Full)) => format!("{address} was busy"),
             Ok(Some(Answer::TooLong { .. }) | None) => {
                 return Err(ClientError::Protocol {
-                    what: "an order was answered like a command".to_owned(),
+                    what: "an admin request got the reply of a command".to_owned(),
                 });
             }
             // The deadline cut this attempt short, so the previous reason is the real one.
@@ -341,13 +392,13 @@ pub fn order(config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientErr
     Err(ClientError::TimedOut { after: config.request_timeout, last })
 }
 
-/// A halt in words that follow a group's name.
-fn stands_still(halt: &Halt) -> String {
+/// Describes a halt, as text that follows the group's name.
+fn describe_halt(halt: &Halt) -> String {
     let Halt { place, what, .. } = halt;
-    format!("stands still at op {}, event {}: {what}", place.op, place.index)
+    format!("is halted at op {}, event {}: {what}", place.op, place.index)
 }
 
-/// Asks one question on a connection of its own; the body of the first frame of the kind `answer`.
+/// Sends one request on a new connection, and decodes the first frame of kind `answer`.
 fn ask<T: Decode<()>>(
     address: SocketAddr,
     timeout: Duration,
@@ -373,7 +424,7 @@ fn ask<T: Decode<()>>(
     Err(unreachable(&format!("no answer within {timeout:?}")))
 }
 
-/// Bytes of a command or question, at most; a node may allow fewer.
+/// The maximum size of a command or query, in bytes. A node may have a lower limit.
 const ASK_BYTES_MAX: u32 = 8 << 20;
-/// How long to wait before trying again what just failed.
+/// The delay before a retry.
 const PAUSE: Duration = Duration::from_millis(20);

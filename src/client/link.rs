@@ -1,4 +1,4 @@
-//! A blocking connection to a node.
+//! A blocking TCP connection to a node, which sends and receives frames of the native protocol.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +11,7 @@ use chronon_core::node::Request;
 
 use chronon_wire::protocol::{CLIENTS, Packer, REQUESTS, write_one};
 
-/// Why a link is of no more use.
+/// The reason that a link failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     #[error("the node closed the connection")]
@@ -33,7 +33,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Connects. Nothing that blocks later does so for longer than `timeout`.
+    /// Connects to a node. `timeout` bounds the connect and each later write.
     pub(super) fn connect(address: SocketAddr, timeout: Duration) -> Result<Self, LinkError> {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
@@ -48,15 +48,15 @@ impl Link {
         })
     }
 
-    /// Queues an item in a packer of the caller's.
+    /// Queues an item in the caller's packer.
     ///
     /// # Panics
-    /// When no frame holds the item: the caller has bounded it.
+    /// If the item does not fit in a frame. The caller must check its length.
     pub(super) fn pack(&mut self, packer: &mut Packer, item: &impl Encode) {
-        assert!(packer.push(item, &mut self.outgoing), "what is asked was measured before");
+        assert!(packer.push(item, &mut self.outgoing), "the caller checked the length");
     }
 
-    /// Sends what is queued, that in `packer` as well.
+    /// Sends all queued frames, including the items in `packer`.
     pub(super) fn send(&mut self, packer: &mut Packer) -> Result<(), LinkError> {
         packer.finish(&mut self.outgoing);
         self.flush()
@@ -67,10 +67,10 @@ impl Link {
     /// # Panics
     /// As [`Link::pack`].
     pub(super) fn queue(&mut self, request: &Request) {
-        assert!(self.requests.push(request, &mut self.outgoing), "what is asked was measured before");
+        assert!(self.requests.push(request, &mut self.outgoing), "the caller checked the length");
     }
 
-    /// Sends what is queued.
+    /// Sends all queued frames.
     pub(super) fn flush(&mut self) -> Result<(), LinkError> {
         self.requests.finish(&mut self.outgoing);
         self.stream.write_all(&self.outgoing)?;
@@ -90,7 +90,7 @@ impl Link {
         self.flush()
     }
 
-    /// The frames that have arrived; none when nothing comes within a short while.
+    /// Returns the frames that have arrived, waiting up to [`READ_WAIT`] for data.
     pub(super) fn receive(&mut self) -> Result<Vec<Frame>, LinkError> {
         match self.stream.read(&mut self.scratch) {
             Ok(0) => return Err(LinkError::Closed),
@@ -107,7 +107,7 @@ impl Link {
     }
 }
 
-/// How long a read waits: often enough to look at the clock.
+/// The read timeout. It is short, so that callers can check their deadlines.
 const READ_WAIT: Duration = Duration::from_millis(10);
-/// Bytes that one read takes at most.
+/// The size of the read buffer, in bytes.
 const SCRATCH_BYTES: usize = 256 << 10;

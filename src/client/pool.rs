@@ -1,7 +1,8 @@
-//! Many sessions of one group over one connection.
+//! A pool of client sessions that keeps many commands to one group in flight on one connection.
 //!
-//! A session has one request on its way at a time. The pool talks to one node; when that is not the primary, or falls
-//! silent, or goes away, the pool goes on with another and sends again whatever has no answer, under the same numbers.
+//! Each session has at most one request in flight. If the node is not the primary, stops answering
+//! or disconnects, the pool moves to another node. It then resends all unanswered requests under
+//! the same numbers.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,17 +14,17 @@ use chronon_core::node::{Answer, Reply, Request};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, SessionId};
 
 use super::link::Link;
-use super::{ClientConfig, ClientError, PAUSE, check_length, stands_still, whereabouts};
+use super::{ClientConfig, ClientError, PAUSE, check_length, describe_halt, resolve_node};
 use chronon_wire::protocol::{CLOCKS_DISAGREE, GREETING, Greeting, REPLIES};
 
-/// The end of a request.
+/// A finished request.
 #[derive(Debug)]
 pub struct Completion {
-    /// The session that asked.
+    /// The index of its session.
     pub session: usize,
-    /// When it was asked.
+    /// The time at which it was submitted.
     pub asked_at: Instant,
-    /// The op that holds the command, and the application's answer.
+    /// The command's op and the application's encoded reply, or the error.
     pub result: Result<(Op, Blob), ClientError>,
 }
 
@@ -34,17 +35,17 @@ pub struct SessionPool {
     group: GroupId,
     sessions: Vec<Session>,
     link: Option<Link>,
-    /// Which address to talk to.
+    /// The index of the current address.
     address: usize,
-    /// Which address a node was found at.
+    /// The address index of each known node.
     nodes: BTreeMap<NodeId, usize>,
-    /// No connection is tried before.
+    /// The earliest time for the next connection attempt.
     hold_until: Instant,
-    /// Changes of address since the last answer that counted.
-    detours: usize,
-    /// Since when the node has only said that it is busy.
+    /// The number of failovers since the last committed reply.
+    failovers: usize,
+    /// The time since which the node has answered only `Busy`.
     busy_since: Option<Instant>,
-    /// What happened last, for the error of a request that times out.
+    /// The last failure, for the error of a request that times out.
     last: String,
 }
 
@@ -66,17 +67,17 @@ struct Work {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum WorkState {
-    /// To be sent, not before this moment.
+    /// To be sent at this time or later.
     Due(Instant),
-    /// Sent at this moment.
+    /// Sent at this time.
     Sent(Instant),
 }
 
 impl SessionPool {
-    /// A pool of `sessions` sessions of `group`; it connects when it is first polled.
+    /// Creates a pool of `sessions` sessions for `group`. It connects when it is first polled.
     ///
     /// # Errors
-    /// [`ClientError::NoAddress`] without addresses, [`ClientError::Entropy`] without randomness.
+    /// [`ClientError::NoAddress`], [`ClientError::Entropy`].
     pub fn new(config: ClientConfig, group: GroupId, sessions: usize) -> Result<Self, ClientError> {
         if config.addresses.is_empty() {
             return Err(ClientError::NoAddress);
@@ -91,16 +92,17 @@ impl SessionPool {
             address: 0,
             nodes: BTreeMap::new(),
             hold_until: Instant::now(),
-            detours: 0,
+            failovers: 0,
             busy_since: None,
-            last: "nothing was heard".to_owned(),
+            last: "no node has answered".to_owned(),
         })
     }
 
-    /// Gives a session something to ask; [`SessionPool::poll`] sends it.
+    /// Queues a command on a session. [`SessionPool::poll`] sends it.
     ///
     /// # Errors
-    /// [`ClientError::NoSession`] when there is no such session or it waits for an answer already; [`ClientError::TooLong`].
+    /// [`ClientError::NoSession`] if there is no such session or it has a request in flight;
+    /// [`ClientError::TooLong`].
     pub fn submit(&mut self, session: usize, body: Blob) -> Result<(), ClientError> {
         check_length(&body)?;
         match self.sessions.get_mut(session) {
@@ -113,7 +115,8 @@ impl SessionPool {
         }
     }
 
-    /// Sends, receives and sends again until a request has ended or `wait` has passed; appends what has ended.
+    /// Sends, receives and retries until a request finishes or `wait` has passed. Appends the
+    /// finished requests to `completions`.
     pub fn poll(&mut self, wait: Duration, completions: &mut Vec<Completion>) {
         let before = completions.len();
         let start = Instant::now();
@@ -130,8 +133,8 @@ impl SessionPool {
         }
     }
 
-    /// Gives up what has waited for too long. Nobody knows whether it was executed, so its session ends with it: the
-    /// number after it might be refused.
+    /// Fails the requests that have timed out. Their sessions are reset, because the next request
+    /// number depends on whether the command was executed.
     fn expire(&mut self, completions: &mut Vec<Completion>) {
         let after = self.config.request_timeout;
         for (index, session) in self.sessions.iter_mut().enumerate() {
@@ -143,7 +146,7 @@ impl SessionPool {
         }
     }
 
-    /// One round with the node.
+    /// Sends the requests that are due, and handles the replies that have arrived.
     fn exchange(&mut self, completions: &mut Vec<Completion>) {
         if !self.connect() {
             return;
@@ -158,25 +161,25 @@ impl SessionPool {
             }
         }
         if silent {
-            self.detour(None, "the node did not answer");
+            self.fail_over(None, "the node did not answer");
             return;
         }
         let frames = match link.flush().and_then(|()| link.receive()) {
             Ok(frames) => frames,
             Err(error) => {
-                self.detour(None, &error.to_string());
+                self.fail_over(None, &error.to_string());
                 return;
             }
         };
         for frame in frames {
             if let Err(what) = self.take(&frame, completions) {
-                self.detour(None, &what);
+                self.fail_over(None, &what);
                 return;
             }
         }
     }
 
-    /// Sees to a connection; false when there is none yet.
+    /// Connects if necessary. Returns false if that fails.
     fn connect(&mut self) -> bool {
         if self.link.is_some() {
             return true;
@@ -192,19 +195,19 @@ impl SessionPool {
                 true
             }
             Err(error) => {
-                self.detour(None, &format!("{address}: {error}"));
+                self.fail_over(None, &format!("{address}: {error}"));
                 false
             }
         }
     }
 
-    /// Asks the present node where another one is that was never talked to.
+    /// Asks the current node for the address of `node`, unless it is known.
     fn find(&mut self, node: NodeId) {
         if self.nodes.contains_key(&node) {
             return;
         }
         let addresses = &mut self.config.addresses;
-        let Some(found) = whereabouts(addresses[self.address], self.config.attempt_timeout, node) else {
+        let Some(found) = resolve_node(addresses[self.address], self.config.attempt_timeout, node) else {
             return;
         };
         let index = addresses.iter().position(|known| *known == found).unwrap_or_else(|| {
@@ -214,17 +217,18 @@ impl SessionPool {
         self.nodes.insert(node, index);
     }
 
-    /// Goes on with another node, the one given or the next; whatever has no answer is due again.
-    fn detour(&mut self, to: Option<NodeId>, why: &str) {
+    /// Fails over to the given node or the next one, and marks all unanswered requests for
+    /// resending.
+    fn fail_over(&mut self, to: Option<NodeId>, why: &str) {
         why.clone_into(&mut self.last);
         self.link = None;
         self.busy_since = None;
         let next = (self.address + 1) % self.config.addresses.len();
         self.address = to.and_then(|node| self.nodes.get(&node).copied()).unwrap_or(next);
         let now = Instant::now();
-        // The first few changes are free; when they lead nowhere, the cluster needs a moment.
-        self.detours += 1;
-        self.hold_until = if self.detours > self.config.addresses.len() { now + PAUSE } else { now };
+        // Try each address without delay. After a full round, pause to let the cluster recover.
+        self.failovers += 1;
+        self.hold_until = if self.failovers > self.config.addresses.len() { now + PAUSE } else { now };
         for work in self.sessions.iter_mut().filter_map(|session| session.work.as_mut()) {
             work.state = WorkState::Due(now);
         }
@@ -245,11 +249,11 @@ impl SessionPool {
                 }
                 let patience = self.config.attempt_timeout;
                 if self.busy_since.take_if(|since| since.elapsed() > patience).is_some() {
-                    // It may be cut off from the others, or have been told to be mute.
-                    self.detour(None, "the node was busy all the time");
+                    // The node may be partitioned from its peers, or muted.
+                    self.fail_over(None, "the node stayed busy");
                 } else if let Some(primary) = redirect {
                     self.find(primary);
-                    self.detour(Some(primary), &format!("node {primary} was said to be the primary"));
+                    self.fail_over(Some(primary), &format!("redirected to node {primary} as the primary"));
                 }
                 Ok(())
             }
@@ -257,7 +261,7 @@ impl SessionPool {
         }
     }
 
-    /// Takes a reply; the primary that it points to instead, if it does.
+    /// Handles a reply. Returns the primary if the reply is a redirect.
     fn answer(&mut self, reply: Reply, completions: &mut Vec<Completion>) -> Option<NodeId> {
         // Client ids count up from a base whose low bits are zero.
         let index = (reply.client.get() & u128::from(u32::MAX)) as usize;
@@ -267,7 +271,7 @@ impl SessionPool {
         }
         let failed = match reply.answer {
             Answer::Committed { op, outcome } => {
-                self.detours = 0;
+                self.failovers = 0;
                 self.busy_since = None;
                 completions.extend(session.committed(index, op, outcome));
                 return None;
@@ -289,14 +293,14 @@ impl SessionPool {
                 session.send_again_at(Instant::now() + PAUSE);
                 return None;
             }
-            // An operator may have it go on; until then the last that was heard says what is wrong.
+            // An operator may resume the group, so keep retrying. A timeout reports the halt.
             Answer::Halted(halt) => {
-                self.last = format!("group {} {}", self.group, stands_still(&halt));
+                self.last = format!("group {} {}", self.group, describe_halt(&halt));
                 session.send_again_at(Instant::now() + PAUSE);
                 return None;
             }
             Answer::Declined { .. } | Answer::NotYet { .. } => {
-                ClientError::Protocol { what: "a command was answered like an order".to_owned() }
+                ClientError::Protocol { what: "a command got the reply of an admin request".to_owned() }
             }
             Answer::UnknownGroup => ClientError::UnknownGroup { group: self.group.get() },
             Answer::TooLong { max } => ClientError::TooLong { bytes: session.body_bytes(), max },
@@ -311,13 +315,13 @@ impl Session {
         Self { client: ClientId::new(client), id: None, number: RequestNumber::new(1), work: None }
     }
 
-    /// Begins anew under a client id of its own that was never used.
+    /// Restarts the session under a new client id.
     fn reset(&mut self) {
         let generation = 1_u128 << 32;
         *self = Self::new(self.client.get() + generation);
     }
 
-    /// The number that an answer must bear to count.
+    /// Returns the request number of the awaited reply.
     fn awaited(&self) -> Option<RequestNumber> {
         self.work.as_ref()?;
         Some(if self.id.is_some() { self.number } else { RequestNumber::new(0) })
@@ -328,7 +332,7 @@ impl Session {
         matches!(state, Some(WorkState::Sent(at)) if now.saturating_duration_since(at) > patience)
     }
 
-    /// The command that is due, if one is; it counts as sent.
+    /// Returns the command if it is due, and marks it as sent.
     fn take_due(&mut self, now: Instant) -> Option<Command> {
         let work = self.work.as_mut()?;
         if !matches!(work.state, WorkState::Due(at) if at <= now) {
@@ -384,7 +388,7 @@ impl Session {
     }
 }
 
-/// A client id whose low 64 bits are left for the sessions of a pool to count in.
+/// Returns a random client id whose low 64 bits are zero. A pool numbers its sessions in them.
 fn random_client() -> Result<ClientId, ClientError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes[8..]).map_err(ClientError::Entropy)?;

@@ -1,4 +1,4 @@
-//! Many questions over one connection to one node.
+//! Pipelined read-only queries over one connection to one node.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -10,22 +10,22 @@ use super::link::Link;
 use super::{ClientError, check_length};
 use chronon_wire::protocol::{ANSWERS, Answered, CLIENTS, GREETING, Packer, QUERIES};
 
-/// Asks one node for the state of its groups, many questions at a time.
+/// A connection to one node that keeps many queries in flight.
 #[derive(Debug)]
 pub struct Reader {
     address: SocketAddr,
     link: Link,
     questions: Packer,
     timeout: Duration,
-    /// When the connection was made, until the first question.
+    /// The time of connecting, until the first query is queued.
     unused_since: Option<Instant>,
 }
 
 impl Reader {
-    /// Connects.
+    /// Connects to a node.
     ///
     /// # Errors
-    /// [`ClientError::Unreachable`] when that takes longer than `timeout`, or cannot be done.
+    /// [`ClientError::Unreachable`] if that fails or takes longer than `timeout`.
     pub fn connect(address: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
         let link = Link::connect(address, timeout).map_err(|error| unreachable(address, &error))?;
         Ok(Self {
@@ -37,10 +37,11 @@ impl Reader {
         })
     }
 
-    /// Queues a question for the next [`Reader::poll`].
+    /// Queues a query for the next [`Reader::poll`].
     ///
     /// # Errors
-    /// [`ClientError::TooLong`], or [`ClientError::Unreachable`] if a long unused connection cannot be renewed.
+    /// [`ClientError::TooLong`], or [`ClientError::Unreachable`] if a long unused connection cannot
+    /// be renewed.
     pub fn ask(&mut self, query: &Query) -> Result<(), ClientError> {
         check_length(&query.body)?;
         self.renew_if_unused()?;
@@ -49,11 +50,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Sends what is queued, and takes the answers that have arrived; none when nothing comes within a short while. Who gets
-    /// no answer for long asks elsewhere.
+    /// Sends the queued queries and returns the results that have arrived, waiting only briefly.
+    /// There is no failover: a caller that gets no result should try another node.
     ///
     /// # Errors
-    /// [`ClientError::Unreachable`] when the connection is of no more use.
+    /// [`ClientError::Unreachable`] if the connection has failed.
     pub fn poll(&mut self) -> Result<Vec<Answered>, ClientError> {
         self.renew_if_unused()?;
         let Self { address, link, questions, .. } = self;

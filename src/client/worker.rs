@@ -1,4 +1,4 @@
-//! Workers: they pull side effects whose target is `worker:QUEUE`, execute them, and say how that ended.
+//! A worker that pulls side effects with the target `worker:QUEUE` and reports their results.
 //!
 //! ```text
 //! claim -> execute -> complete, fail or refuse
@@ -15,7 +15,7 @@ use chronon_core::node::{Work, WorkAnswer, WorkerRequest};
 use chronon_core::types::{Blob, GroupId, Nanos};
 
 use super::link::Link;
-use super::{ClientConfig, ClientError, PAUSE, stands_still};
+use super::{ClientConfig, ClientError, PAUSE, describe_halt};
 use chronon_wire::protocol::{GREETING, WORK, WORKED, Worked};
 
 /// Pulls side effects of one queue of one group.
@@ -25,58 +25,60 @@ pub struct Worker {
     group: GroupId,
     queue: String,
     lease: Duration,
-    /// The connection to the node that answered last, and its place among the addresses.
+    /// The connection to the node that answered last. `at` selects its address.
     link: Option<Link>,
     at: usize,
     asked: u64,
 }
 
 impl Worker {
-    /// A worker for `queue`, that connects when it first claims. What it claims is its own for `lease`, from 100 ms to an hour, unless
-    /// it is renewed.
+    /// Creates a worker for `queue`. It connects on the first claim. It holds each claimed side
+    /// effect for `lease`, 100 ms to 1 hour, unless it renews it.
     pub fn new(config: ClientConfig, group: GroupId, queue: String, lease: Duration) -> Self {
         Self { config, group, queue, lease, link: None, at: 0, asked: 0 }
     }
 
-    /// For how long side effects are its own.
+    /// Returns the lease duration.
     pub fn lease(&self) -> Duration {
         self.lease
     }
 
-    /// Takes up to `most` side effects, 16 at once; none when none are there. Of each, the id is the idempotency key of all attempts,
-    /// and the token fences off whoever had it before.
+    /// Claims up to `most` side effects, at most 16; the result is empty if there are none. Each
+    /// has an id, the idempotency key of all its attempts, and a fencing token.
     ///
     /// # Errors
-    /// [`ClientError`]. What was granted and not heard of is granted again once its lease has ended.
+    /// [`ClientError`]. If a reply is lost, its side effects are granted again after their lease.
     pub fn claim(&mut self, most: u32) -> Result<Vec<Attempt>, ClientError> {
         let wish = WorkerRequest::Claim { queue: self.queue.clone(), most, lease: nanos(self.lease) };
         match self.ask(&wish)? {
             WorkAnswer::Granted(attempts) => Ok(attempts),
-            other => Err(nonsense(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
-    /// Keeps a side effect for another lease from now on.
+    /// Restarts the lease of a side effect.
     ///
     /// # Errors
-    /// [`ClientError::Stale`] when it is no more this worker's: somebody else may execute it.
+    /// [`ClientError::Stale`] if the worker no longer holds it. Another worker may then execute it.
     pub fn renew(&mut self, attempt: &Attempt) -> Result<(), ClientError> {
         let wish = WorkerRequest::Renew { held: held(attempt), lease: nanos(self.lease) };
         match self.ask(&wish)? {
             WorkAnswer::Renewed => Ok(()),
-            other => Err(nonsense(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
-    /// It took effect, says the worker, with this answer, of which 4 KiB are kept. That is in the log once this comes back.
+    /// Reports success. The first 4 KiB of `answer` are stored. The result is committed when this
+    /// returns.
     ///
     /// # Errors
-    /// [`ClientError::Stale`] when it was no more this worker's, or may not be recorded; after other errors nobody knows.
+    /// [`ClientError::Stale`] if the worker no longer holds the side effect, or the result may be
+    /// lost. After other errors the outcome is unknown.
     pub fn complete(&mut self, attempt: &Attempt, answer: Vec<u8>) -> Result<(), ClientError> {
         self.end(attempt, AttemptResult::Done(Blob::from(answer)))
     }
 
-    /// It failed, and is to be tried again, after `rest` at least.
+    /// Reports a failure. The side effect is retried after a backoff of at least `rest`.
     ///
     /// # Errors
     /// As for [`Worker::complete`].
@@ -84,7 +86,7 @@ impl Worker {
         self.end(attempt, AttemptResult::Failed { why: Blob::from(why), rest: nanos(rest) })
     }
 
-    /// It will never take effect, and is given up.
+    /// Reports a permanent failure. The side effect is dead-lettered.
     ///
     /// # Errors
     /// As for [`Worker::complete`].
@@ -95,11 +97,11 @@ impl Worker {
     fn end(&mut self, attempt: &Attempt, result: AttemptResult) -> Result<(), ClientError> {
         match self.ask(&WorkerRequest::End { held: held(attempt), result })? {
             WorkAnswer::Recorded => Ok(()),
-            other => Err(nonsense(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
-    /// Asks one node after the other, until one answers that leads the group.
+    /// Tries the nodes in turn until the group's primary answers.
     fn ask(&mut self, wish: &WorkerRequest) -> Result<WorkAnswer, ClientError> {
         let start = Instant::now();
         let mut last = None;
@@ -110,8 +112,7 @@ impl Worker {
             let why = match self.ask_at(address, wish) {
                 Ok(WorkAnswer::Stale { why }) => return Err(ClientError::Stale { what: why }),
                 Ok(WorkAnswer::Unknown) => {
-                    let what =
-                        format!("{address} leads group {group} no more, and what it was told may be lost");
+                    let what = format!("{address} no longer leads group {group}, so the request may be lost");
                     return Err(ClientError::Stale { what });
                 }
                 Ok(WorkAnswer::UnknownGroup) => {
@@ -119,7 +120,7 @@ impl Worker {
                 }
                 Ok(WorkAnswer::Halted(halt)) => {
                     return Err(ClientError::Declined {
-                        what: format!("group {group} {}", stands_still(&halt)),
+                        what: format!("group {group} {}", describe_halt(&halt)),
                     });
                 }
                 Ok(WorkAnswer::NotPrimary { .. }) => format!("{address} is not the group's primary"),
@@ -172,6 +173,6 @@ fn nanos(span: Duration) -> Nanos {
     Nanos::from_nanos(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX))
 }
 
-fn nonsense(answer: &WorkAnswer) -> ClientError {
-    ClientError::Protocol { what: format!("a worker was answered with {answer}") }
+fn unexpected_reply(answer: &WorkAnswer) -> ClientError {
+    ClientError::Protocol { what: format!("unexpected reply to a worker: {answer}") }
 }

@@ -1,4 +1,4 @@
-//! Times, spans and time zones as people write them, and text that is safe in a terminal.
+//! Parsing and formatting of times, spans and time zones, and escaping of text for terminals.
 //!
 //! Every flag, variable and key of `chronon` and `chronon-sim` that takes a time or a span is read
 //! here. No function reads a clock. `docs/times.md` lists the accepted forms.

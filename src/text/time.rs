@@ -24,7 +24,8 @@ pub struct Time {
 }
 
 impl Time {
-    /// Returns true if the text has neither an offset nor a zone, so that a zone decides its meaning.
+    /// Returns true if the text has neither an offset nor a zone, so that a zone decides its
+    /// meaning.
     pub fn is_civil(&self) -> bool {
         self.offset.is_none() && self.zone.is_none()
     }
@@ -115,7 +116,8 @@ impl FromStr for Time {
     }
 }
 
-/// Formats milliseconds since 1970 as `2027-01-05T09:00:00.000Z`; beyond the year 9999, as a number.
+/// Formats milliseconds since 1970 as `2027-01-05T09:00:00.000Z`; beyond the year 9999, as a
+/// number.
 pub fn format_time_ms(ms: i64) -> String {
     let civil = EPOCH.checked_add(SignedDuration::from_millis(ms));
     civil.map_or_else(|_| format!("{ms} ms"), |civil| format!("{civil:.3}Z"))

@@ -1,6 +1,8 @@
-//! Chronon: three whole nodes behind [`Node::step`]. Commands come from registered clients with ascending numbers; entries are hashed
-//! and chained, flushes are laid out block by block for a disk that takes no time, sessions are kept and outcomes are hashed
-//! on all three. Messages go as values: who gets one does not verify its hash again, as a value has one that is right.
+//! The benchmark driver for three full Chronon nodes, run through [`Node::step`].
+//!
+//! Registered clients send numbered commands. All three nodes hash and chain entries, encode
+//! flushes for an instant disk, keep sessions and hash outcomes. Messages are passed as values, so
+//! the receiver does not verify their hashes again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -27,31 +29,31 @@ pub struct Chronon {
     effects: Vec<Effect>,
     sent: u64,
     messages: u64,
-    /// What is looked at beside the clock; nothing while only that counts.
+    /// The profiler, if enabled. It is off while throughput is measured.
     probe: Option<Probe>,
 }
 
-/// What becomes of a command, and what that takes.
+/// A profile of the work done for the commands.
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
-    /// Nanoseconds of steps, and steps, by what they were about.
+    /// Total nanoseconds and number of steps, by kind of step.
     pub steps: BTreeMap<&'static str, (u64, u64)>,
-    /// Steps that took longer than [`STEP_NS_MAX`] are left out of these.
+    /// The number of steps omitted because they took longer than [`STEP_NS_MAX`].
     pub left_out: u64,
-    /// Bytes of each piece that was hashed: an entry's payload and header once, the head of each flush, and the outcomes of an
-    /// entry on each node.
+    /// The length of each hashed piece: an entry's payload and header once, the header of each
+    /// flush, and an entry's outcomes on each node.
     pub hashed: Vec<usize>,
     digest_bytes: usize,
-    /// Bytes of each flush of which a checksum is taken: of its head.
+    /// The checksummed length of each flush header.
     pub checked: Vec<usize>,
-    /// Operations on disks.
+    /// The number of disk operations.
     pub disk_ops: u64,
-    /// Bytes of flushes.
+    /// The total size of all flushes, in bytes.
     pub flushed_bytes: u64,
 }
 
 impl Chronon {
-    /// A cluster that has a primary, and whose clients are registered.
+    /// Returns a cluster with an elected primary and registered clients.
     pub fn new(load: Load) -> Self {
         let mut cluster = Self {
             load,
@@ -82,13 +84,13 @@ impl Chronon {
         cluster
     }
 
-    /// Looks closely from here on.
+    /// Starts profiling.
     pub fn look(&mut self) {
         let digest_bytes = DIGEST_BYTES + self.load.batch * DIGEST_COMMAND_BYTES;
         self.probe = Some(Probe { digest_bytes, ..Probe::default() });
     }
 
-    /// What was seen.
+    /// Stops profiling and returns the profile.
     pub fn seen(&mut self) -> Probe {
         self.probe.take().unwrap_or_default()
     }
@@ -123,13 +125,13 @@ impl Chronon {
         self.inboxes[self.primary].push_back(Input::Client { route, request });
     }
 
-    /// Lets inputs go round until there are none and nothing is due.
+    /// Steps the nodes until no input is left and no timer is due.
     fn run(&mut self) {
         while (0..3).map(|index| self.burst(index)).fold(false, |any, busy| any | busy) {}
     }
 
-    /// Gives a node every input that it has got, and then a due timeout, as the server does, until it has nothing more to do;
-    /// whether there was anything.
+    /// Gives a node all its inputs and then any due timeout, as the server does, until it is idle.
+    /// Returns true if it did any work.
     fn burst(&mut self, index: usize) -> bool {
         let mut busy = false;
         loop {
@@ -181,7 +183,7 @@ impl Chronon {
             | Effect::Worked { .. }
             | Effect::Found { .. }
             | Effect::Meet { .. } => {
-                panic!("nobody asked for {effect}")
+                panic!("unexpected effect: {effect}")
             }
             Effect::Halt(reason) => panic!("node {} halted: {reason}", index + 1),
         }
@@ -231,7 +233,7 @@ impl Probe {
                     message: Message::Group { body: VsrMessage::Prepare { entry, .. }, .. },
                 } => {
                     self.hashed.push(self.digest_bytes);
-                    // Two backups get what was hashed once.
+                    // Both backups receive the entry, but it is hashed only once.
                     if to.get() == 3 {
                         self.hashed.extend([
                             entry.payload().len(),
@@ -245,7 +247,7 @@ impl Probe {
         }
     }
 
-    /// Lengths as the head of a flush tells them (`engine/flush.rs`).
+    /// Reads the lengths from the header of a flush.
     fn look_at_write(&mut self, op: &DiskOp) {
         let DiskOp::Write { file: FileId::Segment(_), data, .. } = op else { return };
         let bytes = data.joined();
@@ -259,20 +261,20 @@ impl Probe {
     }
 }
 
-/// What a step was about, as the table names it.
+/// Returns the label of a step in the profile.
 fn about(is_primary: bool, input: &Input) -> &'static str {
     match (is_primary, input) {
-        (true, Input::Client { .. }) => "primary: a request comes",
-        (true, Input::Timeout) => "primary: an entry is made and laid out for the disk",
-        (true, Input::Disk(_)) => "primary: the disk is done",
-        (true, _) => "primary: a backup holds it; commit, apply, reply",
-        (false, Input::Timeout) => "backups: what came is laid out for the disk",
-        (false, Input::Disk(_)) => "backups: the disk is done, acknowledge",
-        (false, _) => "backups: an entry comes; apply the one before",
+        (true, Input::Client { .. }) => "primary: receive a request",
+        (true, Input::Timeout) => "primary: build an entry, encode it for disk",
+        (true, Input::Disk(_)) => "primary: disk completion",
+        (true, _) => "primary: receive an ack; commit, apply, reply",
+        (false, Input::Timeout) => "backups: encode entries for disk",
+        (false, Input::Disk(_)) => "backups: disk completion, acknowledge",
+        (false, _) => "backups: receive an entry; apply the previous one",
     }
 }
 
-/// A disk that takes no time: it keeps what is read back, and of the journal nothing.
+/// A disk with no latency. It stores the files that are read back, and discards the journal.
 #[derive(Default)]
 struct InstantDisk(BTreeMap<FileId, Vec<u8>>);
 
@@ -314,21 +316,23 @@ fn node_config(node: NodeId, load: Load) -> NodeConfig {
     NodeConfig {
         cluster: CLUSTER,
         node,
-        // What is not kept cannot be read back: no scrub.
+        // The journal is discarded, so it cannot be scrubbed.
         engine: EngineConfig { scrub_bytes_per_second: 0, ..EngineConfig::default() },
         limits: Limits { batch_commands_max: load.batch as u32, ..Limits::default() },
         timeouts: Timeouts::default(),
     }
 }
 
-/// In a step that took longer the thread was most likely interrupted. Few are longer by themselves: those that cut the log.
+/// A longer step was most likely preempted. Only the few that truncate the log really take longer.
 pub const STEP_NS_MAX: u64 = 100_000;
 const START_MS_MAX: u32 = 10_000;
-/// Of the 176 bytes of an entry's header, what its hash covers (`types/entry.rs`).
+/// The hashed part of an entry's 176-byte header.
 const ENTRY_HEADER_HASHED_BYTES: usize = 144;
-/// What a digest covers, beside the commands of its entry, and for each of these while answers are empty (`kernel/executor.rs`).
+/// The bytes that the executor's digest covers for each entry. The next constant is for each
+/// command with an empty reply.
 const DIGEST_BYTES: usize = 40;
 const DIGEST_COMMAND_BYTES: usize = 9;
-/// What a flush's hash covers, and where what its head's checksum covers begins (`engine/flush.rs`).
+/// The bytes that a flush's hash covers. The next constant is the offset at which its header
+/// checksum starts.
 const FLUSH_HASHED_BYTES: usize = 64;
 const FLUSH_CHECKED_FROM: usize = 112;

@@ -1,27 +1,32 @@
-//! What consensus costs a processor: committed commands a second of three replicas in one thread, with messages passed as values
-//! and a disk that takes no time, for Chronon and, in the same run, for raft-rs and OmniPaxos.
+//! Compares the CPU cost of consensus in Chronon, raft-rs and OmniPaxos.
+//!
+//! It measures committed commands per second for three replicas in one thread, with messages passed
+//! as values and an instant disk.
 //!
 //! ```text
-//! cargo run --release --manifest-path benches/peers/Cargo.toml                      # about a minute
-//! cargo run --release --manifest-path benches/peers/Cargo.toml -- 9 Chronon         # 9 repetitions, of Chronon alone
+//! cargo run --release --manifest-path benches/peers/Cargo.toml                # about a minute
+//! cargo run --release --manifest-path benches/peers/Cargo.toml -- 9 Chronon   # 9 runs, Chronon only
 //! ```
 //!
-//! All have the same commands of 256 bytes, as many under way, as many in all, the same allocator and the same build (that of
-//! the product's `dist` profile, with overflow checks). A round is proposed once all of the one before is answered, each node works until
-//! it has nothing more to do and then the next one does, timers fire, and logs are cut now and then. Time is this
-//! thread's processor time. They do not do the same:
+//! All systems get the same 256-byte commands, window, total count, allocator and build settings
+//! (the `dist` profile, with overflow checks). A round is proposed once the previous one is
+//! answered. Each node runs until it is idle, timers fire, and logs are truncated periodically.
+//! Time is this thread's CPU time.
+//!
+//! The systems do different amounts of work:
 //!
 //! | | Chronon, whole nodes | raft-rs | OmniPaxos |
 //! |---|---|---|---|
-//! | client sessions, a retry gets the first outcome | yes | no | no |
-//! | hashes: payload, chain of headers, flush, outcomes | yes | no | no |
-//! | laid out for a disk: blocks, directory twice, checksum | yes, on all three | no: a `Vec` | no: a `Vec` |
-//! | acknowledges when a disk operation has completed | yes | when it is in the `Vec` | when it is in the `Vec` |
-//! | executes commands, replies to each | yes, on all three | hands them out | counts them |
-//! | an answer counted is | a reply with its outcome | an entry handed out by the leader | the leader's decided index |
+//! | client sessions that deduplicate retries | yes | no | no |
+//! | hashes payloads, header chain, flushes and outcomes | yes | no | no |
+//! | encodes for disk: blocks, directory twice, checksum | yes, on all three | no: a `Vec` | no: a `Vec` |
+//! | acknowledges after | a completed disk operation | the push to the `Vec` | the push to the `Vec` |
+//! | executes commands and replies to each | yes, on all three | hands them out | counts them |
+//! | a command counts when | its reply arrives | the leader hands out its entry | the leader's decided index passes it |
 //!
-//! So what stands beside Chronon is what a system spends before it has done any of that. Its replicas alone (`replicas.rs`) lay nothing out
-//! for a disk either, and still hash, keep sessions and execute. None of them encodes messages here.
+//! The figures for the other systems thus exclude work that a full server must add. Chronon's bare
+//! replicas (`replicas.rs`) also skip the disk encoding, but still hash, keep sessions and execute.
+//! No system serializes messages here.
 
 mod chronon;
 mod meter;
@@ -47,9 +52,9 @@ use system::{Load, System};
 static ALLOCATOR: meter::Counted = meter::Counted;
 
 const LOADS: [Load; 3] = [
-    Load { name: "1 command a proposal, 1 under way", window: 1, batch: 1, commands: 100_000 },
-    Load { name: "1 command a proposal, 16 under way", window: 16, batch: 1, commands: 160_000 },
-    Load { name: "64 commands a proposal, 64 under way", window: 64, batch: 64, commands: 640_000 },
+    Load { name: "1 command per proposal, 1 in flight", window: 1, batch: 1, commands: 100_000 },
+    Load { name: "1 command per proposal, 16 in flight", window: 16, batch: 1, commands: 160_000 },
+    Load { name: "64 commands per proposal, 64 in flight", window: 64, batch: 64, commands: 640_000 },
 ];
 
 type Make = fn(Load) -> Box<dyn System>;
@@ -70,7 +75,7 @@ const SYSTEMS: [(&str, Make); 6] = [
 #[derive(Clone, Copy)]
 struct Figure {
     per_second: f64,
-    /// A command, as all of these.
+    /// For each command, like the fields below.
     allocations: f64,
     allocated_bytes: f64,
     messages: f64,
@@ -95,8 +100,8 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     println!(
-        "Three replicas in one thread, commands of {} bytes, an instant disk: commands a second of processor time that were \
-         answered; {repetitions} repetitions, in turns.",
+        "Three replicas in one thread, commands of {} bytes, an instant disk: commands per second of CPU time that were \
+         answered; {repetitions} interleaved repetitions.",
         system::PAYLOAD_BYTES
     );
     for load in LOADS {
@@ -131,7 +136,8 @@ fn measure(load: Load, make: Make) -> Figure {
     }
 }
 
-/// Has a load's commands committed. The first ones are not measured: logs grow until something lets go of them.
+/// Commits a load's commands. Callers run it once as a warm-up, because logs grow until their first
+/// truncation.
 fn run(load: Load, system: &mut dyn System) {
     for _ in 0..load.commands / load.window {
         let answered = system.round();
@@ -159,7 +165,7 @@ fn print_figures(load: Load, systems: &[(&str, Make)], figures: &[Vec<Figure>]) 
         let (low, middle, high) = spread(rates(mine));
         let ratio = |ours: &str| {
             let ours = &figures[systems.iter().position(|(name, _)| *name == ours)?];
-            // Of what was measured in the same turn.
+            // Compare measurements of the same repetition.
             let ratios = ours.iter().zip(mine).map(|(ours, it)| ours.per_second / it.per_second);
             Some(format!("{:.2}", spread(ratios.collect()).1))
         };
@@ -173,13 +179,13 @@ fn print_figures(load: Load, systems: &[(&str, Make)], figures: &[Vec<Figure>]) 
     }
 }
 
-/// The least, the median and the most.
+/// Returns the minimum, median and maximum.
 fn spread(mut values: Vec<f64>) -> (f64, f64, f64) {
     values.sort_by(f64::total_cmp);
     (values[0], values[values.len() / 2], values[values.len() - 1])
 }
 
-/// Where Chronon's time goes, in a run that looks at each step.
+/// Profiles each step of a Chronon run, and prints the time by kind of step.
 fn print_shares(load: Load) {
     let mut cluster = Chronon::new(load);
     run(load, &mut cluster);
@@ -191,7 +197,7 @@ fn print_shares(load: Load) {
     let net = |(ns, steps): (u64, u64)| each((ns as f64 - steps as f64 * clock).max(0.0));
     let whole: f64 = steps.values().map(|spent| net(*spent)).sum();
     println!(
-        "\nWhere Chronon's time goes: {}; nanoseconds a command in Node::step, the clock's own time taken off",
+        "\nWhere Chronon's time goes: {}; nanoseconds per command in Node::step, less clock overhead",
         load.name
     );
     let line = |what: &str, ns: f64| println!("  {what:58} {ns:>8.0} {:>5.0}%", 100.0 * ns / whole);
@@ -201,17 +207,17 @@ fn print_shares(load: Load) {
     line("all steps", whole);
     let piece = vec![0x5a; hashed.iter().chain(&checked).copied().max().unwrap_or_default()];
     line(
-        "  of these: blake3 of as many pieces as long, alone",
+        "  of these: BLAKE3 hashing, timed separately",
         each(alone(&hashed, |bytes| Hash::of(&piece[..bytes]))),
     );
     line(
-        "  and: CRC32C of the heads and bodies of flushes, alone",
+        "  and: CRC32C of flushes, timed separately",
         each(alone(&checked, |bytes| crc32c::crc32c(&piece[..bytes]))),
     );
     println!("  {left_out} steps of more than {} us were left out", chronon::STEP_NS_MAX / 1000);
     let bytes: usize = hashed.iter().sum();
     println!(
-        "  a command: {:.2} hashes of {:.0} bytes together, {:.2} disk operations, {:.0} bytes of flushes, {:.2} steps",
+        "  per command: {:.2} hashes of {:.0} bytes together, {:.2} disk operations, {:.0} bytes of flushes, {:.2} steps",
         each(hashed.len() as f64),
         each(bytes as f64),
         each(disk_ops as f64),
@@ -220,7 +226,7 @@ fn print_shares(load: Load) {
     );
 }
 
-/// Nanoseconds that `work` alone takes over pieces of these lengths.
+/// Returns the nanoseconds that `work` takes for pieces of these lengths.
 fn alone<T>(lengths: &[usize], work: impl Fn(usize) -> T) -> f64 {
     let began = processor_time();
     lengths.iter().for_each(|bytes| {
@@ -229,7 +235,7 @@ fn alone<T>(lengths: &[usize], work: impl Fn(usize) -> T) -> f64 {
     (processor_time() - began).as_nanos() as f64
 }
 
-/// Nanoseconds that a look at the clock adds to a step.
+/// Returns the nanoseconds that reading the clock adds to a step.
 fn clock_ns() -> f64 {
     let looks = 100_000;
     let added: Duration = (0..looks).map(|_| black_box(Instant::now()).elapsed()).sum();

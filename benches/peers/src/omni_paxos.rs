@@ -1,5 +1,7 @@
-//! OmniPaxos: its sequence Paxos on its memory storage. It hashes nothing, keeps no sessions, applies nothing, and its log is a
-//! vector of values: nothing is laid out for a disk.
+//! The benchmark driver for OmniPaxos: Sequence Paxos on its in-memory storage.
+//!
+//! It hashes nothing, keeps no sessions and applies nothing. Its log is a vector of values, with no
+//! disk encoding.
 
 use bytes::Bytes;
 use omnipaxos::messages::Message;
@@ -9,7 +11,7 @@ use omnipaxos_storage::memory_storage::MemoryStorage;
 
 use crate::system::{COMMANDS_KEPT, Load, NS_A_COMMAND, System, payload};
 
-/// A command, shared: a copy for each follower costs a count.
+/// A reference-counted command, so that the copy for each follower is cheap.
 #[derive(Clone, Debug)]
 struct Payload(#[expect(dead_code, reason = "nobody applies it")] Bytes);
 
@@ -30,7 +32,7 @@ pub struct OmniPaxosCluster {
 }
 
 impl OmniPaxosCluster {
-    /// A cluster that has elected its leader.
+    /// Returns a cluster with an elected leader.
     pub fn new(load: Load) -> Self {
         let nodes = (1..=3).map(|pid| {
             let cluster_config =
@@ -59,12 +61,12 @@ impl OmniPaxosCluster {
         cluster
     }
 
-    /// Lets messages go round until there are none.
+    /// Delivers messages until none is left.
     fn run(&mut self) {
         while (0..3).map(|index| self.burst(index)).fold(false, |any, busy| any | busy) {}
     }
 
-    /// Gives a node every message that it has got, then sends what it has to say; whether there was anything.
+    /// Gives a node all its messages and sends its output. Returns true if there was any output.
     fn burst(&mut self, index: usize) -> bool {
         let node = &mut self.nodes[index];
         self.inboxes[index].drain(..).for_each(|message| node.handle_incoming(message));
@@ -85,7 +87,7 @@ impl OmniPaxosCluster {
         }
     }
 
-    /// Forgets what all have decided, now and then.
+    /// Periodically trims the decided log.
     fn trim(&mut self) {
         self.since_trim += self.load.window;
         if self.since_trim >= COMMANDS_KEPT {

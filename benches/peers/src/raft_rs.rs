@@ -1,5 +1,6 @@
-//! raft-rs: [`RawNode`] on [`MemStorage`], driven as its own example does. It hashes nothing, keeps no sessions, and its log is a
-//! vector of values: nothing is laid out for a disk.
+//! The benchmark driver for raft-rs: [`RawNode`] on [`MemStorage`], driven as in its own example.
+//!
+//! It hashes nothing and keeps no sessions. Its log is a vector of values, with no disk encoding.
 
 use std::mem::take;
 
@@ -10,14 +11,15 @@ use slog::{Discard, Logger, o};
 
 use crate::system::{COMMANDS_KEPT, Load, NS_A_COMMAND, PAYLOAD_BYTES, System, payload};
 
-/// How raft-rs is used.
+/// The raft-rs configuration to measure.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Use {
-    /// As its defaults have it: a proposal a command, a message a proposal.
+    /// Its defaults: one proposal for each command, and one message for each proposal.
     Default,
-    /// With its `batch_append`, and `skip_bcast_commit`: followers hear of a commit with the next entries, as ours do.
+    /// With `batch_append` and `skip_bcast_commit`: followers learn of a commit with the next
+    /// entries, as in Chronon.
     Tuned,
-    /// Tuned, and all commands of a batch are the bytes of one entry, as in ours.
+    /// Tuned, with all commands of a batch in one entry, as in Chronon.
     OneEntry,
 }
 
@@ -36,7 +38,7 @@ pub struct RaftRs {
 }
 
 impl RaftRs {
-    /// A cluster that has elected its leader.
+    /// Returns a cluster with an elected leader.
     pub fn new(load: Load, how: Use) -> Self {
         let logger = Logger::root(Discard, o!());
         let nodes = (1..=3).map(|id| {
@@ -68,12 +70,13 @@ impl RaftRs {
         cluster
     }
 
-    /// Lets messages go round until there are none.
+    /// Delivers messages until none is left.
     fn run(&mut self) {
         while (0..3).map(|index| self.burst(index)).fold(false, |any, busy| any | busy) {}
     }
 
-    /// Gives a node every message that it has got, then sees to what it has ready; whether there was anything.
+    /// Gives a node all its messages and handles its `Ready` states. Returns true if it did any
+    /// work.
     fn burst(&mut self, index: usize) -> bool {
         let messages = take(&mut self.inboxes[index]);
         let mut busy = !messages.is_empty();
@@ -153,7 +156,7 @@ impl RaftRs {
         }
     }
 
-    /// Forgets what all have applied, now and then.
+    /// Periodically compacts the applied log.
     fn compact(&mut self) {
         self.since_compaction += self.load.window;
         if self.since_compaction >= COMMANDS_KEPT {
@@ -181,5 +184,5 @@ impl System for RaftRs {
     }
 }
 
-/// Two of them are a heartbeat's span.
+/// The heartbeat interval is two ticks.
 const NS_A_TICK: u64 = 50_000_000;

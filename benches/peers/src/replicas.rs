@@ -1,6 +1,9 @@
-//! Chronon's replicas without their nodes: consensus, the cluster clock, hashes, sessions and execution, over a journal that has a record
-//! once it is given it. That is what the storage of the others does, so this compares consensus with consensus; what it lacks to the
-//! whole nodes is flushes laid out for a disk, snapshots, and routing between groups and clients.
+//! The benchmark driver for Chronon's bare replicas: consensus, the cluster clock, hashing,
+//! sessions and execution.
+//!
+//! A record is durable as soon as it is appended, as in the other systems' storage, so this
+//! compares consensus with consensus. Full nodes add disk encoding, snapshots, and routing between
+//! groups and clients.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +38,7 @@ struct Replica {
     lent: Lent,
 }
 
-/// What a node lends its replicas.
+/// The resources that a node normally provides to its replicas.
 struct Lent {
     journal: LogWriter,
     prng: Prng,
@@ -48,7 +51,7 @@ struct Lent {
 }
 
 impl Replicas {
-    /// A group in its first view, whose clients are registered.
+    /// Returns a group in its first view, with registered clients.
     pub fn new(load: Load) -> Self {
         let mut group = Self {
             load,
@@ -71,7 +74,7 @@ impl Replicas {
         group
     }
 
-    /// Has what is queued committed, and executed by the primary.
+    /// Commits the queued commands and executes them on the primary.
     fn commit(&mut self) {
         for commands in self.queue.chunks(self.load.batch) {
             self.replicas[0].propose(at(self.now_ns), commands);
@@ -80,7 +83,7 @@ impl Replicas {
         self.run();
     }
 
-    /// Lets messages go round until there are none.
+    /// Delivers messages until none is left.
     fn run(&mut self) {
         (0..3).for_each(|index| self.burst(index));
         while let Some(index) = self.inboxes.iter().position(|inbox| !inbox.is_empty()) {
@@ -88,7 +91,8 @@ impl Replicas {
         }
     }
 
-    /// Gives a replica every message that it has got, and then sees to its timers, its journal and what it has committed.
+    /// Gives a replica all its messages, then handles its timers, its journal and its committed
+    /// entries.
     fn burst(&mut self, index: usize) {
         let Replica { id, vsr, executor, executed, lent } = &mut self.replicas[index];
         let turn = &mut lent.turn(at(self.now_ns));
@@ -116,7 +120,7 @@ impl Replicas {
         }
     }
 
-    /// Each tells the others how far it is, and what its clock shows.
+    /// Exchanges heartbeats and clock samples between all replicas.
     fn beat(&mut self) {
         let now = at(self.now_ns);
         self.next_beat = now.monotonic.after(Timeouts::default().heartbeat);
@@ -139,7 +143,7 @@ impl Replicas {
         );
     }
 
-    /// Forgets what all have applied, now and then.
+    /// Periodically truncates the applied log.
     fn cut(&mut self) {
         self.since_cut += self.load.window;
         if self.since_cut >= COMMANDS_KEPT {

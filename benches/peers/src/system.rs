@@ -1,11 +1,13 @@
-//! What every system here is: a cluster of three in one thread that commits commands of clients.
+//! The interface and workload shared by all benchmarked systems. Each is a three-node cluster in
+//! one thread.
 
-/// How commands come.
+/// A workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// As the table names it.
+    /// Its heading in the report.
     pub name: &'static str,
-    /// Commands that are under way at once: none of a round is proposed before all of the round before were answered.
+    /// The number of commands in flight. A round starts only after the previous one is fully
+    /// answered.
     pub window: usize,
     /// Commands in a proposal.
     pub batch: usize,
@@ -15,24 +17,25 @@ pub struct Load {
 
 /// A cluster.
 pub trait System {
-    /// Has a window of new commands committed, and everything said that follows from it; how many were answered.
+    /// Commits one window of new commands and delivers all resulting messages. Returns the number
+    /// answered.
     fn round(&mut self) -> usize;
 
-    /// Messages between nodes so far.
+    /// Returns the number of messages between nodes so far.
     fn messages(&self) -> u64;
 }
 
-/// What nodes take for the time goes on by so much a command: timers fire as they would at 200,000 commands a second, and every
-/// run does the same.
+/// The simulated time for each command. Timers fire as they would at 200,000 commands per second,
+/// the same in every run.
 pub const NS_A_COMMAND: u64 = 5_000;
 
-/// A log that is in memory alone is cut after so many commands.
+/// An in-memory log is truncated after this many commands.
 pub const COMMANDS_KEPT: usize = 16_384;
 
-/// Bytes of a command.
+/// The size of a command, in bytes.
 pub const PAYLOAD_BYTES: usize = 256;
 
-/// The body of the command of this number, fresh as one that a client sends.
+/// Returns a newly allocated body for the command with this number, as a client would send it.
 pub fn payload(number: u64) -> Vec<u8> {
     let mut payload = vec![0x5a; PAYLOAD_BYTES];
     payload[..8].copy_from_slice(&number.to_le_bytes());

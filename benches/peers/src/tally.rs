@@ -1,4 +1,4 @@
-//! The group that Chronon is measured with: its application and its clients.
+//! The counter application and the clients with which Chronon is benchmarked.
 
 use bytes::Bytes;
 use chronon_core::kernel::{
@@ -10,7 +10,7 @@ use chronon_core::types::{
 
 use crate::system::{Load, payload};
 
-/// The least that an application can be: it counts commands.
+/// A minimal application that counts commands.
 #[derive(Clone, Copy)]
 pub struct Tally;
 
@@ -53,18 +53,18 @@ pub struct Client {
 }
 
 impl Client {
-    /// One for each command of a window; they are far from each other, as random ones are.
+    /// Returns one client id for each command of a window, spread apart like random ids.
     pub fn ids(load: Load) -> impl Iterator<Item = ClientId> {
         (1..=load.window as u128).map(|index| ClientId::new(index << 64 | index))
     }
 
-    /// The one whose registration had this outcome.
+    /// Creates a client from the outcome of its registration.
     pub fn registered(id: ClientId, outcome: &Outcome) -> Self {
         let Outcome::Registered { session } = *outcome else { panic!("not registered: {outcome}") };
         Self { id, session, number: RequestNumber::default() }
     }
 
-    /// Its next command, after so many of all clients.
+    /// Returns the client's next command. `sent` counts the commands of all clients.
     pub fn next(&mut self, sent: u64) -> Command {
         self.number = self.number.next();
         Command {
@@ -75,19 +75,19 @@ impl Client {
         }
     }
 
-    /// Whether this is its last command.
+    /// Returns true if the id and number are those of this client's last command.
     pub fn asked(&self, id: ClientId, number: RequestNumber) -> bool {
         (self.id, self.number) == (id, number)
     }
 }
 
-/// A tally of three voters.
+/// Returns the initial configuration of a group with three voters.
 pub fn founding() -> GroupInit {
     let (kind, voters) = ("tally".to_owned(), (1..=3).map(NodeId::new).collect());
     GroupInit { cluster: CLUSTER, group: GROUP, kind, voters, sessions_max: 1024, archive: None }
 }
 
-/// What all clocks show so many nanoseconds into a run.
+/// Returns the reading of all clocks, `ns` nanoseconds into a run.
 pub fn at(ns: u64) -> Now {
     Now { monotonic: Monotonic::from_nanos(ns), wall: Wall::from_nanos(EPOCH_NS + ns) }
 }

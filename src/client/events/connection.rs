@@ -1,4 +1,5 @@
-//! Whom a client of the event database talks to: any of several gateways, and the next one when that fails.
+//! Failover between gateways: the client uses one gRPC connection, and moves to the next gateway
+//! when it fails.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,11 +9,11 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use super::error::{EventsError, is_passing};
+use super::error::{EventsError, is_transient};
 use super::gateway::Gateway;
 use chronon_wire::tls::HTTP_2;
 
-/// The gateways. A clone is the same.
+/// The gateways and the current connection. Clones share both.
 #[derive(Clone, Debug)]
 pub(super) struct Gateways(Arc<Inner>);
 
@@ -29,7 +30,7 @@ struct Current {
     channel: Option<Channel>,
 }
 
-/// A connection, and to which gateway it is.
+/// A connection, with the index of its gateway.
 #[derive(Debug)]
 pub(super) struct Connected {
     pub channel: Channel,
@@ -58,7 +59,7 @@ impl Gateways {
         self.0.patience
     }
 
-    /// A connection to the gateway whose turn it is, or to the next one that takes it.
+    /// Returns a connection to the current gateway, or to the next one that accepts it.
     pub(super) async fn connect(&self) -> Result<Connected, EventsError> {
         let mut last = String::new();
         for _ in &self.0.gateways {
@@ -77,7 +78,7 @@ impl Gateways {
                 }
                 Err(error) => {
                     last = error;
-                    self.turn_from(place);
+                    self.fail_over_from(place);
                 }
             }
         }
@@ -88,20 +89,20 @@ impl Gateways {
         Err(EventsError::Unreachable { addresses: addresses.join(", "), last })
     }
 
-    /// This one was of no use: the next one is to be asked, unless somebody who saw the same has turned to it already. What belongs together, such
-    /// as deliveries and their acknowledgements, so stays at one gateway.
+    /// Moves to the next gateway, unless another task has already left the failed one. Related
+    /// streams, such as deliveries and their acknowledgements, thus stay on one gateway.
     pub(super) fn turn(&self, from: &Connected) {
-        self.turn_from(from.place);
+        self.fail_over_from(from.place);
     }
 
-    fn turn_from(&self, place: usize) {
+    fn fail_over_from(&self, place: usize) {
         let mut current = self.current();
         if current.place == place {
             *current = Current { place: (place + 1) % self.0.gateways.len(), channel: None };
         }
     }
 
-    /// Asks until somebody answers, one gateway after the other.
+    /// Makes a call, retrying transient failures on each gateway in turn until the timeout.
     pub(super) async fn call<Q, T, F>(
         &self,
         question: Q,
@@ -112,9 +113,9 @@ impl Gateways {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let (start, patience) = (Instant::now(), self.0.patience);
-        // One that is frozen leaves time for the others.
+        // Split the timeout, so that a hung gateway leaves time for the others.
         let turns = u32::try_from(self.0.gateways.len()).unwrap_or(u32::MAX);
-        let turn = (patience / turns).max(TURN_MIN);
+        let turn = (patience / turns).max(ATTEMPT_TIMEOUT_MIN);
         let mut last = None;
         loop {
             let left = patience.saturating_sub(start.elapsed()).min(turn);
@@ -126,11 +127,11 @@ impl Gateways {
             };
             let words = match timeout(left, asked).await {
                 Ok(Ok(Ok(answer))) => return Ok(answer.into_inner()),
-                Ok(Ok(Err(status))) if is_passing(&status) => status.message().to_owned(),
+                Ok(Ok(Err(status))) if is_transient(&status) => status.message().to_owned(),
                 Ok(Ok(Err(status))) => return Err(EventsError::of(&status)),
                 Ok(Err(error)) => error.to_string(),
-                // What was said before says more.
-                Err(_) => last.take().unwrap_or_else(|| format!("nobody answered within {left:.0?}")),
+                // An earlier error is more informative than the timeout.
+                Err(_) => last.take().unwrap_or_else(|| format!("no node answered within {left:.0?}")),
             };
             if let Some(refusal) = self.refusal() {
                 return Err(refusal);
@@ -139,12 +140,12 @@ impl Gateways {
                 return Err(EventsError::TimedOut { after: patience, last: words });
             }
             last = Some(words);
-            self.turn_from(place);
+            self.fail_over_from(place);
             sleep(PAUSE).await;
         }
     }
 
-    /// Why no gateway can be talked to, once each has said something that waiting does not change.
+    /// Returns an error if every gateway has failed with a permanent TLS error.
     pub(super) fn refusal(&self) -> Option<EventsError> {
         let refusals = self.0.gateways.iter().map(|gateway| Some((gateway.address(), gateway.refusal()?)));
         let (address, why) = refusals.collect::<Option<Vec<_>>>()?.pop()?;
@@ -156,7 +157,7 @@ impl Gateways {
     }
 }
 
-/// Before what has failed is tried again.
+/// The delay before a retry.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
-/// One of several gateways has so long at least for an answer.
-const TURN_MIN: Duration = Duration::from_secs(1);
+/// The minimum time that one gateway gets to answer.
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);

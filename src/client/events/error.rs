@@ -1,76 +1,78 @@
-//! Why nothing came of what was asked of the event database.
+//! Errors of the events client, and the classification of gRPC statuses as transient or permanent.
 
 use std::time::Duration;
 
 use tonic::{Code, Status};
 
-/// Why nothing came of it.
+/// The reason that a call to the event database failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EventsError {
-    /// There is nobody to ask.
+    /// The list of addresses is empty.
     #[error("no address was given")]
     NoAddress,
-    /// It cannot be connected to.
+    /// An address is not a valid URL.
     #[error("{address:?} is not a URL such as http://127.0.0.1:9000")]
     BadAddress {
-        /// What was given.
+        /// The address.
         address: String,
     },
-    /// Nothing says whom a certificate must be signed by.
-    #[error("{address} is reached over TLS: give the certificate of the authority that its own is signed by")]
+    /// An address uses TLS, but no certificate authority is configured.
+    #[error(
+        "{address} is reached over TLS: give the certificate of the authority (CA) that signed the server's certificate"
+    )]
     NoAuthority {
-        /// What was given.
+        /// The address.
         address: String,
     },
-    /// Something says whom to trust, and nobody would be asked for a certificate.
-    #[error("{address} is not reached over TLS: give https://, or nothing that is for TLS")]
+    /// TLS is configured, but an address does not use it.
+    #[error("{address} is not reached over TLS: use https://, or remove the TLS options")]
     NotOverTls {
-        /// What was given.
+        /// The address.
         address: String,
     },
-    /// Client and server do not believe each other, which does not pass by waiting.
+    /// The TLS handshake failed with every gateway, for a reason that retrying cannot fix.
     #[error("no connection with {address}: {why}")]
     NoTrust {
-        /// The last one that was tried.
+        /// The last address.
         address: String,
-        /// What is wrong.
+        /// The cause.
         why: String,
     },
     /// No address could be connected to.
     #[error("no node serves gRPC at {addresses}: {}", without_repeats(.last))]
     Unreachable {
-        /// All that were tried.
+        /// The addresses that were tried.
         addresses: String,
-        /// The last one's word.
+        /// The error of the last attempt.
         last: String,
     },
-    /// The event is not accepted, or the delivery not settled: it is of no use to try again.
+    /// The cluster refused the event, settlement or request. Retrying does not help.
     #[error("{why}")]
     Refused {
-        /// In the cluster's words.
+        /// The cluster's explanation.
         why: String,
     },
-    /// There is no such thing.
+    /// The topic, consumer group or event does not exist.
     #[error("{why}")]
     NotFound {
-        /// In the cluster's words.
+        /// The cluster's explanation.
         why: String,
     },
-    /// Nobody has answered in time: what was asked for is done, or is not.
+    /// No gateway answered in time. The request may or may not have taken effect.
     #[error("no answer within {after:?}: {last}")]
     TimedOut {
-        /// For so long it was tried.
+        /// The timeout.
         after: Duration,
-        /// Why the last attempt failed.
+        /// The error of the last attempt.
         last: String,
     },
-    /// There is no randomness for a name.
-    #[error("the operating system gives no random bytes: {0}")]
+    /// The operating system could not supply random bytes for an id.
+    #[error("cannot get random bytes from the operating system: {0}")]
     Entropy(getrandom::Error),
 }
 
 impl EventsError {
-    /// What a status means that is not to be tried again.
+    /// Converts a permanent gRPC failure.
     pub(super) fn of(status: &Status) -> Self {
         let why = status.message().to_owned();
         match status.code() {
@@ -80,15 +82,16 @@ impl EventsError {
     }
 }
 
-/// Drops a cause that repeats the one before it: the layers of the transport wrap each other's text.
+/// Drops a cause that repeats the one before it: the layers of the transport wrap each other's
+/// text.
 fn without_repeats(causes: &str) -> String {
     let mut causes: Vec<&str> = causes.split(": ").collect();
     causes.dedup();
     causes.join(": ")
 }
 
-/// Whether it may go better the next time, or at another node.
-pub(super) fn is_passing(status: &Status) -> bool {
+/// Returns true if a retry, possibly on another node, may succeed.
+pub(super) fn is_transient(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Unavailable

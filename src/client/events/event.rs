@@ -1,4 +1,4 @@
-//! What is published, and what became of it.
+//! Events to publish, and the results of publishing or changing them.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,11 +6,11 @@ use super::error::EventsError;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 
-/// An event to be published: due at once, unless something else is said.
+/// A builder for an event to publish. By default the event is due at once.
 #[derive(Clone, Debug)]
 pub struct NewEvent(pb::Event);
 
-/// Which event of a topic.
+/// Identifies an event within a topic. Create it from a message id with `From<&str>`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct EventId {
     pub(super) message_id: String,
@@ -18,7 +18,7 @@ pub struct EventId {
 }
 
 impl EventId {
-    /// One that was published with `partition_key` in its meta.
+    /// Selects the event that was published with this `partition_key` meta value.
     #[must_use]
     pub fn with_partition_key(mut self, partition_key: impl Into<String>) -> Self {
         self.partition_key = partition_key.into();
@@ -32,39 +32,42 @@ impl From<&str> for EventId {
     }
 }
 
-/// When an event is due.
+/// An event's due time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Due {
-    /// Then; in the past it means at once.
+    /// At this time. A time in the past means now.
     At(SystemTime),
-    /// So long after the cluster has heard of it, by the cluster's clock.
+    /// This long after the cluster accepts the request, by the cluster's clock.
     In(Duration),
 }
 
-/// An event that was scheduled and is not as it was.
+/// The result of cancelling or rescheduling an event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Changed {
-    /// Its number among all that its partition accepted.
+    /// The event's position among all events that its partition has accepted.
     pub offset: i64,
-    /// When it is due now, in milliseconds since the Unix epoch; 0 when it never is.
+    /// The new due time, in milliseconds since the Unix epoch; 0 if the event was cancelled.
     pub due_ms: i64,
 }
 
-/// An event that was accepted.
+/// The result of a successful publish.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Published {
-    /// An event of this name was accepted before, maybe by an attempt whose answer was lost: nothing was done now.
+    /// True if the message id was already known, so nothing was stored. An earlier attempt whose
+    /// response was lost can cause this.
     pub is_duplicate: bool,
-    /// Its partition, unique in the cluster.
+    /// The id of the event's partition.
     pub partition: i32,
-    /// Its number among all that the partition accepted; of a duplicate, that of the first one.
+    /// The event's position among all events that the partition has accepted. For a duplicate, that
+    /// of the original.
     pub offset: i64,
-    /// When it is due, in milliseconds since the Unix epoch; not told of a duplicate.
+    /// The due time, in milliseconds since the Unix epoch; `None` for a duplicate.
     pub due_ms: Option<i64>,
 }
 
 impl Due {
-    /// A time and a delay in milliseconds, as messages have them: never both zero, which is neither.
+    /// Returns `schedule_ts` and `delay_ms` for a request. They are never both 0, which would mean
+    /// "not set".
     pub(super) fn millis(self) -> (i64, i64) {
         match self {
             Self::At(at) => (millis(at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()).max(1), 0),
@@ -83,53 +86,56 @@ impl Changed {
 }
 
 impl NewEvent {
-    /// An event of a topic.
+    /// Creates an event for a topic.
     pub fn new(topic: impl Into<String>, payload: impl Into<bytes::Bytes>) -> Self {
-        // 1970 is over: at once.
+        // A time in the past means now.
         let event =
             pb::Event { topic: topic.into(), payload: payload.into(), schedule_ts: 1, ..Default::default() };
         Self(event)
     }
 
-    /// Its name, by which it is accepted once. One is drawn when none is given.
+    /// Sets the message id, by which duplicates are detected. The default is a random id.
     #[must_use]
     pub fn named(mut self, message_id: impl Into<String>) -> Self {
         self.0.message_id = message_id.into();
         self
     }
 
-    /// When it is due.
+    /// Sets the due time.
     #[must_use]
     pub fn due(mut self, due: Due) -> Self {
         let (schedule_ts, delay_ms) = due.millis();
-        // Beside a time, a delay of zero would count as not set.
+        // If `schedule_ts` were set, the server would ignore a delay of zero.
         let schedule_ts = if due == Due::In(Duration::ZERO) { 0 } else { schedule_ts };
         (self.0.schedule_ts, self.0.delay_ms) = (schedule_ts, Some(delay_ms));
         self
     }
 
-    /// It is of use for so long after it is due; then it is delivered no more.
+    /// Sets the time to live, counted from the due time. After it, the event is no longer
+    /// delivered.
     #[must_use]
     pub fn ttl(mut self, span: Duration) -> Self {
         self.0.ttl_ms = millis(span);
         self
     }
 
-    /// What is not to overtake what, for consumer groups that keep order.
+    /// Sets the ordering key. An ordered consumer group receives events with the same key one at a
+    /// time.
     #[must_use]
     pub fn key(mut self, ordering_key: impl Into<String>) -> Self {
         self.0.ordering_key = ordering_key.into();
         self
     }
 
-    /// For its consumers.
+    /// Adds a key-value pair for consumers and filters.
     #[must_use]
     pub fn meta(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.0.meta.insert(key.into(), value.into());
         self
     }
 
-    /// With a name in any case, so that it can be published again when no answer comes.
+    /// Converts the event to its protobuf message. A missing message id is generated, so that
+    /// retries are safe.
     pub fn into_message(mut self) -> Result<pb::Event, EventsError> {
         if self.0.message_id.is_empty() {
             self.0.message_id = draw_name()?;
@@ -149,7 +155,7 @@ impl Published {
     }
 }
 
-/// A name that nobody else has.
+/// Returns a random 128-bit id in hexadecimal.
 ///
 /// # Errors
 /// [`EventsError::Entropy`].

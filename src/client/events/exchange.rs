@@ -1,5 +1,7 @@
-//! Many questions in flight on one stream. When that breaks, those without an answer are asked again on the next one: each is such that
-//! this does no harm.
+//! Pipelined requests on a bidirectional gRPC stream.
+//!
+//! If the stream breaks, unanswered requests are sent again on a new one. Every request must
+//! therefore be safe to repeat.
 
 use std::collections::BTreeMap;
 
@@ -10,34 +12,35 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::connection::{Gateways, PAUSE};
-use super::error::{EventsError, is_passing};
+use super::error::{EventsError, is_transient};
 
-/// A call with a stream of questions and a stream of answers.
+/// A gRPC call with a stream of requests and a stream of responses.
 pub(super) trait Exchange: Send + 'static {
     type Question: Clone + Send + Sync + 'static;
     type Answer: Send + Sync + 'static;
 
-    /// Makes the call.
+    /// Opens the stream.
     fn open(
         channel: Channel,
         questions: ReceiverStream<Self::Question>,
     ) -> impl Future<Output = Result<Streaming<Self::Answer>, Status>> + Send;
 
-    /// Tells the question which number it has.
+    /// Stores a correlation id in the request.
     fn number(question: &mut Self::Question, number: u64);
 
-    /// Which question it answers; the oldest one when it does not say.
+    /// Returns the correlation id of a response. `None` means that it answers the oldest request.
     fn number_of(answer: &Self::Answer) -> Option<u64>;
 }
 
-/// Where questions are put. The stream lives until the last clone is gone and all are answered.
+/// The sending side of a stream. The stream lives until all clones are dropped and all requests are
+/// answered.
 #[derive(Debug)]
-pub(super) struct Asking<E: Exchange> {
+pub(super) struct Requester<E: Exchange> {
     queue: mpsc::Sender<Waiting<E>>,
     gateways: Gateways,
 }
 
-impl<E: Exchange> Clone for Asking<E> {
+impl<E: Exchange> Clone for Requester<E> {
     fn clone(&self) -> Self {
         Self { queue: self.queue.clone(), gateways: self.gateways.clone() }
     }
@@ -46,37 +49,37 @@ impl<E: Exchange> Clone for Asking<E> {
 #[derive(Debug)]
 struct Waiting<E: Exchange> {
     question: E::Question,
-    told: oneshot::Sender<Result<E::Answer, EventsError>>,
+    reply: oneshot::Sender<Result<E::Answer, EventsError>>,
 }
 
-/// An answer that is to come.
+/// A pending response.
 #[derive(Debug)]
-pub(super) struct Coming<T> {
+pub(super) struct PendingResponse<T> {
     answer: oneshot::Receiver<Result<T, EventsError>>,
     gateways: Gateways,
 }
 
-impl<E: Exchange> Asking<E> {
+impl<E: Exchange> Requester<E> {
     pub(super) fn new(gateways: &Gateways) -> Self {
         let (queue, questions) = mpsc::channel(IN_FLIGHT_MAX);
         tokio::spawn(run(gateways.clone(), questions));
         Self { queue, gateways: gateways.clone() }
     }
 
-    /// Asks, once there is room; the answer comes later.
-    pub(super) async fn ask(&self, question: E::Question) -> Coming<E::Answer> {
-        let (told, answer) = oneshot::channel();
-        // Where nobody takes it, nobody answers it either.
-        let _nobody_takes_it = self.queue.send(Waiting { question, told }).await;
-        Coming { answer, gateways: self.gateways.clone() }
+    /// Queues a request, waiting if the queue is full.
+    pub(super) async fn ask(&self, question: E::Question) -> PendingResponse<E::Answer> {
+        let (reply, answer) = oneshot::channel();
+        // If the stream's task has ended, the reply channel closes and `wait` reports it.
+        let _nobody_takes_it = self.queue.send(Waiting { question, reply }).await;
+        PendingResponse { answer, gateways: self.gateways.clone() }
     }
 }
 
-impl<T> Coming<T> {
+impl<T> PendingResponse<T> {
     pub(super) async fn wait(self) -> Result<T, EventsError> {
         let after = self.gateways.patience();
         let late = |last: &str| EventsError::TimedOut { after, last: last.to_owned() };
-        let answer = timeout(after, self.answer).await.map_err(|_| late("nobody answered"))?;
+        let answer = timeout(after, self.answer).await.map_err(|_| late("no node answered"))?;
         answer.map_err(|_| late("the stream has ended"))?
     }
 }
@@ -91,25 +94,25 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
                 None => return,
             }
         }
-        unanswered.retain(|_, waiting| !waiting.told.is_closed());
+        unanswered.retain(|_, waiting| !waiting.reply.is_closed());
         let connected = gateways.connect().await;
         let ended = match &connected {
             Ok(connected) => stream(connected.channel.clone(), &mut queue, &mut last, &mut unanswered).await,
             Err(_) => Err(None),
         };
         let Err(why) = ended else { return };
-        let lasting = match &why {
-            Some(status) if !is_passing(status) => Some(EventsError::of(status)),
+        let permanent_failure = match &why {
+            Some(status) if !is_transient(status) => Some(EventsError::of(status)),
             _ => gateways.refusal(),
         };
-        match lasting {
+        match permanent_failure {
             Some(error) => {
                 for waiting in std::mem::take(&mut unanswered).into_values() {
-                    let _nobody_waits = waiting.told.send(Err(error.clone()));
+                    let _nobody_waits = waiting.reply.send(Err(error.clone()));
                 }
             }
             None => {
-                tracing::debug!(?why, "a stream is made anew");
+                tracing::debug!(?why, "reopening the stream");
                 connected.iter().for_each(|connected| gateways.turn(connected));
                 sleep(PAUSE).await;
             }
@@ -117,7 +120,7 @@ async fn run<E: Exchange>(gateways: Gateways, mut queue: mpsc::Receiver<Waiting<
     }
 }
 
-/// One stream, until it breaks, or there is nothing to be asked any more.
+/// Runs one stream until it breaks, or until no more requests can come.
 async fn stream<E: Exchange>(
     channel: Channel,
     queue: &mut mpsc::Receiver<Waiting<E>>,
@@ -143,7 +146,7 @@ async fn stream<E: Exchange>(
                 let answer = answer.map_err(Some)?.ok_or(None)?;
                 let number = E::number_of(&answer).or_else(|| unanswered.keys().next().copied());
                 if let Some(waiting) = number.and_then(|number| unanswered.remove(&number)) {
-                    let _nobody_waits = waiting.told.send(Ok(answer));
+                    let _nobody_waits = waiting.reply.send(Ok(answer));
                 }
             }
         }
@@ -151,7 +154,7 @@ async fn stream<E: Exchange>(
     Ok(())
 }
 
-/// Numbers a question; as it is to be asked.
+/// Numbers a request and records it as unanswered. Returns the copy to send.
 fn take<E: Exchange>(
     mut waiting: Waiting<E>,
     last: &mut u64,
@@ -164,5 +167,5 @@ fn take<E: Exchange>(
     question
 }
 
-/// Questions without an answer: who asks more waits.
+/// The maximum number of unanswered requests. Further senders wait.
 const IN_FLIGHT_MAX: usize = 1024;

@@ -1,16 +1,16 @@
-//! A gateway, and why it cannot be talked to.
+//! The connection to one gateway, with detection of permanent TLS failures.
 //!
 //! ```text
-//! client                          node that serves clients with certificates alone
+//! client                           node that requires client certificates
 //!   | ---- hello ----------------> |
 //!   | <--- hello, certificate ---- |
-//!   | ---- no certificate -------> |   for the client the connection is made: it asks
-//!   | ---- question -------------> |
-//!   | <--- alert ----------------- |   the first thing that it reads
+//!   | ---- no certificate -------> |   the client considers the handshake complete
+//!   | ---- request --------------> |
+//!   | <--- alert ----------------- |   the client learns of the failure on its first read
 //! ```
 //!
-//! What speaks HTTP/2 on a connection keeps to itself why that broke, and tells whoever asked that nothing came of it. So it is noted here
-//! before: what is wrong with a certificate does not pass by waiting.
+//! The HTTP/2 layer hides the cause of a broken connection from the caller. This module therefore
+//! records TLS errors below that layer, so that the client does not retry a certificate problem.
 
 use std::error::Error;
 use std::io;
@@ -41,12 +41,12 @@ pub(super) struct Gateway {
     refusal: Refusal,
 }
 
-/// Why there is no talking to a gateway, if it is something that does not pass by waiting.
+/// The last permanent TLS failure of a gateway, if any.
 #[derive(Clone, Debug, Default)]
 struct Refusal(Arc<Mutex<Option<String>>>);
 
 impl Gateway {
-    /// The one at `address`, over TLS if and only if there is something to trust.
+    /// Validates `address`. It must be `https://` if and only if `tls` is given.
     pub(super) fn new(
         address: String,
         tls: Option<&Arc<ClientConfig>>,
@@ -61,7 +61,8 @@ impl Gateway {
             (Some("http"), Some(_)) => return Err(EventsError::NotOverTls { address }),
             _ => return Err(bad()),
         }
-        // To the endpoint it is plain: were TLS its own, nobody else would hear why it broke.
+        // The endpoint sees plain HTTP, and `dial` adds TLS. The endpoint's own TLS would hide the
+        // errors.
         let endpoint = Endpoint::from_shared(format!("http://{authority}")).map_err(|_| bad())?;
         let endpoint = endpoint
             .origin(uri.clone())
@@ -83,7 +84,7 @@ impl Gateway {
         connected.map_err(|error| self.refusal().unwrap_or_else(|| in_words(&error)))
     }
 
-    /// Why there is no talking to it, if waiting does not help.
+    /// Returns the gateway's permanent TLS failure, if it has one.
     pub(super) fn refusal(&self) -> Option<String> {
         self.refusal.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -109,16 +110,16 @@ async fn dial(
         Some(tls) => HttpsConnector::from((tcp, tls)).oneshot(address).await,
         None => tcp.oneshot(address).await.map(MaybeHttpsStream::Http).map_err(BoxError::from),
     };
-    let line = dialled.inspect_err(|error| refusal.set(lasting(error.as_ref())))?;
+    let line = dialled.inspect_err(|error| refusal.set(permanent_failure(error.as_ref())))?;
     let (line, writer) = split(TokioIo::new(line));
-    Ok(TokioIo::new(join(Listener { line, refusal, has_heard: false }, writer)))
+    Ok(TokioIo::new(join(Listener { line, refusal, has_received: false }, writer)))
 }
 
-/// Reads what comes from a gateway, and notes a refusal.
+/// The read half of a connection. It records permanent TLS failures.
 struct Listener {
     line: ReadHalf<Line>,
     refusal: Refusal,
-    has_heard: bool,
+    has_received: bool,
 }
 
 impl AsyncRead for Listener {
@@ -130,10 +131,10 @@ impl AsyncRead for Listener {
         let before = into.filled().len();
         let read = ready!(Pin::new(&mut self.line).poll_read(context, into));
         match &read {
-            Err(error) => self.refusal.set(lasting(error)),
-            Ok(()) if self.has_heard => {}
+            Err(error) => self.refusal.set(permanent_failure(error)),
+            Ok(()) if self.has_received => {}
             Ok(()) => {
-                self.has_heard = true;
+                self.has_received = true;
                 let speaks_tls = into.filled()[before..].starts_with(&TLS_ALERT);
                 self.refusal.set(speaks_tls.then(|| SPEAKS_TLS.to_owned()));
             }
@@ -142,19 +143,19 @@ impl AsyncRead for Listener {
     }
 }
 
-/// What an error means that comes again however often one tries.
-fn lasting(error: &(dyn Error + 'static)) -> Option<String> {
+/// Explains an error if it is a permanent TLS failure.
+fn permanent_failure(error: &(dyn Error + 'static)) -> Option<String> {
     let error = tls_error(error)?;
     let meaning = match error {
         rustls::Error::InvalidCertificate(_) => {
             chronon_wire::tls::remedy(error).unwrap_or("the certificate of the server is not trusted")
         }
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the server may speak without TLS, and want http://"
+            "the server may speak without TLS; try http://"
         }
         rustls::Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateRequired => "the server requires a client certificate",
-            AlertDescription::UnknownCA => "the client certificate is of an unknown CA to the server",
+            AlertDescription::UnknownCA => "the server rejects the client certificate: unknown CA",
             AlertDescription::CertificateExpired => "the client certificate has expired",
             AlertDescription::CertificateRevoked => "the client certificate is revoked",
             AlertDescription::BadCertificate
@@ -164,7 +165,9 @@ fn lasting(error: &(dyn Error + 'static)) -> Option<String> {
             | AlertDescription::DecryptError => "the server refuses the client certificate",
             AlertDescription::HandshakeFailure
             | AlertDescription::ProtocolVersion
-            | AlertDescription::NoApplicationProtocol => "the server speaks another TLS, or no gRPC",
+            | AlertDescription::NoApplicationProtocol => {
+                "the server does not support this TLS version or gRPC"
+            }
             _ => return None,
         },
         _ => return None,
@@ -172,7 +175,8 @@ fn lasting(error: &(dyn Error + 'static)) -> Option<String> {
     Some(format!("{meaning} ({error})"))
 }
 
-/// The word of TLS among the causes of an error. An input/output error passes over the one that it was made of.
+/// Finds the TLS error among an error's causes. `io::Error::source` skips the wrapped error, so
+/// that is checked separately.
 fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -185,11 +189,12 @@ fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
     None
 }
 
-/// How a server begins that wants TLS and hears something else. A first frame of HTTP/2 never does: it would be too long.
+/// The first bytes of a TLS alert, which a TLS server sends in reply to plain text. No first HTTP/2
+/// frame begins so, because it would be too long.
 const TLS_ALERT: [u8; 2] = [21, 3];
-const SPEAKS_TLS: &str = "the server speaks TLS, and wants https:// and an authority to trust";
+const SPEAKS_TLS: &str = "the server speaks TLS; use https:// and give a CA certificate";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Whoever is behind a connection that says nothing is asked whether it is there,
+/// The interval between HTTP/2 pings on a silent connection.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(3);
-/// and taken to be gone without an answer.
+/// The connection is considered dead if a ping is not answered within this time.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! Calls about all events of one id.
+//! Client calls that act on all events of one message id: replace and describe.
 
 use tonic::{Code, Response};
 

@@ -1,22 +1,10 @@
-//! An asynchronous client of the event database, over gRPC.
+//! An asynchronous gRPC client for publishing and consuming events.
 //!
-//! [`Events`] is connected to any of several gateways, and goes on at the next one when that is lost: what was asked and not answered is
-//! asked again. An event has a name, so one that is published twice is accepted once; a delivery has a token, so one is settled once.
+//! [`Events`] connects to one of several nodes. If that node fails, the client moves to the next
+//! one and repeats its unanswered requests. This is safe: the message id deduplicates a repeated
+//! publish, and the delivery id a repeated settlement.
 //!
-//! ```no_run
-//! # async fn remind() -> Result<(), chronon::client::events::EventsError> {
-//! use std::time::Duration;
-//! use chronon::client::events::{Due, Events, NewEvent, Subscribe};
-//!
-//! let events = Events::connect(["http://127.0.0.1:9000"], Duration::from_secs(10)).await?;
-//! events.publish(NewEvent::new("hello", "in two seconds").due(Due::In(Duration::from_secs(2)))).await?;
-//! let mut deliveries = events.subscribe(Subscribe::new("hello", "me"))?;
-//! while let Some(delivered) = deliveries.next().await {
-//!     delivered?.ack().await?;
-//! }
-//! # Ok(())
-//! # }
-//! ```
+//! The [crate documentation](crate) has an example.
 
 mod connection;
 mod error;
@@ -45,16 +33,17 @@ pub use ids::Replaced;
 pub use publisher::{Pending, Publisher};
 pub use subscription::{Delivered, Subscribe, Subscription};
 
-/// The event database. A clone is the same, over the same connection.
+/// A client of the event database. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Events(Gateways);
 
 impl Events {
-    /// Connects to the first address that takes it, each a URL such as `http://127.0.0.1:9000`. What is asked later is tried for
-    /// `patience`, at one gateway after the other.
+    /// Connects to the first address that accepts. Each is a URL such as `http://127.0.0.1:9000`.
+    ///
+    /// `patience` is the timeout of each later call, including its retries on other nodes.
     ///
     /// # Errors
-    /// [`EventsError::BadAddress`], and [`EventsError::Unreachable`] when no address takes it.
+    /// [`EventsError::BadAddress`], or [`EventsError::Unreachable`] if no address accepts.
     pub async fn connect(
         addresses: impl IntoIterator<Item = impl Into<String>>,
         patience: Duration,
@@ -62,10 +51,12 @@ impl Events {
         Self::connect_to(Gateways::new(addresses, None, patience)?).await
     }
 
-    /// The same over TLS, where every address is such as `https://10.0.0.1:9000`: `tls` says whom to trust, and what to show.
+    /// Like [`Events::connect`], over TLS. Each address is a URL such as `https://10.0.0.1:9000`.
+    /// `tls` holds the trusted authorities and any client certificate.
     ///
     /// # Errors
-    /// Those of [`Events::connect`], and [`EventsError::NoTrust`] when client and servers do not believe each other.
+    /// Those of [`Events::connect`], and [`EventsError::NoTrust`] if either side rejects the
+    /// other's certificate.
     pub async fn connect_over_tls(
         addresses: impl IntoIterator<Item = impl Into<String>>,
         tls: ClientConfig,
@@ -79,20 +70,21 @@ impl Events {
         Ok(Self(gateways))
     }
 
-    /// Publishes an event, and waits until it is accepted.
+    /// Publishes an event, and waits until it is durably stored.
     ///
     /// # Errors
-    /// [`EventsError::Refused`] when it cannot be accepted.
+    /// [`EventsError::Refused`] if the event is invalid or exceeds a limit.
     pub async fn publish(&self, event: NewEvent) -> Result<Published, EventsError> {
         let request = pb::PublishRequest { event: Some(event.into_message()?), allow_duplicate: false };
         let ask = |channel, request| async move { client(channel).publish(request).await };
         Published::of(self.call(request, ask).await?)
     }
 
-    /// Publishes events, those of one partition by one entry of its log: what became of each, in order.
+    /// Publishes a batch of events, and returns one result for each, in order. The events of one
+    /// partition are stored atomically if they are at most 4,096 events and 5 MiB.
     ///
     /// # Errors
-    /// When nobody answers; what is wrong with one event is its own result.
+    /// The outer error means that the whole call failed. A refused event has its own error.
     pub async fn publish_batch(
         &self,
         events: impl IntoIterator<Item = NewEvent>,
@@ -103,23 +95,24 @@ impl Events {
         Ok(self.call(request, ask).await?.results.into_iter().map(Published::of).collect())
     }
 
-    /// A stream for many events in flight.
+    /// Opens a stream that keeps many events in flight.
     pub fn publisher(&self) -> Publisher {
         Publisher::new(&self.0)
     }
 
-    /// Becomes a member of a consumer group. What is wrong with it is the first thing that comes.
+    /// Joins a consumer group. If the cluster refuses, the error is the subscription's first item.
     ///
     /// # Errors
-    /// [`EventsError::Entropy`] when there is no randomness for its name.
+    /// [`EventsError::Entropy`] if no member name can be generated.
     pub fn subscribe(&self, wanted: Subscribe) -> Result<Subscription, EventsError> {
         Subscription::start(&self.0, wanted)
     }
 
-    /// Takes an event back that is not due yet.
+    /// Cancels an event that is not due yet.
     ///
     /// # Errors
-    /// [`EventsError::Refused`] when it is not scheduled any more, or not known. An answer that was lost may end so as well.
+    /// [`EventsError::Refused`] if the event is unknown or no longer scheduled. A retry after a
+    /// lost response can also cause this.
     pub async fn cancel(&self, topic: &str, event: impl Into<EventId>) -> Result<Changed, EventsError> {
         let EventId { message_id, partition_key } = event.into();
         let request = ext::CancelRequest { topic: topic.to_owned(), message_id, partition_key };
@@ -127,7 +120,7 @@ impl Events {
         Changed::of(self.call(request, ask).await?)
     }
 
-    /// Has an event that is not due yet be due at another time.
+    /// Moves an event that is not due yet to another time.
     ///
     /// # Errors
     /// As for [`Events::cancel`].
@@ -149,7 +142,7 @@ impl Events {
         Changed::of(self.call(request, ask).await?)
     }
 
-    /// Has an event that is not due yet be due now, by the cluster's clock.
+    /// Makes a scheduled event due now, by the cluster's clock.
     ///
     /// # Errors
     /// As for [`Events::cancel`].
@@ -161,10 +154,10 @@ impl Events {
         Changed::of(self.call(request, ask).await?)
     }
 
-    /// Where an event stands; none when it is not remembered.
+    /// Returns the state of an event, or `None` if its id is unknown or forgotten.
     ///
     /// # Errors
-    /// [`EventsError::NotFound`] when there is no such topic.
+    /// [`EventsError::NotFound`] if there is no such topic.
     pub async fn fate(
         &self,
         topic: &str,
@@ -177,7 +170,8 @@ impl Events {
         Ok(Some(self.call(request, ask).await?).filter(|fate| fate.found))
     }
 
-    /// A connection to one gateway, for calls that no other can go on with, such as streams of requests.
+    /// Returns a raw connection to one gateway, for calls that cannot fail over, such as request
+    /// streams.
     ///
     /// # Errors
     /// [`EventsError::Unreachable`].
@@ -185,7 +179,8 @@ impl Events {
         self.0.connect().await.map(|connected| connected.channel)
     }
 
-    /// Makes any call of the services in [`chronon_wire::proto`], one that may be made twice: again at the next gateway when it fails.
+    /// Makes any call of the services in [`chronon_wire::proto`], with failover. The call must be
+    /// safe to repeat.
     ///
     /// # Errors
     /// [`EventsError`].

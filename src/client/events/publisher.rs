@@ -1,4 +1,4 @@
-//! Many events in flight on one stream.
+//! Pipelined publishing: many events in flight on one gRPC stream.
 
 use prost::Message as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -8,29 +8,29 @@ use tonic::{Status, Streaming};
 use super::connection::Gateways;
 use super::error::EventsError;
 use super::event::{NewEvent, Published};
-use super::exchange::{Asking, Coming, Exchange};
+use super::exchange::{Exchange, PendingResponse, Requester};
 use chronon_wire::limits::{MAP_ENTRIES_MAX, REQUEST_BYTES_MAX};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
 
-/// A stream of events. A clone is the same.
+/// A stream for publishing events without waiting for each result. Clones share the stream.
 #[derive(Clone, Debug)]
-pub struct Publisher(Asking<Stream>);
+pub struct Publisher(Requester<Stream>);
 
-/// An event that was sent and has no answer yet.
+/// The pending result of an event that was sent.
 #[derive(Debug)]
-pub struct Pending(Coming<ext::StreamedResult>);
+pub struct Pending(PendingResponse<ext::StreamedResult>);
 
 impl Publisher {
     pub(super) fn new(gateways: &Gateways) -> Self {
-        Self(Asking::new(gateways))
+        Self(Requester::new(gateways))
     }
 
-    /// Sends an event, once there is room for it; what becomes of it is told later.
+    /// Queues an event, waiting if too many are in flight. Returns a handle for its result.
     ///
     /// # Errors
-    /// [`EventsError::Entropy`] when there is no randomness for its name, and [`EventsError::Refused`] when no
-    /// request can hold it.
+    /// [`EventsError::Entropy`] if no message id can be generated, and [`EventsError::Refused`] if
+    /// the event is too large for a request.
     pub async fn publish(&self, event: NewEvent) -> Result<Pending, EventsError> {
         let event = event.into_message()?;
         let entries = event.meta.len();
@@ -49,10 +49,10 @@ impl Publisher {
 }
 
 impl Pending {
-    /// Waits until the event is accepted.
+    /// Waits until the event is durably stored.
     ///
     /// # Errors
-    /// [`EventsError::Refused`] when it cannot be accepted.
+    /// [`EventsError::Refused`] if the event is invalid or exceeds a limit.
     pub async fn published(self) -> Result<Published, EventsError> {
         Published::of(self.0.wait().await?.result.unwrap_or_default())
     }

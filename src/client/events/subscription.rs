@@ -1,5 +1,6 @@
-//! A member of a consumer group: deliveries in, and how they ended out. It goes on at another gateway when its own is lost, as the same
-//! member.
+//! Subscriptions: receiving deliveries as a member of a consumer group, and settling them.
+//!
+//! If its gateway fails, a subscription resumes on another one as the same member.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -14,29 +15,30 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::connection::{Gateways, PAUSE};
-use super::error::{EventsError, is_passing};
+use super::error::{EventsError, is_transient};
 use super::event::{draw_name, millis};
-use super::exchange::{Asking, Exchange};
+use super::exchange::{Exchange, Requester};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
-/// What a member of a consumer group wants. The group is made when there is none.
+/// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
 pub struct Subscribe(pb::SubscribeRequest);
 
-/// The deliveries of a member, as a stream. The member is gone with it.
+/// A stream of deliveries. Dropping it leaves the consumer group.
 #[derive(Debug)]
 pub struct Subscription(mpsc::Receiver<Result<Delivered, EventsError>>);
 
-/// A delivery. One that is neither acknowledged nor given back comes again, to this member or another.
+/// A delivered event. Unless it is settled within the ack timeout, it is delivered again, to any
+/// member.
 #[derive(Debug)]
 pub struct Delivered {
     delivery: pb::Delivery,
-    acks: Asking<Acks>,
+    acks: Requester<Acks>,
 }
 
 impl Subscribe {
-    /// A member of a group, which takes from all partitions of the topic.
+    /// Subscribes to all partitions of a topic, as a member of `group`.
     pub fn new(topic: impl Into<String>, group: impl Into<String>) -> Self {
         Self(pb::SubscribeRequest {
             topic: topic.into(),
@@ -46,56 +48,58 @@ impl Subscribe {
         })
     }
 
-    /// Deliveries that may be open at once, 1 to 10,000; 100 when it is not said.
+    /// Sets the maximum number of unsettled deliveries, 1 to 10,000. The default is 100.
     #[must_use]
     pub fn credits(mut self, credits: i32) -> Self {
         self.0.max_buffer_size = credits;
         self
     }
 
-    /// It is this member again, with what is open with it, whenever it subscribes under this name.
+    /// Sets the member's name. Subscribing again under the same name resumes its open deliveries.
     #[must_use]
     pub fn named(mut self, member: impl Into<String>) -> Self {
         self.0.subscription_id = member.into();
         self
     }
 
-    /// The group has one delivery of an ordering key open at a time, or has not: one that was made otherwise refuses.
+    /// Sets the group's mode. An ordered group has one open delivery for each ordering key. An
+    /// existing group must match.
     #[must_use]
     pub fn ordered(mut self, ordered: bool) -> Self {
         self.0.mode = if ordered { pb::GroupMode::Ordered } else { pb::GroupMode::Shared }.into();
         self
     }
 
-    /// The group is for events whose meta has `value` at `key`, and for no others: one that was made otherwise refuses.
+    /// Limits the group to events whose meta has `value` at `key`. An existing group must match.
     #[must_use]
     pub fn filter(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.0.filter.insert(key.into(), value.into());
         self
     }
 
-    /// A group that is made now begins with what becomes ready from now on.
+    /// Starts a new group at the next event that becomes ready, instead of the oldest retained one.
     #[must_use]
     pub fn latest(mut self) -> Self {
         self.0.start_offset = -1;
         self
     }
 
-    /// No more than so many deliveries come; any number when it is 0, as when it is not said.
+    /// Limits the total number of deliveries. The default, 0, means no limit.
     #[must_use]
     pub fn at_most(mut self, deliveries: u64) -> Self {
         self.0.max_events = deliveries;
         self
     }
 
-    /// What fails so often is a dead letter: one that was made otherwise refuses.
+    /// Sets the number of attempts before a delivery is dead-lettered. An existing group must
+    /// match.
     #[must_use]
     pub fn max_deliver(mut self, attempts: u32) -> Self {
         self.0.max_deliver = attempts;
         self
     }
 
-    /// A delivery that is not settled for so long has failed: a group that was made otherwise refuses.
+    /// Sets the time within which a delivery must be settled. An existing group must match.
     #[must_use]
     pub fn ack_timeout(mut self, timeout: Duration) -> Self {
         self.0.ack_timeout_ms = u32::try_from(super::event::millis(timeout)).unwrap_or(u32::MAX);
@@ -109,14 +113,14 @@ impl Subscription {
         if wanted.subscription_id.is_empty() {
             wanted.subscription_id = draw_name()?;
         }
-        let acks = Asking::new(gateways);
-        // What is delivered waits here, and at the gateway: no more than its credits.
+        let acks = Requester::new(gateways);
+        // The member's credits bound the deliveries that are buffered here and at the gateway.
         let (sender, receiver) = mpsc::channel(DELIVERIES_AHEAD);
         tokio::spawn(run(gateways.clone(), wanted, acks, sender));
         Ok(Self(receiver))
     }
 
-    /// The next delivery; an error is the last thing that comes.
+    /// Returns the next delivery. An error ends the stream.
     pub async fn next(&mut self) -> Option<Result<Delivered, EventsError>> {
         self.0.recv().await
     }
@@ -131,35 +135,36 @@ impl Stream for Subscription {
 }
 
 impl Delivered {
-    /// All that was delivered.
+    /// Returns the delivery's protobuf message.
     pub fn message(&self) -> &pb::Delivery {
         &self.delivery
     }
 
-    /// The event.
+    /// Returns the event.
     pub fn event(&self) -> Option<&pb::Event> {
         self.delivery.event.as_ref()
     }
 
-    /// What its publisher says.
+    /// Returns the event's payload.
     pub fn payload(&self) -> &[u8] {
         self.delivery.event.as_ref().map_or(&[], |event| &event.payload)
     }
 
-    /// From 1.
+    /// Returns the attempt number, from 1.
     pub fn attempt(&self) -> i32 {
         self.delivery.attempt
     }
 
-    /// It was processed.
+    /// Acknowledges the delivery as processed.
     ///
     /// # Errors
-    /// [`EventsError::Refused`] when it was too late: it is delivered again. An answer that was lost may end so as well.
+    /// [`EventsError::Refused`] if it is too late, in which case the event is delivered again. A
+    /// retry after a lost response can also cause this.
     pub async fn ack(&self) -> Result<(), EventsError> {
         self.settle(pb::Disposition::Ack, "", None).await
     }
 
-    /// It failed, and is to be tried again: after this, or as the group's options say.
+    /// Fails the attempt. The delivery is retried after `after`, or else after the group's backoff.
     ///
     /// # Errors
     /// As for [`Delivered::ack`].
@@ -167,7 +172,7 @@ impl Delivered {
         self.settle(pb::Disposition::Nack, why, after).await
     }
 
-    /// It is never to be tried again: a dead letter.
+    /// Dead-letters the delivery without further attempts.
     ///
     /// # Errors
     /// As for [`Delivered::ack`].
@@ -175,7 +180,7 @@ impl Delivered {
         self.settle(pb::Disposition::Term, why, None).await
     }
 
-    /// It had not begun, and goes to anybody without having spent an attempt.
+    /// Gives back an unstarted delivery. Any member may receive it, and no attempt is used.
     ///
     /// # Errors
     /// As for [`Delivered::ack`].
@@ -183,7 +188,7 @@ impl Delivered {
         self.settle(pb::Disposition::Release, "", None).await
     }
 
-    /// It goes on: the time for it begins anew.
+    /// Restarts the ack timeout of a delivery that is still being processed.
     ///
     /// # Errors
     /// As for [`Delivered::ack`].
@@ -200,7 +205,7 @@ impl Delivered {
         let ack = pb::AckRequest {
             delivery_id: self.delivery.delivery_id.clone(),
             success: how == pb::Disposition::Ack,
-            // No more is kept, and a request that is too long would end the stream of all acks.
+            // The server stores no more, and an oversized request would end the stream of all acks.
             error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
             disposition: how.into(),
             retry_delay_ms: after.map(millis).unwrap_or_default(),
@@ -211,7 +216,7 @@ impl Delivered {
     }
 }
 
-/// How deliveries ended: answers come in the order of what they answer.
+/// The `Ack` stream. Its responses arrive in request order.
 #[derive(Debug)]
 struct Acks;
 
@@ -233,41 +238,43 @@ impl Exchange for Acks {
     }
 }
 
-/// Whether a gateway delivers. Who waits for events cannot tell an outage from a quiet topic, so the log tells it, once.
+/// Tracks an outage of a subscription. A consumer cannot tell an outage from a quiet topic, so each
+/// is logged once.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Outage {
     None,
     Since(Instant),
-    Told,
+    Logged,
 }
 
 impl Outage {
-    fn goes_on(&mut self, why: &Status) {
+    fn continues(&mut self, why: &Status) {
         match self {
             Self::None => *self = Self::Since(Instant::now()),
-            Self::Since(since) if since.elapsed() >= OUTAGE_TOLD_AFTER => {
+            Self::Since(since) if since.elapsed() >= OUTAGE_LOGGED_AFTER => {
                 tracing::warn!(
                     why = why.message(),
-                    "nothing is delivered; the subscription is tried again and again"
+                    "the subscription is interrupted; reconnecting until a node answers"
                 );
-                *self = Self::Told;
+                *self = Self::Logged;
             }
-            Self::Since(_) | Self::Told => {}
+            Self::Since(_) | Self::Logged => {}
         }
     }
 
     fn ends(&mut self) {
-        if std::mem::replace(self, Self::None) == Self::Told {
-            tracing::warn!("the subscription goes on");
+        if std::mem::replace(self, Self::None) == Self::Logged {
+            tracing::warn!("the subscription has resumed");
         }
     }
 }
 
-/// Takes deliveries until nobody wants them any more, or the cluster refuses.
+/// Receives deliveries, reconnecting as needed, until the subscription is dropped or fails
+/// permanently.
 async fn run(
     gateways: Gateways,
     mut wanted: pb::SubscribeRequest,
-    acks: Asking<Acks>,
+    acks: Requester<Acks>,
     out: mpsc::Sender<Result<Delivered, EventsError>>,
 ) {
     let mut outage = Outage::None;
@@ -286,7 +293,7 @@ async fn run(
             () = out.closed() => return,
         };
         match taken {
-            Err(status) if !is_passing(&status) => {
+            Err(status) if !is_transient(&status) => {
                 let _nobody_listens = out.send(Err(EventsError::of(&status))).await;
                 return;
             }
@@ -296,8 +303,8 @@ async fn run(
                     let _nobody_listens = out.send(Err(refusal)).await;
                     return;
                 }
-                tracing::debug!(%why, "a subscription is made anew");
-                outage.goes_on(&why);
+                tracing::debug!(%why, "reopening the subscription");
+                outage.continues(&why);
             }
         }
         connected.iter().for_each(|connected| gateways.turn(connected));
@@ -305,17 +312,17 @@ async fn run(
     }
 }
 
-/// One stream of deliveries, until it ends.
+/// Receives deliveries from one stream until it ends.
 async fn take(
     channel: Channel,
     wanted: &mut pb::SubscribeRequest,
     outage: &mut Outage,
-    acks: &Asking<Acks>,
+    acks: &Requester<Acks>,
     out: &mpsc::Sender<Result<Delivered, EventsError>>,
 ) -> Result<(), Status> {
-    let (wishes, requests) = mpsc::channel(1);
-    let wished = wishes.send(wanted.clone()).await;
-    wished.map_err(|error| Status::unavailable(error.to_string()))?;
+    let (sender, requests) = mpsc::channel(1);
+    let sent = sender.send(wanted.clone()).await;
+    sent.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut client = EventServiceClient::new(channel).max_decoding_message_size(DELIVERY_BYTES_MAX);
     let mut deliveries = client.subscribe(ReceiverStream::new(requests)).await?.into_inner();
     outage.ends();
@@ -325,18 +332,19 @@ async fn take(
             break;
         }
         if wanted.max_events == 1 {
-            // That was the last one. The member stays until it has settled what it has.
+            // That was the last delivery. Keep the stream open, so that the member can settle what
+            // it holds.
             out.closed().await;
             break;
         }
         wanted.max_events = wanted.max_events.saturating_sub(1);
     }
-    drop(wishes);
+    drop(sender);
     Ok(())
 }
 
-/// An event of the longest payload, with room for its overhead.
+/// The maximum message size: an event with the largest payload, plus overhead.
 const DELIVERY_BYTES_MAX: usize = 12 << 20;
 const DELIVERIES_AHEAD: usize = 64;
-/// Longer than it takes to go on at another gateway.
-const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(1);
+/// Longer than a failover to another gateway takes.
+const OUTAGE_LOGGED_AFTER: Duration = Duration::from_secs(1);

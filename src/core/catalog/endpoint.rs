@@ -59,7 +59,7 @@ impl Endpoint {
         GroupOptions {
             mode: if self.is_ordered { Mode::Ordered } else { Mode::Shared },
             start: Start::Latest,
-            ack_timeout: Nanos::from_nanos(self.timeout.as_nanos().saturating_add(SETTLING.as_nanos())),
+            ack_timeout: Nanos::from_nanos(self.timeout.as_nanos().saturating_add(SETTLE_MARGIN.as_nanos())),
             attempts_max: if self.topic().is_some() { 0 } else { self.attempts_max },
             rest: self.rest,
             rest_max: self.rest_max,
@@ -131,4 +131,4 @@ const FAILURES_MAX: u32 = 1000;
 const SECRETS_MAX: u64 = 4;
 const SECRET_BYTES_MAX: u64 = 128;
 /// The time that the ack timeout allows, beyond the request timeout, for settling a delivery.
-const SETTLING: Nanos = Nanos::from_secs(15);
+const SETTLE_MARGIN: Nanos = Nanos::from_secs(15);

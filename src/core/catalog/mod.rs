@@ -114,7 +114,7 @@ pub enum CatalogError {
     #[error("a topic has 1 to {PARTITIONS_MAX} partitions")]
     BadPartitions,
     /// There is a topic of this name, with another number of partitions.
-    #[error("topic {name} has {partitions} partitions, for good")]
+    #[error("topic {name} already exists with a partition count of {partitions}, which cannot be changed")]
     Exists {
         /// Its name.
         name: String,
@@ -125,17 +125,17 @@ pub enum CatalogError {
     #[error("no such topic: {0}")]
     UnknownTopic(String),
     /// The topic is being deleted.
-    #[error("topic {0} is being deleted; its name is free once all its partitions have gone")]
+    #[error("topic {0} is being deleted; its name is free once all its partitions are deleted")]
     Going(String),
     /// The endpoint is invalid.
-    #[error("no such endpoint may be: {0}")]
+    #[error("invalid endpoint: {0}")]
     BadEndpoint(String),
     /// The topic has no such endpoint.
     #[error("the topic has no endpoint {0}")]
     UnknownEndpoint(String),
     /// The change would alter an endpoint's ordering mode or its kind of target.
     #[error(
-        "endpoint {0} keeps its order, or that it has none, and does not change from a URL to a topic or back: remove it, delete its consumer group, and make another one"
+        "endpoint {0} cannot change its ordering mode, or switch between a URL and a topic; remove it, delete its consumer group, and create it again"
     )]
     EndpointStays(String),
     /// The topic has reached its limit of endpoints.
@@ -145,10 +145,10 @@ pub enum CatalogError {
         max: u64,
     },
     /// The cluster has reached its limit of topics.
-    #[error("there are {TOPICS_MAX} topics already, as many as there may be")]
+    #[error("the limit of {TOPICS_MAX} topics has been reached; delete a topic first")]
     TooMany,
     /// All topic ids have been used.
-    #[error("{NUMBERS_MAX} topics were made by now, as many as there are numbers for")]
+    #[error("this cluster has used all of its {NUMBERS_MAX} topic ids and cannot create more topics")]
     NoNumbers,
 }
 

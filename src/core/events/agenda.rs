@@ -16,11 +16,11 @@ pub(in crate::events) enum Alarm {
     /// The earliest scheduled event of a partition is due. One alarm covers the whole schedule.
     Due { topic: u32 },
     /// The backoff of a failed delivery has ended.
-    Rested { topic: u32, group: u32, seq: u64 },
+    BackoffEnded { topic: u32, group: u32, seq: u64 },
     /// A delivery has reached its ack timeout.
     Unsettled { topic: u32, group: u32, seq: u64 },
     /// A member's lease has expired.
-    Silent { topic: u32, group: u32, member: MemberId },
+    LeaseExpired { topic: u32, group: u32, member: MemberId },
     /// A consumer group has work left that did not fit in the previous log entry.
     Grant { topic: u32, group: u32 },
     /// A ready event has reached its expiry time.
@@ -43,9 +43,11 @@ impl Alarm {
 
     fn seq(&mut self) -> Option<&mut u64> {
         match self {
-            Self::Rested { seq, .. } | Self::Unsettled { seq, .. } | Self::Expires { seq, .. } => Some(seq),
+            Self::BackoffEnded { seq, .. } | Self::Unsettled { seq, .. } | Self::Expires { seq, .. } => {
+                Some(seq)
+            }
             Self::Due { .. }
-            | Self::Silent { .. }
+            | Self::LeaseExpired { .. }
             | Self::Grant { .. }
             | Self::Retain { .. }
             | Self::Plan { .. }
@@ -82,7 +84,7 @@ impl Agenda {
     pub(in crate::events) fn clear(&mut self, at: Timestamp, alarm: Alarm) {
         let (run, bit) = alarm.in_run();
         let Some(bits) = self.alarms.get_mut(&(at, run)).filter(|bits| **bits & bit != 0) else {
-            panic!("{alarm:?} at {at} is on the agenda");
+            panic!("{alarm:?} at {at} is missing from the agenda");
         };
         *bits ^= bit;
         if *bits == 0 {

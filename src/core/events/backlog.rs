@@ -123,7 +123,7 @@ impl Backlog {
     }
 
     /// Records that an event's expiry alarm has fired.
-    pub(in crate::events) fn expires_no_more(&mut self, seq: u64) {
+    pub(in crate::events) fn clear_expiry(&mut self, seq: u64) {
         if let Some(ready) = self.events.get_mut(&seq) {
             ready.expires = None;
         }
@@ -179,7 +179,7 @@ impl Backlog {
     ) -> Option<(u64, Ready)> {
         loop {
             let (seq, ready) = self.first_ended()?;
-            if !bounds.tell_to_go(seq, ready.at, self.ended.len(), self.bytes) {
+            if !bounds.evicts(seq, ready.at, self.ended.len(), self.bytes) {
                 return None;
             }
             let goes = ready.settled_by >= holders(seq, ready);
@@ -202,7 +202,7 @@ impl Backlog {
     }
 
     /// Points an event at a new copy of its payload. Returns the old location.
-    pub(in crate::events) fn carry(&mut self, seq: u64, stored: Stored) -> Option<Stored> {
+    pub(in crate::events) fn relocate(&mut self, seq: u64, stored: Stored) -> Option<Stored> {
         self.events.get_mut(&seq).map(|ready| core::mem::replace(&mut ready.record.stored, stored))
     }
 

@@ -40,12 +40,12 @@ impl Bounds {
 
     /// Returns true if an event that became ready at `at` exceeds a bound. `ended` and `bytes` are
     /// the backlog's totals.
-    pub(in crate::events) fn tell_to_go(&self, seq: u64, at: Timestamp, ended: u64, bytes: u64) -> bool {
-        self.kept_max.is_some_and(|most| ended > most) || self.are_passed_by(seq, at, bytes)
+    pub(in crate::events) fn evicts(&self, seq: u64, at: Timestamp, ended: u64, bytes: u64) -> bool {
+        self.kept_max.is_some_and(|most| ended > most) || self.is_exceeded_by(seq, at, bytes)
     }
 
     /// Returns true if the event exceeds a bound other than the count.
-    pub(in crate::events) fn are_passed_by(&self, seq: u64, at: Timestamp, bytes: u64) -> bool {
+    pub(in crate::events) fn is_exceeded_by(&self, seq: u64, at: Timestamp, bytes: u64) -> bool {
         self.since.is_some_and(|since| at <= since)
             || self.bytes.is_some_and(|most| bytes > most)
             || self.below.is_some_and(|below| seq < below)

@@ -19,10 +19,10 @@ use crate::types::Op;
 
 /// The deduplication state for one source.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(in crate::events) struct Arrivals {
+pub(in crate::events) struct ForwardDedup {
     pub from: Origin,
     /// Received events, by their sequence number at the source.
-    brought: PersistentMap<u64, Brought>,
+    received: PersistentMap<u64, Received>,
 }
 
 /// The snapshot row of a source, without its received events.
@@ -39,7 +39,7 @@ pub(in crate::events) struct Origin {
 /// The last delivery by which an event arrived.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub(in crate::events) struct Brought {
+pub(in crate::events) struct Received {
     /// The op that granted it.
     granted: Op,
     /// The reason, if the event was refused. Earlier deliveries are then ignored, and a later one
@@ -47,18 +47,18 @@ pub(in crate::events) struct Brought {
     refused: Option<Box<Refusal>>,
 }
 
-impl Arrivals {
+impl ForwardDedup {
     pub(in crate::events) fn new(source: Source) -> Self {
         Self::restored(Origin { source, settled: GrantId::default(), looked: 0 })
     }
 
     pub(in crate::events) fn restored(from: Origin) -> Self {
-        Self { from, brought: PersistentMap::default() }
+        Self { from, received: PersistentMap::default() }
     }
 
     /// Advances the source's watermark and drops the records below it. Examines at most `most`
     /// records.
-    pub(in crate::events) fn hear(&mut self, settled: GrantId, most: usize) {
+    pub(in crate::events) fn advance(&mut self, settled: GrantId, most: usize) {
         // The watermark never moves back. A forwarder may know less than its predecessor, and a
         // redrive or seek reopens events below the watermark, but finished grants stay finished.
         let known = self.from.settled;
@@ -67,15 +67,15 @@ impl Arrivals {
         }
         let mut over = Vec::new();
         let mut seen = 0;
-        let below = self.brought.range(Bound::Included(&self.from.looked));
-        for (seq, brought) in below.take_while(|(seq, _)| **seq < self.from.settled.seq).take(most) {
-            if self.is_over(GrantId { op: brought.granted, seq: *seq }) {
+        let below = self.received.range(Bound::Included(&self.from.looked));
+        for (seq, received) in below.take_while(|(seq, _)| **seq < self.from.settled.seq).take(most) {
+            if self.is_over(GrantId { op: received.granted, seq: *seq }) {
                 over.push(*seq);
             }
             (seen, self.from.looked) = (seen + 1, *seq + 1);
         }
         for seq in over {
-            self.brought.remove(&seq);
+            self.received.remove(&seq);
         }
         if seen < most {
             self.from.looked = 0;
@@ -90,8 +90,8 @@ impl Arrivals {
     /// Returns the result for a delivery if it is already decided. The inner `None` means that the
     /// event has arrived or the delivery has finished; no forwarder waits for a finished one.
     pub(in crate::events) fn known(&mut self, grant: GrantId) -> Option<Option<Published>> {
-        match self.brought.get_mut(&grant.seq) {
-            Some(Brought { granted, refused: Some(why) }) => match grant.op.cmp(granted) {
+        match self.received.get_mut(&grant.seq) {
+            Some(Received { granted, refused: Some(why) }) => match grant.op.cmp(granted) {
                 Ordering::Less => Some(None),
                 Ordering::Equal => Some(Some(Published::Refused((**why).clone()))),
                 Ordering::Greater => None,
@@ -105,27 +105,27 @@ impl Arrivals {
     }
 
     /// Returns the records after `after`.
-    pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Brought)> {
+    pub(in crate::events) fn saved(&self, after: Option<u64>) -> impl Iterator<Item = (u64, Received)> {
         let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        self.brought.range(from).map(|(seq, brought)| (*seq, brought.clone()))
+        self.received.range(from).map(|(seq, received)| (*seq, received.clone()))
     }
 
     /// Records that a delivery's event was accepted or refused.
     pub(in crate::events) fn note(&mut self, grant: GrantId, refused: Option<Refusal>) {
-        self.restore(grant.seq, Brought { granted: grant.op, refused: refused.map(Box::new) });
+        self.restore(grant.seq, Received { granted: grant.op, refused: refused.map(Box::new) });
     }
 
-    pub(in crate::events) fn restore(&mut self, seq: u64, brought: Brought) {
-        self.brought.insert(seq, brought);
+    pub(in crate::events) fn restore(&mut self, seq: u64, received: Received) {
+        self.received.insert(seq, received);
     }
 
     /// Drops one record. Returns false if there is none.
     pub(in crate::events) fn forget_any(&mut self) -> bool {
-        self.brought.pop_first().is_some()
+        self.received.pop_first().is_some()
     }
 
     /// Returns true if the source has no records.
     pub(in crate::events) fn is_idle(&self) -> bool {
-        self.brought.is_empty()
+        self.received.is_empty()
     }
 }

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_published_is_read_as_it_was_written() {
+    fn borrowed_decoding_matches_the_encoding() {
         let events = vec![event("a"), NewEvent { expires: None, meta: Vec::new(), ..event("b") }];
         let body = codec::encode(&EventsCommand::Publish { topic: "t".to_string(), events: events.clone() });
         let read = PublishInPlace::read(&body).expect("it publishes").expect("it is well-formed");

@@ -143,7 +143,7 @@ impl ChrApplication for Events {
                 Ok(Bytes::from(codec::encode(&answer)))
             }
             Event::Wakeup => {
-                state.ring(moment);
+                state.run_alarms(moment);
                 Ok(Bytes::new())
             }
             Event::SideEffect { .. } => Err(EventsError::Malformed),
@@ -239,7 +239,7 @@ impl EventsState {
             EventsCommand::Forward { topic, source, settled, events } => {
                 check_range("events", u64_of(events.len()), 1, BATCH_MAX)?;
                 let (partition, agenda) = self.partition(&topic)?;
-                let source = partition.hear_source(&source, settled, events.len());
+                let source = partition.advance_source(&source, settled, events.len());
                 let mut results = Vec::with_capacity(events.len());
                 for (item, event) in (0..).zip(&events) {
                     let stored = Stored { op: moment.op, index, item };
@@ -266,9 +266,10 @@ impl EventsState {
                     return Err(EventsError::OtherTopic { topic, id: partition.id });
                 }
                 let stored = |item| Stored { op: moment.op, index, item };
-                let moved = (0..).zip(&events).map(|(item, carried)| partition.carry(carried, stored(item)));
+                let moved =
+                    (0..).zip(&events).map(|(item, carried)| partition.relocate(carried, stored(item)));
                 let moved = moved.collect();
-                ended.into_iter().for_each(|seq| partition.let_go_of(seq, agenda));
+                ended.into_iter().for_each(|seq| partition.evict_ended(seq, agenda));
                 Ok(EventsAnswer::Carried(moved))
             }
             EventsCommand::Cancel { topic, event } => {
@@ -354,8 +355,8 @@ impl EventsState {
             EventsCommand::Retain { topic, age, bytes, below } => {
                 let (partition, agenda) = self.partition(&topic)?;
                 let bounds = Bounds::ordered(moment.now, age, bytes, below);
-                let (events, bytes) = partition.let_go(&bounds, BATCH_MAX, agenda);
-                partition.keep_to_bounds(moment, agenda);
+                let (events, bytes) = partition.evict(&bounds, BATCH_MAX, agenda);
+                partition.apply_retention(moment, agenda);
                 Ok(EventsAnswer::Retained { events, bytes })
             }
             EventsCommand::PauseGroup { topic, group, pauses } => {
@@ -386,7 +387,7 @@ impl EventsState {
                         count += 1;
                     }
                 }
-                partition.keep_to_bounds(moment, agenda);
+                partition.apply_retention(moment, agenda);
                 Ok(EventsAnswer::Revived(count))
             }
         }
@@ -518,7 +519,7 @@ impl EventsState {
         partition.grant(Some(number), moment, agenda);
         let granted = after.map(|after| partition.deliveries(number, member, after)).unwrap_or_default();
         let group = partition.groups.get(&number);
-        let (floor, in_hand) = group.map_or((0, 0), |group| (group.head.floor, group.in_hand_from()));
+        let (floor, in_hand) = group.map_or((0, 0), |group| (group.head.floor, group.first_unfinished()));
         // A later command in this op may grant an event again, so the watermark names the previous
         // op.
         let in_hand = GrantId { op: moment.op.previous().unwrap_or_default(), seq: in_hand };
@@ -526,28 +527,28 @@ impl EventsState {
     }
 
     /// Handles the alarms that are due, up to [`ALARMS_MAX`]. The next log entry handles the rest.
-    fn ring(&mut self, moment: Moment) {
+    fn run_alarms(&mut self, moment: Moment) {
         let mut touched = Vec::new();
         let mut left = ALARMS_MAX;
         while left > 0
             && let Some((at, alarm)) = self.agenda.take_due(moment.now)
         {
-            let mut seen_to = 1;
+            let mut handled = 1;
             let (topic, group) = match alarm {
                 Alarm::Due { topic }
                 | Alarm::Expires { topic, .. }
                 | Alarm::Retain { topic }
                 | Alarm::Close { topic }
                 | Alarm::Plan { topic, .. } => (topic, None),
-                Alarm::Rested { topic, group, .. }
+                Alarm::BackoffEnded { topic, group, .. }
                 | Alarm::Unsettled { topic, group, .. }
-                | Alarm::Silent { topic, group, .. }
+                | Alarm::LeaseExpired { topic, group, .. }
                 | Alarm::Grant { topic, group } => (topic, Some(group)),
             };
             let Some(partition) = self.partitions.get_mut(&topic) else { continue };
             let agenda = &mut self.agenda;
             match (alarm, group.and_then(|number| partition.groups.get_mut(&number))) {
-                (Alarm::Due { .. }, _) => seen_to = partition.fire(at, left, moment, agenda),
+                (Alarm::Due { .. }, _) => handled = partition.fire(at, left, moment, agenda),
                 (Alarm::Expires { seq, .. }, _) => partition.expire(seq, agenda),
                 (Alarm::Close { .. }, _) => {
                     partition.close_further(moment, agenda);
@@ -558,17 +559,17 @@ impl EventsState {
                 (Alarm::Retain { .. }, _) => partition.retain_alarm_was_taken(),
                 (Alarm::Plan { schedule, .. }, _) => partition.wants_plan(schedule, agenda),
                 (_, None) => {}
-                (Alarm::Rested { seq, .. }, Some(group)) => group.rested(seq),
+                (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq),
                 (Alarm::Unsettled { topic, group: number, seq }, Some(group)) => {
-                    group.time_out(group::Place { topic, group: number }, seq, moment, agenda);
+                    group.time_out(group::GroupKey { topic, group: number }, seq, moment, agenda);
                 }
-                (Alarm::Silent { topic, group: number, member }, Some(group)) => {
-                    group.lose(group::Place { topic, group: number }, member, moment, agenda);
+                (Alarm::LeaseExpired { topic, group: number, member }, Some(group)) => {
+                    group.expire_member(group::GroupKey { topic, group: number }, member, moment, agenda);
                 }
-                (Alarm::Grant { .. }, Some(group)) => group.owes_no_more(),
+                (Alarm::Grant { .. }, Some(group)) => group.clear_deferred(),
             }
             touched.push((topic, group));
-            left -= seen_to;
+            left -= handled;
         }
         touched.sort_unstable();
         touched.dedup();

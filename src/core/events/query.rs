@@ -188,7 +188,7 @@ impl Partition {
             kept_bytes: self.backlog.bytes(),
             first_seq: self.backlog.first_seq(),
             ids: self.ids.len(),
-            ids_since: self.ids.crowded_since(&self.config),
+            ids_since: self.ids.next_eviction(&self.config),
             groups: self.present().map(|(_, group)| self.group_seen(group)).collect(),
         }
     }
@@ -297,8 +297,8 @@ pub(super) fn delivery_state(group: &Group, seq: u64, ready: &Ready) -> Delivery
         let (member, attempt, until) = (open.member, open.attempt, open.until);
         return DeliveryState::Processing { member, attempt, until };
     }
-    if let Some(rests) = group.resting(seq) {
-        let (attempts, until, why): (u32, _, String) = (rests.attempts, rests.until, rests.why.clone());
+    if let Some(backoff) = group.resting(seq) {
+        let (attempts, until, why): (u32, _, String) = (backoff.attempts, backoff.until, backoff.why.clone());
         return DeliveryState::FailedRetryable { attempts, until, why };
     }
     let unsettled = group.unsettled(seq);

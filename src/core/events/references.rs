@@ -36,7 +36,7 @@ impl References {
                 self.0.remove(&span);
             }
             Some(count) => *count -= 1,
-            None => panic!("nothing refers to op {op}, and it is let go"),
+            None => panic!("op {op} has no reference to remove"),
         }
     }
 

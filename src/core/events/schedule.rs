@@ -153,12 +153,12 @@ impl Schedule {
     }
 
     /// Removes a scheduled event.
-    pub(in crate::events) fn take_back(&mut self, slot: Slot) -> Option<Record> {
+    pub(in crate::events) fn remove(&mut self, slot: Slot) -> Option<Record> {
         self.0.remove(&slot).map(|waiting| waiting.at(slot))
     }
 
     /// Points an event at a new copy of its payload. Returns the old location.
-    pub(in crate::events) fn carry(&mut self, slot: Slot, stored: Stored) -> Option<Stored> {
+    pub(in crate::events) fn relocate(&mut self, slot: Slot, stored: Stored) -> Option<Stored> {
         let waiting = self.0.get_mut(&slot)?;
         let before = waiting.stored();
         (waiting.op, waiting.place) = place_of(stored);

@@ -23,8 +23,8 @@ use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Alarm;
 use crate::events::api::error::EventsError;
 use crate::events::backlog::Ready;
-use crate::events::forwarding_dedup::{Arrivals, Brought, Origin};
-use crate::events::group::{self, Group, GroupRow, RowPlace};
+use crate::events::forwarding_dedup::{ForwardDedup, Origin, Received};
+use crate::events::group::{self, Group, GroupRow, GroupRowKey};
 use crate::events::ids::Named;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::partition::Partition;
@@ -48,7 +48,7 @@ enum Row {
     Of(GroupRow),
     Closed(u32, Op),
     Source(u32, Box<Origin>),
-    Brought(u64, Brought),
+    Received(u64, Received),
     TracksFates,
     Duplicate(NameTag, Named),
     Keyed(NameTag, Slot),
@@ -72,7 +72,7 @@ struct Head {
 /// The key of a row within its partition. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-enum Place {
+enum RowKey {
     Head,
     Duplicate((NameTag, u64)),
     Keyed((NameTag, u64)),
@@ -84,7 +84,7 @@ enum Place {
     Ready(u64),
     /// A source's header, with `None`, precedes its received events.
     Source(u32, Option<u64>),
-    Group(u32, RowPlace),
+    Group(u32, GroupRowKey),
     /// A deleted topic. These rows use partition number 0, so they come first.
     Closed(u32),
 }
@@ -105,21 +105,25 @@ pub(super) fn read(state: &mut EventsState, slice: &[u8]) -> Result<(), EventsEr
 
 /// Returns the rows after `after`. No iterator is boxed, so that bulk iteration compiles to one
 /// loop for each map.
-fn rows(state: &EventsState, after: Option<(u32, Place)>) -> impl Iterator<Item = ((u32, Place), Row)> {
-    let (number, place) = after.unwrap_or((NO_PARTITION, Place::Head));
-    let from = if let Place::Closed(id) = place { Bound::Excluded(id) } else { Bound::Unbounded };
+fn rows(state: &EventsState, after: Option<(u32, RowKey)>) -> impl Iterator<Item = ((u32, RowKey), Row)> {
+    let (number, place) = after.unwrap_or((NO_PARTITION, RowKey::Head));
+    let from = if let RowKey::Closed(id) = place { Bound::Excluded(id) } else { Bound::Unbounded };
     let closed = (number == NO_PARTITION).then(|| state.closed.range((from, Bound::Unbounded)));
     let closed = closed.into_iter().flatten();
-    let closed = closed.map(|(id, op)| ((NO_PARTITION, Place::Closed(*id)), Row::Closed(*id, *op)));
+    let closed = closed.map(|(id, op)| ((NO_PARTITION, RowKey::Closed(*id)), Row::Closed(*id, *op)));
     let begun = state.partitions.get(&number).into_iter();
     let begun = begun.flat_map(move |partition| rows_of(partition, place));
     let later = state.partitions.range(Bound::Excluded(&number));
     let schema =
-        (after.is_none() && state.tracks_fates).then_some(((NO_PARTITION, Place::Head), Row::TracksFates));
-    schema.into_iter().chain(closed).chain(begun).chain(later.flat_map(|(_, partition)| whole(partition)))
+        (after.is_none() && state.tracks_fates).then_some(((NO_PARTITION, RowKey::Head), Row::TracksFates));
+    schema
+        .into_iter()
+        .chain(closed)
+        .chain(begun)
+        .chain(later.flat_map(|(_, partition)| all_rows_of(partition)))
 }
 
-fn whole(partition: &Partition) -> impl Iterator<Item = ((u32, Place), Row)> {
+fn all_rows_of(partition: &Partition) -> impl Iterator<Item = ((u32, RowKey), Row)> {
     let Partition { number, name, id, closes, config, next_offset, backlog, retain_at, .. } = partition;
     let head = Row::Partition(Box::new(Head {
         number: *number,
@@ -131,51 +135,51 @@ fn whole(partition: &Partition) -> impl Iterator<Item = ((u32, Place), Row)> {
         id: *id,
         closes: *closes,
     }));
-    core::iter::once(((*number, Place::Head), head)).chain(rows_of(partition, Place::Head))
+    core::iter::once(((*number, RowKey::Head), head)).chain(rows_of(partition, RowKey::Head))
 }
 
 /// Returns the rows of a partition after `after`.
-fn rows_of(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, Place), Row)> {
+fn rows_of(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, RowKey), Row)> {
     let number = partition.number;
-    let in_names = after < Place::Scheduled(Slot::FIRST);
-    let last_name = if let Place::Name(name) = after { Some(name) } else { None };
+    let in_names = after < RowKey::Scheduled(Slot::FIRST);
+    let last_name = if let RowKey::Name(name) = after { Some(name) } else { None };
     let names = in_names.then(|| partition.ids.saved(last_name)).into_iter().flatten();
-    let names = names.map(move |(name, named)| ((number, Place::Name(name)), Row::Name(name, named)));
-    let in_scheduled = after < Place::Expires(0);
-    let last_scheduled = if let Place::Scheduled(slot) = after { Some(slot) } else { None };
+    let names = names.map(move |(name, named)| ((number, RowKey::Name(name)), Row::Name(name, named)));
+    let in_scheduled = after < RowKey::Expires(0);
+    let last_scheduled = if let RowKey::Scheduled(slot) = after { Some(slot) } else { None };
     let scheduled = in_scheduled.then(|| partition.schedule.saved(last_scheduled)).into_iter().flatten();
     let scheduled =
-        scheduled.map(move |record| ((number, Place::Scheduled(record.slot())), Row::Scheduled(record)));
-    let in_expires = after < Place::Recurring(0);
-    let last_expires = if let Place::Expires(offset) = after { Some(offset) } else { None };
+        scheduled.map(move |record| ((number, RowKey::Scheduled(record.slot())), Row::Scheduled(record)));
+    let in_expires = after < RowKey::Recurring(0);
+    let last_expires = if let RowKey::Expires(offset) = after { Some(offset) } else { None };
     let from = last_expires.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
     let expires = in_expires.then(|| partition.expiries.range(from)).into_iter().flatten();
     let expires =
-        expires.map(move |(offset, at)| ((number, Place::Expires(*offset)), Row::Expires(*offset, *at)));
-    let in_recurring = after < Place::Ready(0);
+        expires.map(move |(offset, at)| ((number, RowKey::Expires(*offset)), Row::Expires(*offset, *at)));
+    let in_recurring = after < RowKey::Ready(0);
     let last_recurring =
-        if let Place::Recurring(number) = after { Bound::Excluded(number) } else { Bound::Unbounded };
+        if let RowKey::Recurring(number) = after { Bound::Excluded(number) } else { Bound::Unbounded };
     let recurring = in_recurring.then(|| partition.recurring.range((last_recurring, Bound::Unbounded)));
     let recurring = recurring.into_iter().flatten().map(move |(schedule, known)| {
-        ((number, Place::Recurring(*schedule)), Row::Recurring(*schedule, Box::new(known.clone())))
+        ((number, RowKey::Recurring(*schedule)), Row::Recurring(*schedule, Box::new(known.clone())))
     });
-    let in_ready = after < Place::Source(0, None);
-    let last_ready = if let Place::Ready(seq) = after { Some(seq) } else { None };
+    let in_ready = after < RowKey::Source(0, None);
+    let last_ready = if let RowKey::Ready(seq) = after { Some(seq) } else { None };
     let ready = in_ready.then(|| partition.backlog.saved(last_ready)).into_iter().flatten();
-    let ready = ready.map(move |(seq, ready)| ((number, Place::Ready(seq)), Row::Ready(seq, *ready)));
-    let in_sources = after < Place::Group(0, RowPlace::Head);
+    let ready = ready.map(move |(seq, ready)| ((number, RowKey::Ready(seq)), Row::Ready(seq, *ready)));
+    let in_sources = after < RowKey::Group(0, GroupRowKey::Head);
     let sources = in_sources.then(|| rows_of_sources(partition, after)).into_iter().flatten();
     let (group, place) =
-        if let Place::Group(group, place) = after { (group, Some(place)) } else { (0, None) };
+        if let RowKey::Group(group, place) = after { (group, Some(place)) } else { (0, None) };
     let begun = place.and_then(|place| Some((partition.groups.get(&group)?, place))).into_iter();
     let begun = begun.flat_map(move |(known, place)| rows_of_group(number, group, known, place));
     let later = partition.groups.range((Bound::Excluded(group), Bound::Unbounded));
     let later = later.flat_map(move |(group, known)| {
         let head = (
-            (number, Place::Group(*group, RowPlace::Head)),
+            (number, RowKey::Group(*group, GroupRowKey::Head)),
             Row::Group(*group, Box::new(known.head.clone())),
         );
-        core::iter::once(head).chain(rows_of_group(number, *group, known, RowPlace::Head))
+        core::iter::once(head).chain(rows_of_group(number, *group, known, GroupRowKey::Head))
     });
     let ready = recurring.chain(ready).chain(sources);
     let names = rows_of_fates(partition, after).map(move |(place, row)| ((number, place), row)).chain(names);
@@ -183,32 +187,32 @@ fn rows_of(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, P
 }
 
 /// Returns the fate-tracking rows of a partition after `after`.
-fn rows_of_fates(partition: &Partition, after: Place) -> impl Iterator<Item = (Place, Row)> {
+fn rows_of_fates(partition: &Partition, after: RowKey) -> impl Iterator<Item = (RowKey, Row)> {
     let (duplicates, keyed, acknowledged) = match after {
-        Place::Head => (Some(None), Some(None), Some(None)),
-        Place::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
-        Place::Keyed(last) => (None, Some(Some(last)), Some(None)),
-        Place::AcknowledgedEarlier(last) => (None, None, Some(Some(last))),
+        RowKey::Head => (Some(None), Some(None), Some(None)),
+        RowKey::Duplicate(last) => (Some(Some(last)), Some(None), Some(None)),
+        RowKey::Keyed(last) => (None, Some(Some(last)), Some(None)),
+        RowKey::AcknowledgedEarlier(last) => (None, None, Some(Some(last))),
         _ => (None, None, None),
     };
     let duplicates = duplicates.into_iter().flat_map(|last| partition.ids.duplicates.saved(last));
     let keyed = keyed.into_iter().flat_map(|last| partition.ids.keyed.saved(last));
     let acknowledged = acknowledged.into_iter().flat_map(|last| partition.acknowledged_earlier.behind(last));
-    (duplicates.map(|(key, named)| (Place::Duplicate(key), Row::Duplicate(key.0, named))))
-        .chain(keyed.map(|(id, slot)| (Place::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
-        .chain(acknowledged.map(|seq| (Place::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
+    (duplicates.map(|(key, named)| (RowKey::Duplicate(key), Row::Duplicate(key.0, named))))
+        .chain(keyed.map(|(id, slot)| (RowKey::Keyed((id, slot.offset)), Row::Keyed(id, slot))))
+        .chain(acknowledged.map(|seq| (RowKey::AcknowledgedEarlier(seq), Row::AcknowledgedEarlier(seq))))
 }
 
 /// Returns the rows of forwarding sources after `after`.
-fn rows_of_sources(partition: &Partition, after: Place) -> impl Iterator<Item = ((u32, Place), Row)> {
+fn rows_of_sources(partition: &Partition, after: RowKey) -> impl Iterator<Item = ((u32, RowKey), Row)> {
     let number = partition.number;
-    let (first, place) = if let Place::Source(source, place) = after { (source, place) } else { (0, None) };
+    let (first, place) = if let RowKey::Source(source, place) = after { (source, place) } else { (0, None) };
     partition.sources.range(first..).flat_map(move |(source, known)| {
         let is_begun = *source == first;
-        let head = (Place::Source(*source, None), Row::Source(*source, Box::new(known.from.clone())));
+        let head = (RowKey::Source(*source, None), Row::Source(*source, Box::new(known.from.clone())));
         let arrived = known
             .saved(place.filter(|_| is_begun))
-            .map(move |(seq, brought)| (Place::Source(*source, Some(seq)), Row::Brought(seq, brought)));
+            .map(move |(seq, received)| (RowKey::Source(*source, Some(seq)), Row::Received(seq, received)));
         let rows = (!is_begun).then_some(head).into_iter().chain(arrived);
         rows.map(move |(place, row)| ((number, place), row))
     })
@@ -218,9 +222,9 @@ fn rows_of_group(
     partition: u32,
     number: u32,
     group: &Group,
-    after: RowPlace,
-) -> impl Iterator<Item = ((u32, Place), Row)> {
-    group.saved(after).map(move |row| ((partition, Place::Group(number, row.place())), Row::Of(row)))
+    after: GroupRowKey,
+) -> impl Iterator<Item = ((u32, RowKey), Row)> {
+    group.saved(after).map(move |row| ((partition, RowKey::Group(number, row.place())), Row::Of(row)))
 }
 
 /// Restores one row. Returns `None` if its partition, source or group is missing.
@@ -267,7 +271,7 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
             let before = partition.schedule.next();
             partition.references.add(record.stored.op);
             partition.schedule.restore(record);
-            partition.follow(before, agenda);
+            partition.update_due_alarm(before, agenda);
         }
         Row::Expires(offset, at) => {
             partition.expiries.insert(offset, at);
@@ -281,11 +285,11 @@ fn take(state: &mut EventsState, row: Row) -> Option<()> {
             partition.backlog.restore(seq, ready);
         }
         Row::Source(number, from) => {
-            partition.sources.insert(number, Arrivals::restored(*from));
+            partition.sources.insert(number, ForwardDedup::restored(*from));
         }
-        Row::Brought(seq, brought) => partition.sources.last_entry()?.get_mut().restore(seq, brought),
+        Row::Received(seq, received) => partition.sources.last_entry()?.get_mut().restore(seq, received),
         Row::Group(number, head) => {
-            if let Some(at) = head.owes {
+            if let Some(at) = head.deferred_at {
                 agenda.set(at, Alarm::Grant { topic: last, group: number });
             }
             partition.groups.insert(number, Group::restored(*head));
@@ -305,10 +309,10 @@ const NO_PARTITION: u32 = 0;
 /// Returns true if the row keys ascend and resuming after any row yields exactly the remaining
 /// rows.
 #[cfg(test)]
-pub(super) fn goes_on_anywhere(state: &EventsState) -> bool {
-    let places: Vec<(u32, Place)> = rows(state, None).map(|(place, _)| place).collect();
+pub(super) fn resumes_anywhere(state: &EventsState) -> bool {
+    let places: Vec<(u32, RowKey)> = rows(state, None).map(|(place, _)| place).collect();
     let ascends = places.is_sorted_by(|before, after| before < after);
-    let goes_on = |(at, place): (usize, &(u32, Place))| {
+    let goes_on = |(at, place): (usize, &(u32, RowKey))| {
         rows(state, Some(*place)).map(|(next, _)| next).eq(places.iter().copied().skip(at + 1))
     };
     ascends && places.iter().enumerate().all(goes_on)

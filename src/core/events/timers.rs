@@ -21,7 +21,7 @@ impl Timers {
         let stored = Stored { op: Op::new(offset), index: 0, item: 0 };
         let record = Record { offset, due_ms, stored, name: NameTag::default(), key: offset, bytes: 0 };
         let due = self.0.accept(record, Timestamp::default());
-        assert!(due.is_none(), "a timer lies ahead");
+        assert!(due.is_none(), "due_ms must be positive, but is {due_ms}");
     }
 
     /// Sets timers from `(due_ms, offset)` pairs, with the prefetching that a batch publish uses.
@@ -34,7 +34,7 @@ impl Timers {
 
     /// Cancels a timer. Returns false if there is none.
     pub fn cancel(&mut self, due_ms: i64, offset: u64) -> bool {
-        self.0.take_back(Slot { due_ms, offset }).is_some()
+        self.0.remove(Slot { due_ms, offset }).is_some()
     }
 
     /// Removes the earliest timer if it is due, and returns its offset.

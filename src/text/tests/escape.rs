@@ -1,3 +1,5 @@
+//! Tests of terminal escaping.
+
 use proptest::prelude::*;
 
 use crate::{escape_block, escape_line};

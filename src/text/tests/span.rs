@@ -1,3 +1,5 @@
+//! Tests of parsing and formatting spans.
+
 use std::time::Duration;
 
 use proptest::prelude::*;

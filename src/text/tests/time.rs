@@ -1,3 +1,5 @@
+//! Tests of parsing and formatting times.
+
 use std::time::{Duration, SystemTime};
 
 use proptest::prelude::*;

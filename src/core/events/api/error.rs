@@ -24,7 +24,7 @@ pub enum EventsError {
     #[error("topic {0} was deleted")]
     TopicDeleted(String),
     /// The group has another topic with this name.
-    #[error("there is another topic {topic} here, number {id}")]
+    #[error("topic {topic} was deleted or recreated: this partition has it with id {id}; retry")]
     OtherTopic {
         /// The topic's name.
         topic: String,
@@ -46,7 +46,7 @@ pub enum EventsError {
     #[error("no such schedule: {0}")]
     UnknownSchedule(String),
     /// The command does not match the schedule's revision, or is not the plan that it needs next.
-    #[error("the schedule wants another plan, or none: {0}")]
+    #[error("schedule {0} was changed or planned concurrently; retry")]
     StalePlan(String),
     /// The consumer group has other options.
     #[error("consumer group {group} was made with {others}")]
@@ -57,7 +57,7 @@ pub enum EventsError {
         others: String,
     },
     /// The consumer group still has members.
-    #[error("consumer group {group} has {members} members: they go first, or the deletion is forced")]
+    #[error("consumer group {group} still has members ({members}); stop them first, or force the deletion")]
     HasMembers {
         /// The consumer group.
         group: String,
@@ -76,7 +76,7 @@ pub enum EventsError {
         allowed: String,
     },
     /// A limit on a count has been reached.
-    #[error("there are {max} {what} already, as many as there may be")]
+    #[error("the limit of {max} {what} has been reached")]
     TooMany {
         /// The things counted.
         what: String,

@@ -233,8 +233,8 @@ pub enum DeliveryState {
     Expired,
     /// An operator discarded the dead letter.
     Discarded,
-    /// The group is done with it. [`FateQuery`](crate::events::FateQuery) tells an acknowledgement from a
-    /// filtered delivery and from a dropped dead letter.
+    /// The group is done with it. [`FateQuery`](crate::events::FateQuery) tells an acknowledgement
+    /// from a filtered delivery and from a dropped dead letter.
     Processed,
 }
 

@@ -109,7 +109,8 @@ impl Partition {
         }
     }
 
-    /// Cancels the scheduled events of a name, except the one at offset `spared`. Returns their offsets.
+    /// Cancels the scheduled events of a name, except the one at offset `spared`. Returns their
+    /// offsets.
     fn cancel_named(&mut self, name: NameHash, spared: Option<u64>, agenda: &mut Agenda) -> Vec<u64> {
         let slots = self.ids.scheduled(name).filter(|slot| Some(slot.offset) != spared);
         let slots: Vec<Slot> = slots.take(usize_of(BATCH_MAX)).collect();

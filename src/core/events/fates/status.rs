@@ -26,7 +26,7 @@ impl Partition {
     /// Returns the status of a retained event from its deliveries.
     pub(in crate::events) fn status_of_ready(&self, seq: u64, ready: &Ready) -> EventStatus {
         let deliveries = self.present().map(|(_, group)| delivery_status(group, seq, ready));
-        let leaving = self.groups.values().filter(|group| group.leaves());
+        let leaving = self.groups.values().filter(|group| group.retiring());
         let was_acknowledged = self.acknowledged_earlier.contains(seq)
             || leaving.into_iter().any(|group| group.is_for(seq) && has_acknowledged(group, seq, ready));
         let all: alloc::vec::Vec<EventStatus> =
@@ -62,8 +62,8 @@ impl Partition {
         }
     }
 
-    /// Preserves the acknowledgement of a group that was deleted or moved, before the group lets
-    /// go of the event.
+    /// Preserves the acknowledgement of a group that was deleted or moved, before the group
+    /// releases the event.
     pub(in crate::events) fn keep_acknowledgement(&mut self, number: u32, seq: u64) {
         let (Some(group), Some(ready)) = (self.groups.get(&number), self.backlog.get(seq)) else { return };
         if !self.tracks_fates || !has_acknowledged(group, seq, ready) {

@@ -10,27 +10,27 @@ use super::EventStatus::{
 };
 use super::{EventStatus, ExtendedAnswer, ExtendedCommand, FateQuery, FateView, NamedEvents};
 use crate::codec;
-use crate::events::tests::{Lone, event, name, options, settlement};
+use crate::events::tests::{Fixture, event, name, options, settlement};
 use crate::events::{
     Disposition, Due, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, Expires,
     GroupOptions, MemberId, Mode, NewEvent, Published, Rule, Settlement, Start, TopicConfig, snapshot,
 };
 use crate::types::{Blob, Nanos};
 
-fn tracking(kept_max: u64, config: TopicConfig) -> Lone {
-    let mut lone = Lone::keeping(kept_max, config);
-    lone.state.track_fates();
-    lone
+fn tracking(kept_max: u64, config: TopicConfig) -> Fixture {
+    let mut fixture = Fixture::keeping(kept_max, config);
+    fixture.state.track_fates();
+    fixture
 }
 
-impl Lone {
+impl Fixture {
     fn extended(&mut self, command: ExtendedCommand) -> Result<ExtendedAnswer, EventsError> {
         let moment = self.moment();
         self.state.execute_extended(command, 0, moment)
     }
 
     fn named(&self, event: EventName) -> NamedEvents {
-        assert!(snapshot::goes_on_anywhere(&self.state));
+        assert!(snapshot::resumes_anywhere(&self.state));
         assert_eq!(self.restored(), self.state);
         match self.state.fates(&FateQuery::Named { topic: "t".to_string(), event }) {
             FateView::Named(named) => named,
@@ -92,28 +92,28 @@ fn duplicate(id: &str, due: Due) -> NewEvent {
 
 #[test]
 fn only_an_acknowledged_event_is_processed_before_and_after_it_leaves_the_backlog() {
-    let mut lone = tracking(10, TopicConfig { dead_max: 1, ..TopicConfig::default() });
-    lone.publish("skipped", "", Due::In(0));
-    lone.attach("g", 1, 10, GroupOptions { start: Start::Latest, ..options(Mode::Shared) });
+    let mut fixture = tracking(10, TopicConfig { dead_max: 1, ..TopicConfig::default() });
+    fixture.publish("skipped", "", Due::In(0));
+    fixture.attach("g", 1, 10, GroupOptions { start: Start::Latest, ..options(Mode::Shared) });
     for id in ["filtered", "processed", "dropped", "discarded"] {
-        lone.publish(id, "", Due::In(0));
+        fixture.publish(id, "", Due::In(0));
     }
-    assert_eq!(lone.fate("filtered"), (Ready, vec![Open]));
-    lone.leave_out("g");
-    lone.end("g", 2, Disposition::Ack);
-    lone.give_up("g", 3);
-    assert_eq!(lone.fate("dropped"), (Dead, vec![Dead]));
-    lone.give_up("g", 4);
+    assert_eq!(fixture.fate("filtered"), (Ready, vec![Open]));
+    fixture.leave_out("g");
+    fixture.end("g", 2, Disposition::Ack);
+    fixture.give_up("g", 3);
+    assert_eq!(fixture.fate("dropped"), (Dead, vec![Dead]));
+    fixture.give_up("g", 4);
     let discard = EventsCommand::Discard { topic: "t".to_string(), group: "g".to_string(), letters: vec![4] };
-    lone.ask(discard).expect("a group");
+    fixture.ask(discard).expect("a group");
     let statuses = [Skipped, Filtered, Processed, Dropped, Discarded];
     for status in statuses {
-        assert_eq!(lone.fate(status.word()), (status, vec![status]));
+        assert_eq!(fixture.fate(status.word()), (status, vec![status]));
     }
-    lone.evict_all();
-    assert_eq!(lone.fate("skipped"), (Expired, vec![]), "it waited for a group until retention ended");
+    fixture.evict_all();
+    assert_eq!(fixture.fate("skipped"), (Expired, vec![]), "it waited for a group until retention ended");
     for status in &statuses[1..] {
-        assert_eq!(lone.fate(status.word()), (*status, vec![]));
+        assert_eq!(fixture.fate(status.word()), (*status, vec![]));
     }
 }
 
@@ -128,148 +128,151 @@ fn a_failure_in_one_group_outranks_an_acknowledgement_in_another() {
 #[test]
 fn a_dead_letter_that_retention_removes_is_dropped() {
     let config = TopicConfig { expires_unsettled: true, ..TopicConfig::default() };
-    let mut lone = tracking(10, config);
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    lone.publish("a", "", Due::In(0));
-    lone.give_up("g", 0);
-    lone.evict_all();
-    assert_eq!(lone.fate("a"), (Expired, vec![]));
+    let mut fixture = tracking(10, config);
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
+    fixture.give_up("g", 0);
+    fixture.evict_all();
+    assert_eq!(fixture.fate("a"), (Expired, vec![]));
 }
 
 #[test]
 fn a_seek_skips_what_was_open_and_keeps_what_was_acknowledged() {
-    let mut lone = tracking(10, TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    lone.publish("done", "", Due::In(0));
-    lone.publish("open", "", Due::In(0));
-    lone.end("g", 0, Disposition::Ack);
+    let mut fixture = tracking(10, TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    fixture.publish("done", "", Due::In(0));
+    fixture.publish("open", "", Due::In(0));
+    fixture.end("g", 0, Disposition::Ack);
     let seek = |to| EventsCommand::Seek { topic: "t".to_string(), group: "g".to_string(), to };
-    lone.ask(seek(Start::Latest)).expect("a group");
+    fixture.ask(seek(Start::Latest)).expect("a group");
     assert_eq!(
-        (lone.fate("done"), lone.fate("open")),
+        (fixture.fate("done"), fixture.fate("open")),
         ((Processed, vec![Processed]), (Skipped, vec![Skipped]))
     );
-    lone.ask(seek(Start::Earliest)).expect("a group");
-    assert_eq!(lone.fate("done"), (Ready, vec![Open]));
-    lone.ask(seek(Start::Latest)).expect("a group");
-    lone.evict_all();
-    assert_eq!((lone.fate("done").0, lone.fate("open").0), (Processed, Skipped));
+    fixture.ask(seek(Start::Earliest)).expect("a group");
+    assert_eq!(fixture.fate("done"), (Ready, vec![Open]));
+    fixture.ask(seek(Start::Latest)).expect("a group");
+    fixture.evict_all();
+    assert_eq!((fixture.fate("done").0, fixture.fate("open").0), (Processed, Skipped));
 }
 
 #[test]
 fn an_acknowledgement_outlives_its_group_and_the_time_to_live() {
-    let mut lone = tracking(10, TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    lone.send(NewEvent { expires: Some(Expires::After(100)), ..event("a", "", Due::In(0)) });
-    lone.end("g", 0, Disposition::Ack);
+    let mut fixture = tracking(10, TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    fixture.send(NewEvent { expires: Some(Expires::After(100)), ..event("a", "", Due::In(0)) });
+    fixture.end("g", 0, Disposition::Ack);
     let delete = EventsCommand::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force: true };
-    lone.ask(delete).expect("a group");
-    lone.pass(200);
-    assert_eq!(lone.fate("a"), (Processed, vec![]));
+    fixture.ask(delete).expect("a group");
+    fixture.pass(200);
+    assert_eq!(fixture.fate("a"), (Processed, vec![]));
 }
 
 #[test]
 fn a_cancel_takes_every_scheduled_event_of_the_name_including_those_of_schema_1() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.publish("a", "", Due::In(0));
-    lone.send(duplicate("a", Due::In(5000)));
-    assert_eq!(lone.cancel_all("a"), Err(EventsError::Malformed));
-    assert_eq!(lone.all("a"), [(0, Ready)]);
-    lone.state.track_fates();
-    lone.send(duplicate("a", Due::In(6000)));
-    assert_eq!(lone.all("a"), [(2, Scheduled), (1, Scheduled), (0, Ready)]);
-    assert_eq!(lone.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![2, 1])));
-    assert_eq!(lone.all("a"), [(2, Cancelled), (1, Cancelled), (0, Ready)]);
-    assert_eq!(lone.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![])));
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.publish("a", "", Due::In(0));
+    fixture.send(duplicate("a", Due::In(5000)));
+    assert_eq!(fixture.cancel_all("a"), Err(EventsError::Malformed));
+    assert_eq!(fixture.all("a"), [(0, Ready)]);
+    fixture.state.track_fates();
+    fixture.send(duplicate("a", Due::In(6000)));
+    assert_eq!(fixture.all("a"), [(2, Scheduled), (1, Scheduled), (0, Ready)]);
+    assert_eq!(fixture.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![2, 1])));
+    assert_eq!(fixture.all("a"), [(2, Cancelled), (1, Cancelled), (0, Ready)]);
+    assert_eq!(fixture.cancel_all("a"), Ok(ExtendedAnswer::Cancelled(vec![])));
 }
 
 #[test]
 fn finished_duplicates_are_forgotten_after_the_window() {
-    let mut lone = tracking(0, TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() });
-    lone.publish("a", "", Due::In(9000));
-    lone.send(duplicate("a", Due::In(9000)));
-    lone.cancel_all("a").expect("a topic");
-    lone.pass(1500);
-    lone.publish("b", "", Due::In(0));
-    assert_eq!(lone.all("a"), []);
+    let mut fixture =
+        tracking(0, TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() });
+    fixture.publish("a", "", Due::In(9000));
+    fixture.send(duplicate("a", Due::In(9000)));
+    fixture.cancel_all("a").expect("a topic");
+    fixture.pass(1500);
+    fixture.publish("b", "", Due::In(0));
+    assert_eq!(fixture.all("a"), []);
 }
 
 #[test]
 fn a_replacement_takes_the_name_and_never_fires_twice() {
-    let mut lone = tracking(10, TopicConfig { payload_bytes_max: 4, ..TopicConfig::default() });
-    lone.publish("a", "", Due::At(5000));
+    let mut fixture = tracking(10, TopicConfig { payload_bytes_max: 4, ..TopicConfig::default() });
+    fixture.publish("a", "", Due::At(5000));
     let too_long = NewEvent { payload: Blob::from(vec![0; 5]), ..event("a", "", Due::At(2000)) };
-    assert!(matches!(lone.replace(too_long), (Published::Refused(_), _)));
-    assert_eq!(lone.all("a"), [(0, Scheduled)]);
+    assert!(matches!(fixture.replace(too_long), (Published::Refused(_), _)));
+    assert_eq!(fixture.all("a"), [(0, Scheduled)]);
     let accepted = Published::Accepted { offset: 1, due_ms: 2000 };
-    assert_eq!(lone.replace(event("a", "", Due::At(2000))), (accepted, vec![0]));
-    assert_eq!(lone.publish("a", "", Due::In(0)), Published::Duplicate { offset: 1 });
-    lone.pass(9000);
-    assert_eq!(lone.all("a"), [(1, Ready), (0, Cancelled)]);
-    assert_eq!(lone.replace(event("a", "", Due::At(2000))), (Published::Duplicate { offset: 1 }, vec![]));
+    assert_eq!(fixture.replace(event("a", "", Due::At(2000))), (accepted, vec![0]));
+    assert_eq!(fixture.publish("a", "", Due::In(0)), Published::Duplicate { offset: 1 });
+    fixture.pass(9000);
+    assert_eq!(fixture.all("a"), [(1, Ready), (0, Cancelled)]);
+    assert_eq!(fixture.replace(event("a", "", Due::At(2000))), (Published::Duplicate { offset: 1 }, vec![]));
 }
 
 #[test]
 fn a_name_counts_as_cancelled_only_while_all_its_events_are() {
-    let mut lone = tracking(10, TopicConfig::default());
-    let cancelled =
-        |lone: &Lone| lone.state.fates(&FateQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] });
-    lone.publish("a", "", Due::At(5000));
-    assert_eq!(cancelled(&lone), FateView::Cancelled(vec![]));
-    lone.cancel_all("a").expect("a topic");
-    assert_eq!(cancelled(&lone), FateView::Cancelled(vec![0]));
-    lone.send(duplicate("a", Due::At(5000)));
-    assert_eq!(cancelled(&lone), FateView::Cancelled(vec![]));
+    let mut fixture = tracking(10, TopicConfig::default());
+    let cancelled = |fixture: &Fixture| {
+        fixture.state.fates(&FateQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] })
+    };
+    fixture.publish("a", "", Due::At(5000));
+    assert_eq!(cancelled(&fixture), FateView::Cancelled(vec![]));
+    fixture.cancel_all("a").expect("a topic");
+    assert_eq!(cancelled(&fixture), FateView::Cancelled(vec![0]));
+    fixture.send(duplicate("a", Due::At(5000)));
+    assert_eq!(cancelled(&fixture), FateView::Cancelled(vec![]));
 }
 
 #[test]
 fn a_time_to_live_moves_with_its_event_and_an_expiry_time_does_not() {
-    let mut lone = tracking(10, TopicConfig::default());
-    lone.attach("g", 1, 0, options(Mode::Shared));
-    lone.send(NewEvent { expires: Some(Expires::After(100)), ..event("ttl", "", Due::At(2000)) });
-    lone.send(NewEvent { expires: Some(Expires::At(2100)), ..event("fixed", "", Due::At(2000)) });
+    let mut fixture = tracking(10, TopicConfig::default());
+    fixture.attach("g", 1, 0, options(Mode::Shared));
+    fixture.send(NewEvent { expires: Some(Expires::After(100)), ..event("ttl", "", Due::At(2000)) });
+    fixture.send(NewEvent { expires: Some(Expires::At(2100)), ..event("fixed", "", Due::At(2000)) });
     let mut reschedule = |id, offset, ttl_ms| {
         let (topic, event, due) = ("t".to_string(), name(id), Due::At(3000));
-        lone.extended(ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }).map(|_| ())
+        fixture.extended(ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }).map(|_| ())
     };
     assert_eq!(reschedule("ttl", 0, Some(100)), Ok(()));
     assert_eq!(reschedule("fixed", 1, None), Err(EventsError::ExpiresEarlier(2100)));
     assert_eq!(reschedule("ttl", 1, None), Err(EventsError::UnknownEvent("ttl".to_string())));
-    lone.pass(2099);
-    assert_eq!(lone.fate("ttl"), (Ready, vec![Buffered]));
-    lone.pass(1);
-    assert_eq!(lone.fate("ttl"), (Expired, vec![Expired]));
+    fixture.pass(2099);
+    assert_eq!(fixture.fate("ttl"), (Ready, vec![Buffered]));
+    fixture.pass(1);
+    assert_eq!(fixture.fate("ttl"), (Expired, vec![Expired]));
 }
 
 #[test]
 fn a_scheduled_event_with_a_partition_key_is_found_by_its_bare_id() {
-    let mut lone = tracking(10, TopicConfig::default());
+    let mut fixture = tracking(10, TopicConfig::default());
     let keyed = EventName { partition_key: "u".to_string(), ..name("a") };
-    lone.send(NewEvent { name: keyed.clone(), ..event("a", "", Due::At(2000)) });
+    fixture.send(NewEvent { name: keyed.clone(), ..event("a", "", Due::At(2000)) });
     let reschedule =
         EventsCommand::Reschedule { topic: "t".to_string(), event: keyed.clone(), due: Due::At(3000) };
-    lone.ask(reschedule).expect("it is scheduled");
-    assert_eq!(lone.named(name("a")).under_other_keys.len(), 1);
-    assert_eq!(lone.named(keyed).under_other_keys, []);
-    lone.pass(2000);
-    assert_eq!(lone.named(name("a")).under_other_keys, []);
+    fixture.ask(reschedule).expect("it is scheduled");
+    assert_eq!(fixture.named(name("a")).under_other_keys.len(), 1);
+    assert_eq!(fixture.named(keyed).under_other_keys, []);
+    fixture.pass(2000);
+    assert_eq!(fixture.named(name("a")).under_other_keys, []);
 }
 
 #[test]
 fn a_changed_schedule_stays_paused_and_a_stale_change_is_refused() {
-    let mut lone = tracking(10, TopicConfig::default());
+    let mut fixture = tracking(10, TopicConfig::default());
     let recur = |revision| {
         let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: 1000 });
         ExtendedCommand::Recur { topic, schedule, rule, event: event("s", "", Due::In(0)), revision }
     };
-    let Ok(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, .. })) = lone.extended(recur(None)) else {
+    let Ok(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, .. })) = fixture.extended(recur(None))
+    else {
         panic!("no schedule")
     };
     let pause = EventsCommand::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses: true };
-    lone.ask(pause).expect("a schedule");
-    assert_eq!(lone.extended(recur(Some(revision))), Err(EventsError::StalePlan("s".to_string())));
-    lone.extended(recur(None)).expect("a schedule");
-    let seen = lone.state.view(&EventsQuery::Recurring { topic: "t".to_string() });
+    fixture.ask(pause).expect("a schedule");
+    assert_eq!(fixture.extended(recur(Some(revision))), Err(EventsError::StalePlan("s".to_string())));
+    fixture.extended(recur(None)).expect("a schedule");
+    let seen = fixture.state.view(&EventsQuery::Recurring { topic: "t".to_string() });
     assert!(matches!(&seen, EventsView::Recurring(rows) if rows[0].is_paused), "{seen:?}");
 }
 

@@ -3,7 +3,7 @@
 use core::ops::Bound;
 
 use super::members::Member;
-use super::{Group, Moment, Open, Place};
+use super::{Group, GroupKey, Moment, Open};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId, Mode};
 use crate::types::u64_of;
@@ -30,7 +30,7 @@ impl Group {
     /// sequence, and `candidate` looks up an event in it.
     pub(in crate::events) fn grant(
         &mut self,
-        place: Place,
+        place: GroupKey,
         end: u64,
         candidate: impl Fn(u64) -> Candidate,
         moment: Moment,
@@ -46,7 +46,7 @@ impl Group {
         let mut steps = 0;
         while room > 0 && self.has_buffered(end) {
             if steps == STEPS_MAX {
-                self.owe(place, moment, agenda);
+                self.defer_work(place, moment, agenda);
                 return;
             }
             steps += 1;
@@ -70,7 +70,7 @@ impl Group {
                     return;
                 }
             };
-            if self.head.options.mode == Mode::Ordered && self.is_held_up(seq, attempts, key) {
+            if self.head.options.mode == Mode::Ordered && self.is_blocked(seq, attempts, key) {
                 continue;
             }
             let goes_on = run.filter(|(member, left)| *left > 0 && self.has_room(*member));
@@ -83,22 +83,22 @@ impl Group {
     }
 
     /// Sets an alarm so that the next log entry continues to grant or to retire, unless one is set.
-    pub(in crate::events) fn owe(
+    pub(in crate::events) fn defer_work(
         &mut self,
-        Place { topic, group }: Place,
+        GroupKey { topic, group }: GroupKey,
         moment: Moment,
         agenda: &mut Agenda,
     ) {
-        if self.head.owes.is_none() {
+        if self.head.deferred_at.is_none() {
             let at = moment.now.next();
-            self.head.owes = Some(at);
+            self.head.deferred_at = Some(at);
             agenda.set(at, Alarm::Grant { topic, group });
         }
     }
 
     /// Records that the alarm for deferred work has fired.
-    pub(in crate::events) fn owes_no_more(&mut self) {
-        self.head.owes = None;
+    pub(in crate::events) fn clear_deferred(&mut self) {
+        self.head.deferred_at = None;
     }
 
     /// Returns true if an event below `end` waits to be granted.
@@ -129,7 +129,7 @@ impl Group {
 
     /// Returns true if another event blocks the key, and queues this one behind it. Otherwise this
     /// event takes the key.
-    fn is_held_up(&mut self, seq: u64, attempts: u32, key: u64) -> bool {
+    fn is_blocked(&mut self, seq: u64, attempts: u32, key: u64) -> bool {
         match self.busy.get(&key) {
             Some(holder) if *holder != seq => {
                 self.held.insert((key, seq), attempts);
@@ -172,7 +172,7 @@ impl Group {
 
     fn open_delivery(
         &mut self,
-        Place { topic, group }: Place,
+        GroupKey { topic, group }: GroupKey,
         (seq, attempts, key): (u64, u32, u64),
         member: MemberId,
         moment: Moment,

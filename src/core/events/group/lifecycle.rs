@@ -8,7 +8,7 @@
 //! and dead letters. Open deliveries stay with the retiring group, so no member holds them any
 //! longer.
 
-use super::{Group, Head, Place};
+use super::{Group, GroupKey, Head};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::types::Op;
@@ -16,7 +16,7 @@ use crate::types::Op;
 /// The reason that a group is retiring.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub(in crate::events) enum Leaves {
+pub(in crate::events) enum Retirement {
     /// It was deleted. Its unsettled events wait for other groups.
     Deleted,
     /// A seek replaced it. Events before the new position are skipped.
@@ -24,25 +24,25 @@ pub(in crate::events) enum Leaves {
 }
 
 impl Group {
-    pub(in crate::events) fn leaves(&self) -> bool {
-        self.head.leaves.is_some()
+    pub(in crate::events) fn retiring(&self) -> bool {
+        self.head.retiring.is_some()
     }
 
     /// Retires this group and returns its successor, which starts at `start`.
-    pub(in crate::events) fn begin_anew(
+    pub(in crate::events) fn restart_at(
         &mut self,
-        (place, anew): (Place, Place),
+        (place, anew): (GroupKey, GroupKey),
         start: u64,
         since: Op,
         agenda: &mut Agenda,
     ) -> Self {
         let mut group = Self::restored(Head {
             since,
-            leaves: None,
+            retiring: None,
             start,
             floor: start,
             next: start,
-            owes: None,
+            deferred_at: None,
             ..self.head.clone()
         });
         (group.dead, group.unsettled) = (self.dead.clone(), self.unsettled.clone());
@@ -57,29 +57,34 @@ impl Group {
         }
         group.raise_floor();
         group.members = self.move_members(place, anew, agenda);
-        self.leave(Leaves::Sought, place, agenda);
+        self.retire(Retirement::Sought, place, agenda);
         group
     }
 
     /// Removes all members and marks the group as retiring.
-    pub(in crate::events) fn leave(&mut self, why: Leaves, place: Place, agenda: &mut Agenda) {
+    pub(in crate::events) fn retire(&mut self, why: Retirement, place: GroupKey, agenda: &mut Agenda) {
         self.forget_members(place, agenda);
-        self.head.leaves = Some(why);
+        self.head.retiring = Some(why);
     }
 
     /// Ends up to `most` open or backing-off deliveries and clears their alarms. Returns their
     /// number.
-    pub(in crate::events) fn end_deliveries(&mut self, place: Place, most: u64, agenda: &mut Agenda) -> u64 {
-        let Place { topic, group } = place;
+    pub(in crate::events) fn end_deliveries(
+        &mut self,
+        place: GroupKey,
+        most: u64,
+        agenda: &mut Agenda,
+    ) -> u64 {
+        let GroupKey { topic, group } = place;
         let mut count = 0;
         while count < most {
             // Both kinds count as unsettled.
             if let Some((seq, open)) = self.open.pop_first() {
                 agenda.clear(open.until, Alarm::Unsettled { topic, group, seq });
                 self.again.insert(seq, open.attempt);
-            } else if let Some((seq, rests)) = self.resting.pop_first() {
-                agenda.clear(rests.until, Alarm::Rested { topic, group, seq });
-                self.again.insert(seq, rests.attempts);
+            } else if let Some((seq, backoff)) = self.resting.pop_first() {
+                agenda.clear(backoff.until, Alarm::BackoffEnded { topic, group, seq });
+                self.again.insert(seq, backoff.attempts);
             } else {
                 break;
             }
@@ -106,8 +111,8 @@ impl Group {
     }
 
     /// Clears the alarm for deferred work, once the group has released everything.
-    pub(in crate::events) fn clear_alarm(&mut self, place: Place, agenda: &mut Agenda) {
-        if let Some(at) = self.head.owes.take() {
+    pub(in crate::events) fn clear_alarm(&mut self, place: GroupKey, agenda: &mut Agenda) {
+        if let Some(at) = self.head.deferred_at.take() {
             agenda.clear(at, Alarm::Grant { topic: place.topic, group: place.group });
         }
     }

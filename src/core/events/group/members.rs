@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::{Group, Moment, Place};
+use super::{Group, GroupKey, Moment};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{GrantId, MemberId};
@@ -43,7 +43,7 @@ impl Group {
     /// [`EventsError::TooMany`] if the group is full.
     pub(in crate::events) fn attach(
         &mut self,
-        place: Place,
+        place: GroupKey,
         (member, credits, lease): (MemberId, u32, Nanos),
         moment: Moment,
         agenda: &mut Agenda,
@@ -67,13 +67,13 @@ impl Group {
     }
 
     /// Attaches a pulling member with credits for `count` more deliveries, until
-    /// [`Group::takes_no_more`]. Returns the grants that it already holds.
+    /// [`Group::end_claim`]. Returns the grants that it already holds.
     ///
     /// # Errors
     /// [`EventsError::TooMany`] if the group is full.
-    pub(in crate::events) fn claims(
+    pub(in crate::events) fn begin_claim(
         &mut self,
-        place: Place,
+        place: GroupKey,
         (member, count, lease): (MemberId, u32, Nanos),
         moment: Moment,
         agenda: &mut Agenda,
@@ -86,11 +86,7 @@ impl Group {
 
     /// Withdraws a pulling member's credits. Returns the sequence numbers of its grants that are
     /// not in `before`.
-    pub(in crate::events) fn takes_no_more(
-        &mut self,
-        member: MemberId,
-        before: &BTreeSet<GrantId>,
-    ) -> Vec<u64> {
+    pub(in crate::events) fn end_claim(&mut self, member: MemberId, before: &BTreeSet<GrantId>) -> Vec<u64> {
         let Some(known) = self.members.get_mut(&member) else { return Vec::new() };
         known.credits = 0;
         known.open.difference(before).map(|grant| grant.seq).collect()
@@ -102,7 +98,7 @@ impl Group {
     /// [`EventsError::NotAMember`].
     pub(in crate::events) fn renew(
         &mut self,
-        place: Place,
+        place: GroupKey,
         member: MemberId,
         moment: Moment,
         agenda: &mut Agenda,
@@ -121,7 +117,7 @@ impl Group {
     /// [`EventsError::NotAMember`].
     pub(in crate::events) fn detach(
         &mut self,
-        place: Place,
+        place: GroupKey,
         (member, begun): (MemberId, GrantId),
         moment: Moment,
         agenda: &mut Agenda,
@@ -135,9 +131,9 @@ impl Group {
     }
 
     /// Removes a member whose lease alarm has fired.
-    pub(in crate::events) fn lose(
+    pub(in crate::events) fn expire_member(
         &mut self,
-        place: Place,
+        place: GroupKey,
         member: MemberId,
         moment: Moment,
         agenda: &mut Agenda,
@@ -147,7 +143,7 @@ impl Group {
 
     fn forget_member(
         &mut self,
-        place: Place,
+        place: GroupKey,
         member: MemberId,
         why: &str,
         moment: Moment,
@@ -165,8 +161,8 @@ impl Group {
     /// deliveries.
     pub(super) fn move_members(
         &mut self,
-        from: Place,
-        to: Place,
+        from: GroupKey,
+        to: GroupKey,
         agenda: &mut Agenda,
     ) -> BTreeMap<MemberId, Member> {
         let mut members = core::mem::take(&mut self.members);
@@ -179,7 +175,7 @@ impl Group {
     }
 
     /// Removes all members.
-    pub(in crate::events) fn forget_members(&mut self, place: Place, agenda: &mut Agenda) {
+    pub(in crate::events) fn forget_members(&mut self, place: GroupKey, agenda: &mut Agenda) {
         for (member, known) in core::mem::take(&mut self.members) {
             agenda.clear(known.until, alarm(place, member));
         }
@@ -188,7 +184,7 @@ impl Group {
     /// Restores a member from a snapshot.
     pub(in crate::events) fn restore_member(
         &mut self,
-        place: Place,
+        place: GroupKey,
         member: MemberId,
         known: Member,
         agenda: &mut Agenda,
@@ -214,8 +210,8 @@ impl Group {
     }
 }
 
-fn alarm(Place { topic, group }: Place, member: MemberId) -> Alarm {
-    Alarm::Silent { topic, group, member }
+fn alarm(GroupKey { topic, group }: GroupKey, member: MemberId) -> Alarm {
+    Alarm::LeaseExpired { topic, group, member }
 }
 
 /// The maximum number of members of a consumer group in one partition.

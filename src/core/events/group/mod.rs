@@ -23,9 +23,9 @@ use alloc::string::String;
 use core::ops::Bound;
 
 pub(in crate::events) use grant::Candidate;
-pub(in crate::events) use lifecycle::Leaves;
+pub(in crate::events) use lifecycle::Retirement;
 pub(in crate::events) use members::Member;
-pub(in crate::events) use saved::{GroupRow, RowPlace};
+pub(in crate::events) use saved::{GroupRow, GroupRowKey};
 pub(in crate::events) use settle::Ended;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
@@ -50,7 +50,7 @@ impl Moment {
 
 /// The partition number and group number that identify a consumer group in the agenda.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(in crate::events) struct Place {
+pub(in crate::events) struct GroupKey {
     pub topic: u32,
     pub group: u32,
 }
@@ -70,7 +70,7 @@ pub(in crate::events) struct Open {
 /// A failed delivery that waits for its next attempt.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub(in crate::events) struct Rests {
+pub(in crate::events) struct Backoff {
     pub attempts: u32,
     pub until: Timestamp,
     pub why: String,
@@ -96,12 +96,12 @@ pub(in crate::events) struct Head {
     pub since: Op,
     pub is_paused: bool,
     /// Set while the group is retiring after a deletion or seek.
-    pub leaves: Option<Leaves>,
+    pub retiring: Option<Retirement>,
     pub start: u64,
     pub floor: u64,
     pub next: u64,
     pub turn: Option<MemberId>,
-    pub owes: Option<Timestamp>,
+    pub deferred_at: Option<Timestamp>,
     pub dead_dropped: u64,
     /// Events that expired before the group settled them.
     pub expired: u64,
@@ -112,7 +112,7 @@ pub(in crate::events) struct Head {
 pub(in crate::events) struct Group {
     pub(in crate::events) head: Head,
     open: PersistentMap<u64, Open>,
-    resting: PersistentMap<u64, Rests>,
+    resting: PersistentMap<u64, Backoff>,
     /// Events to grant before any new one, with their attempts so far.
     again: PersistentMap<u64, u32>,
     /// Ordered mode: events that wait for their key, by key and sequence number.
@@ -142,12 +142,12 @@ impl Group {
             options,
             since,
             is_paused: false,
-            leaves: None,
+            retiring: None,
             start,
             floor,
             next,
             turn: None,
-            owes: None,
+            deferred_at: None,
             dead_dropped: 0,
             expired: 0,
         })
@@ -197,7 +197,7 @@ impl Group {
 
     /// Returns the lowest sequence number that may be unfinished. Only a redrive or seek can reopen
     /// a lower one.
-    pub(in crate::events) fn in_hand_from(&self) -> u64 {
+    pub(in crate::events) fn first_unfinished(&self) -> u64 {
         self.revived.first().map_or(self.head.floor, |seq| self.head.floor.min(seq))
     }
 
@@ -213,7 +213,7 @@ impl Group {
         self.unsettled.get(&seq).copied()
     }
 
-    pub(in crate::events) fn resting(&self, seq: u64) -> Option<&Rests> {
+    pub(in crate::events) fn resting(&self, seq: u64) -> Option<&Backoff> {
         self.resting.get(&seq)
     }
 

@@ -1,9 +1,10 @@
 //! Delivery outcomes that a consumer group's other state cannot express.
 //!
 //! A group treats a filtered delivery and a dropped dead letter as settled, like an acknowledged
-//! one. An outcome tells them apart. It lasts until the event is granted again or leaves the backlog.
+//! one. An outcome tells them apart. It lasts until the event is granted again or leaves the
+//! backlog.
 
-use super::{Group, Leaves};
+use super::{Group, Retirement};
 use crate::events::status::EventStatus;
 
 impl Group {
@@ -26,7 +27,7 @@ impl Group {
 
     /// Returns true if the group acknowledged an event that every group has finished with.
     pub(in crate::events) fn has_only_acknowledged(&self, seq: u64) -> bool {
-        !self.leaves()
+        !self.retiring()
             && self.is_for(seq)
             && !self.outcomes.contains_key(&seq)
             && !self.unsettled.contains_key(&seq)
@@ -35,6 +36,6 @@ impl Group {
 
     /// Returns true if a seek has replaced this group by another one of the same name.
     pub(in crate::events) fn was_moved(&self) -> bool {
-        self.head.leaves == Some(Leaves::Sought)
+        self.head.retiring == Some(Retirement::Sought)
     }
 }

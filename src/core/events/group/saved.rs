@@ -2,7 +2,7 @@
 
 use core::ops::Bound;
 
-use super::{DeadLetter, Group, Member, Open, Place, Rests, Unsettled};
+use super::{Backoff, DeadLetter, Group, GroupKey, Member, Open, Unsettled};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
@@ -15,7 +15,7 @@ use crate::events::status::EventStatus;
 pub(in crate::events) enum GroupRow {
     Member(MemberId, Member),
     Open(u64, Open),
-    Rests(u64, Rests),
+    Backoff(u64, Backoff),
     Again(u64, u32),
     Held((u64, u64), u32),
     Busy(u64, u64),
@@ -30,11 +30,11 @@ pub(in crate::events) enum GroupRow {
 /// The key of a row within its group. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub(in crate::events) enum RowPlace {
+pub(in crate::events) enum GroupRowKey {
     Head,
     Member(MemberId),
     Open(u64),
-    Rests(u64),
+    Backoff(u64),
     Again(u64),
     Held((u64, u64)),
     Busy(u64),
@@ -47,30 +47,30 @@ pub(in crate::events) enum RowPlace {
 }
 
 impl GroupRow {
-    pub(in crate::events) fn place(&self) -> RowPlace {
+    pub(in crate::events) fn place(&self) -> GroupRowKey {
         match self {
-            Self::Member(member, _) => RowPlace::Member(*member),
-            Self::Open(seq, _) => RowPlace::Open(*seq),
-            Self::Rests(seq, _) => RowPlace::Rests(*seq),
-            Self::Again(seq, _) => RowPlace::Again(*seq),
-            Self::Held(place, _) => RowPlace::Held(*place),
-            Self::Busy(key, _) => RowPlace::Busy(*key),
-            Self::Settled(seq) => RowPlace::Settled(*seq),
-            Self::Dead(seq, _) => RowPlace::Dead(*seq),
-            Self::Unsettled(seq, _) => RowPlace::Unsettled(*seq),
-            Self::Earlier(seq) => RowPlace::Earlier(*seq),
-            Self::Revived(seq) => RowPlace::Revived(*seq),
-            Self::Outcome(seq, _) => RowPlace::Outcome(*seq),
+            Self::Member(member, _) => GroupRowKey::Member(*member),
+            Self::Open(seq, _) => GroupRowKey::Open(*seq),
+            Self::Backoff(seq, _) => GroupRowKey::Backoff(*seq),
+            Self::Again(seq, _) => GroupRowKey::Again(*seq),
+            Self::Held(place, _) => GroupRowKey::Held(*place),
+            Self::Busy(key, _) => GroupRowKey::Busy(*key),
+            Self::Settled(seq) => GroupRowKey::Settled(*seq),
+            Self::Dead(seq, _) => GroupRowKey::Dead(*seq),
+            Self::Unsettled(seq, _) => GroupRowKey::Unsettled(*seq),
+            Self::Earlier(seq) => GroupRowKey::Earlier(*seq),
+            Self::Revived(seq) => GroupRowKey::Revived(*seq),
+            Self::Outcome(seq, _) => GroupRowKey::Outcome(*seq),
         }
     }
 }
 
 impl Group {
     /// Returns the rows after `after`.
-    pub(in crate::events) fn saved(&self, after: RowPlace) -> impl Iterator<Item = GroupRow> {
+    pub(in crate::events) fn saved(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
         let last = match after {
-            RowPlace::Head => Some(None),
-            RowPlace::Member(last) => Some(Some(last)),
+            GroupRowKey::Head => Some(None),
+            GroupRowKey::Member(last) => Some(Some(last)),
             _ => None,
         };
         let members = last.map(|last| self.saved_members(last)).into_iter().flatten();
@@ -78,18 +78,20 @@ impl Group {
         members.chain(self.saved_deliveries(after))
     }
 
-    fn saved_deliveries(&self, after: RowPlace) -> impl Iterator<Item = GroupRow> {
-        use RowPlace::{Again, Busy, Dead, Earlier, Held, Open, Outcome, Rests, Revived, Settled, Unsettled};
-        let last = |place: RowPlace| match place {
-            Open(key) | Rests(key) | Again(key) | Busy(key) | Settled(key) | Dead(key) | Unsettled(key)
+    fn saved_deliveries(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
+        use GroupRowKey::{
+            Again, Backoff, Busy, Dead, Earlier, Held, Open, Outcome, Revived, Settled, Unsettled,
+        };
+        let last = |place: GroupRowKey| match place {
+            Open(key) | Backoff(key) | Again(key) | Busy(key) | Settled(key) | Dead(key) | Unsettled(key)
             | Earlier(key) | Revived(key) | Outcome(key) => key,
-            Held(_) | RowPlace::Head | RowPlace::Member(_) => 0,
+            Held(_) | GroupRowKey::Head | GroupRowKey::Member(_) => 0,
         };
         let last = last(after);
         let open = section(&self.open, after, (Open(0), Open(u64::MAX)), &last)
             .map(|(seq, open)| GroupRow::Open(*seq, *open));
-        let resting = section(&self.resting, after, (Rests(0), Rests(u64::MAX)), &last)
-            .map(|(seq, rests)| GroupRow::Rests(*seq, rests.clone()));
+        let resting = section(&self.resting, after, (Backoff(0), Backoff(u64::MAX)), &last)
+            .map(|(seq, backoff)| GroupRow::Backoff(*seq, backoff.clone()));
         let again = section(&self.again, after, (Again(0), Again(u64::MAX)), &last)
             .map(|(seq, attempts)| GroupRow::Again(*seq, *attempts));
         let last_held = if let Held(place) = after { place } else { (0, 0) };
@@ -114,17 +116,17 @@ impl Group {
     }
 
     /// Restores a row from a snapshot.
-    pub(in crate::events) fn restore(&mut self, place: Place, row: GroupRow, agenda: &mut Agenda) {
-        let Place { topic, group } = place;
+    pub(in crate::events) fn restore(&mut self, place: GroupKey, row: GroupRow, agenda: &mut Agenda) {
+        let GroupKey { topic, group } = place;
         match row {
             GroupRow::Member(member, known) => self.restore_member(place, member, known, agenda),
             GroupRow::Open(seq, open) => {
                 agenda.set(open.until, Alarm::Unsettled { topic, group, seq });
                 self.open.insert(seq, open);
             }
-            GroupRow::Rests(seq, rests) => {
-                agenda.set(rests.until, Alarm::Rested { topic, group, seq });
-                self.resting.insert(seq, rests);
+            GroupRow::Backoff(seq, backoff) => {
+                agenda.set(backoff.until, Alarm::BackoffEnded { topic, group, seq });
+                self.resting.insert(seq, backoff);
             }
             GroupRow::Again(seq, attempts) => {
                 self.again.insert(seq, attempts);
@@ -159,8 +161,8 @@ impl Group {
 /// is in that span, `key` is its key in the map.
 fn section<'a, K: Ord, V>(
     map: &'a PersistentMap<K, V>,
-    after: RowPlace,
-    (first, last): (RowPlace, RowPlace),
+    after: GroupRowKey,
+    (first, last): (GroupRowKey, GroupRowKey),
     key: &K,
 ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
     let from = if after < first { Bound::Unbounded } else { Bound::Excluded(key) };
@@ -170,8 +172,8 @@ fn section<'a, K: Ord, V>(
 /// Like [`section`], for a set.
 fn numbers(
     set: &IntervalSet,
-    after: RowPlace,
-    (first, last): (RowPlace, RowPlace),
+    after: GroupRowKey,
+    (first, last): (GroupRowKey, GroupRowKey),
     number: u64,
 ) -> impl Iterator<Item = u64> + use<'_> {
     let from = (after >= first).then_some(number);

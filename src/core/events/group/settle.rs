@@ -5,7 +5,7 @@
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use super::{DeadLetter, Group, Moment, Open, Place, Rests, Unsettled};
+use super::{Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::command::{Disposition, MemberId, Mode, Settlement};
 use crate::events::topic::WHY_BYTES_MAX;
@@ -31,7 +31,7 @@ impl Group {
     /// The reason, if the member does not hold this attempt.
     pub(in crate::events) fn settle(
         &mut self,
-        place: Place,
+        place: GroupKey,
         member: MemberId,
         settlement: Settlement,
         moment: Moment,
@@ -67,7 +67,7 @@ impl Group {
             Disposition::Nack { rest, why } => self.fail(place, seq, (&why, rest), moment, agenda),
             Disposition::Term { why } => {
                 self.close(place, seq, agenda);
-                self.die(seq, open, &why, moment);
+                self.make_dead_letter(seq, open, &why, moment);
             }
             Disposition::InProgress => self.prolong(place, seq, moment, agenda),
             Disposition::Release => self.release(place, seq, agenda),
@@ -78,7 +78,7 @@ impl Group {
     /// Fails a delivery whose ack timeout alarm has fired.
     pub(in crate::events) fn time_out(
         &mut self,
-        place: Place,
+        place: GroupKey,
         seq: u64,
         moment: Moment,
         agenda: &mut Agenda,
@@ -100,7 +100,7 @@ impl Group {
     /// Fails a delivery. It backs off, or is dead-lettered if it has no attempts left.
     pub(super) fn fail(
         &mut self,
-        place: Place,
+        place: GroupKey,
         seq: u64,
         (why, rest): (&str, Option<Nanos>),
         moment: Moment,
@@ -109,31 +109,31 @@ impl Group {
         let Some(open) = self.close(place, seq, agenda) else { return };
         let (attempt, most) = (open.attempt, self.head.options.attempts_max);
         if most > 0 && attempt >= most {
-            return self.die(seq, open, why, moment);
+            return self.make_dead_letter(seq, open, why, moment);
         }
         // The next attempt must be granted by a later op, so that its grant id is higher.
-        let until = moment.after(rest.unwrap_or_else(|| self.rest_after(attempt))).max(moment.now.next());
-        agenda.set(until, Alarm::Rested { topic: place.topic, group: place.group, seq });
-        self.resting.insert(seq, Rests { attempts: attempt, until, why: cut(why) });
+        let until = moment.after(rest.unwrap_or_else(|| self.backoff_after(attempt))).max(moment.now.next());
+        agenda.set(until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
+        self.resting.insert(seq, Backoff { attempts: attempt, until, why: cut(why) });
     }
 
     /// Buffers an unstarted delivery again, without using an attempt.
-    pub(super) fn release(&mut self, place: Place, seq: u64, agenda: &mut Agenda) {
+    pub(super) fn release(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) {
         if let Some(open) = self.close(place, seq, agenda) {
             self.again.insert(seq, open.attempt.saturating_sub(1));
         }
     }
 
     /// Buffers a delivery whose backoff alarm has fired.
-    pub(in crate::events) fn rested(&mut self, seq: u64) {
-        if let Some(rests) = self.resting.remove(&seq) {
-            self.again.insert(seq, rests.attempts);
+    pub(in crate::events) fn end_backoff(&mut self, seq: u64) {
+        if let Some(backoff) = self.resting.remove(&seq) {
+            self.again.insert(seq, backoff.attempts);
         }
     }
 
     /// Marks a restored event as finished for this group, or restores its dead letter. Returns
     /// [`Ended`] in the first case.
-    pub(in crate::events) fn had(&mut self, seq: u64, dead: Option<DeadLetter>) -> Option<Ended> {
+    pub(in crate::events) fn restore_ending(&mut self, seq: u64, dead: Option<DeadLetter>) -> Option<Ended> {
         // A backup may name a group twice.
         if seq < self.head.floor || self.settled.contains(seq) {
             return None;
@@ -182,21 +182,21 @@ impl Group {
     /// letter.
     pub(in crate::events) fn expire(
         &mut self,
-        place: Place,
+        place: GroupKey,
         seq: u64,
         key: u64,
         agenda: &mut Agenda,
     ) -> Option<Ended> {
         let is_fresh = seq >= self.head.next && !self.settled.contains(seq);
-        let was_in_hand = if let Some(rests) = self.resting.remove(&seq) {
-            agenda.clear(rests.until, Alarm::Rested { topic: place.topic, group: place.group, seq });
+        let was_unfinished = if let Some(backoff) = self.resting.remove(&seq) {
+            agenda.clear(backoff.until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
             true
         } else {
             self.close(place, seq, agenda).is_some()
                 || self.again.remove(&seq).is_some()
                 || self.held.remove(&(key, seq)).is_some()
         };
-        if !is_fresh && !was_in_hand {
+        if !is_fresh && !was_unfinished {
             return None;
         }
         self.pass_expired(seq, key);
@@ -226,7 +226,7 @@ impl Group {
     }
 
     /// Dead-letters a delivery.
-    fn die(&mut self, seq: u64, open: Open, why: &str, moment: Moment) {
+    fn make_dead_letter(&mut self, seq: u64, open: Open, why: &str, moment: Moment) {
         let letter = DeadLetter { attempts: open.attempt, at: moment.now, why: cut(why) };
         self.dead.insert(seq, letter);
         self.pass(seq, open.key);
@@ -253,13 +253,13 @@ impl Group {
     }
 
     /// Returns the backoff after `attempts` failures.
-    fn rest_after(&self, attempts: u32) -> Nanos {
+    fn backoff_after(&self, attempts: u32) -> Nanos {
         let doublings = attempts.saturating_sub(1).min(DOUBLINGS_MAX);
         let rest = self.head.options.rest.times(1 << doublings);
         rest.min(self.head.options.rest_max)
     }
 
-    fn prolong(&mut self, place: Place, seq: u64, moment: Moment, agenda: &mut Agenda) {
+    fn prolong(&mut self, place: GroupKey, seq: u64, moment: Moment, agenda: &mut Agenda) {
         if let Some(open) = self.open.get_mut(&seq) {
             agenda.clear(open.until, unsettled(place, seq));
             open.until = moment.after(self.head.options.ack_timeout);
@@ -268,7 +268,7 @@ impl Group {
     }
 
     /// Removes an open delivery and its alarm.
-    fn close(&mut self, place: Place, seq: u64, agenda: &mut Agenda) -> Option<Open> {
+    fn close(&mut self, place: GroupKey, seq: u64, agenda: &mut Agenda) -> Option<Open> {
         let open = self.open.remove(&seq)?;
         agenda.clear(open.until, unsettled(place, seq));
         self.take_from_member(open.member, open.granted, seq);
@@ -276,7 +276,7 @@ impl Group {
     }
 }
 
-fn unsettled(Place { topic, group }: Place, seq: u64) -> Alarm {
+fn unsettled(GroupKey { topic, group }: GroupKey, seq: u64) -> Alarm {
     Alarm::Unsettled { topic, group, seq }
 }
 

@@ -170,7 +170,7 @@ impl Ids {
     }
 
     /// Prefetches the entries with these tags, before their fates are updated.
-    pub(in crate::events) fn foresee_fates(&self, tags: impl Iterator<Item = NameTag>) {
+    pub(in crate::events) fn prefetch_fates(&self, tags: impl Iterator<Item = NameTag>) {
         self.names.prefetch(&tags.map(|tag| tag.names().0).collect::<Vec<_>>());
     }
 
@@ -234,7 +234,7 @@ impl Ids {
     }
 
     /// Gives an event that leaves the backlog its last fate, unless it has expired.
-    pub(in crate::events) fn kept_no_more(&mut self, tag: NameTag, offset: u64, fate: Fate) {
+    pub(in crate::events) fn set_last_fate(&mut self, tag: NameTag, offset: u64, fate: Fate) {
         let Some(name) = self.name_of(tag, offset) else {
             if self.duplicates.get(tag, offset).is_some_and(|named| !named.fate.is_end()) {
                 self.duplicates.set_fate(tag, offset, fate);
@@ -306,7 +306,7 @@ impl Ids {
     }
 
     /// Returns the acceptance time of the name that the next insertion would evict, if any.
-    pub(in crate::events) fn crowded_since(&self, config: &TopicConfig) -> Option<Timestamp> {
+    pub(in crate::events) fn next_eviction(&self, config: &TopicConfig) -> Option<Timestamp> {
         let is_crowded = self.len() >= config.dedup_ids_max && !config.strict;
         self.oldest().filter(|_| is_crowded).map(|named| named.accepted_at)
     }

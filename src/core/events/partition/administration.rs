@@ -5,7 +5,7 @@ use crate::events::agenda::Agenda;
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::command::{GroupChange, Start};
 use crate::events::api::error::EventsError;
-use crate::events::group::{Group, Leaves, Moment, Place};
+use crate::events::group::{Group, GroupKey, Moment, Retirement};
 use crate::events::partition::{GROUPS_MAX, Partition, check_options};
 use crate::types::u64_of;
 
@@ -60,15 +60,15 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
-        self.check_room_to_leave()?;
+        self.check_retiring_limit()?;
         let (start, next) = (self.place_of(to), self.next_group());
         let anew = self.place(next);
         let (number, group) = self.group_mut(name)?;
-        let place = Place { topic: anew.topic, group: number };
+        let place = GroupKey { topic: anew.topic, group: number };
         let closed = u64_of(group.counts().open);
-        let group = group.begin_anew((place, anew), start, moment.op, agenda);
+        let group = group.restart_at((place, anew), start, moment.op, agenda);
         self.groups.insert(next, group);
-        self.take_leave(number, moment, agenda);
+        self.continue_retirement(number, moment, agenda);
         self.grant(Some(next), moment, agenda);
         Ok(EventsAnswer::Sought { seq: start, closed })
     }
@@ -85,7 +85,7 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
-        self.check_room_to_leave()?;
+        self.check_retiring_limit()?;
         let number = self.group_named(name)?;
         let place = self.place(number);
         let (_, group) = self.group_mut(name)?;
@@ -94,30 +94,35 @@ impl Partition {
             return Err(EventsError::HasMembers { group: name.into(), members });
         }
         let counts = group.counts();
-        group.leave(Leaves::Deleted, place, agenda);
-        self.take_leave(number, moment, agenda);
+        group.retire(Retirement::Deleted, place, agenda);
+        self.continue_retirement(number, moment, agenda);
         Ok(EventsAnswer::GroupDeleted { closed: u64_of(counts.open), dead: u64_of(counts.dead) })
     }
 
     /// Releases a batch of a retiring group's deliveries and events, and defers the rest to the
     /// next log entry.
-    pub(in crate::events) fn take_leave(&mut self, number: u32, moment: Moment, agenda: &mut Agenda) {
+    pub(in crate::events) fn continue_retirement(
+        &mut self,
+        number: u32,
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) {
         let place = self.place(number);
         let Some(group) = self.groups.get_mut(&number) else { return };
-        let ended = group.end_deliveries(place, LET_GO_AT_ONCE, agenda);
-        for _ in ended..LET_GO_AT_ONCE {
+        let ended = group.end_deliveries(place, RELEASE_BATCH_MAX, agenda);
+        for _ in ended..RELEASE_BATCH_MAX {
             if !self.release_next(number) {
                 if let Some(mut group) = self.groups.remove(&number) {
                     group.clear_alarm(place, agenda);
                 }
-                self.keep_to_bounds(moment, agenda);
+                self.apply_retention(moment, agenda);
                 return;
             }
         }
         if let Some(group) = self.groups.get_mut(&number) {
-            group.owe(place, moment, agenda);
+            group.defer_work(place, moment, agenda);
         }
-        self.keep_to_bounds(moment, agenda);
+        self.apply_retention(moment, agenda);
     }
 
     /// Releases one event of a retiring group. Returns false if none is left.
@@ -132,7 +137,7 @@ impl Partition {
         };
         let key = self.backlog.get(seq).map_or(0, |ready| ready.record.key);
         let had_settled = group.had_settled(seq, key);
-        let alone = group.head.leaves == Some(Leaves::Sought);
+        let alone = group.head.retiring == Some(Retirement::Sought);
         self.keep_acknowledgement(number, seq);
         self.backlog.release(seq, had_settled, self.groups_that_hold(seq), alone);
         true
@@ -144,7 +149,7 @@ impl Partition {
         group.map(|group| (number, group)).ok_or_else(|| EventsError::UnknownGroup(name.into()))
     }
 
-    fn check_room_to_leave(&self) -> Result<(), EventsError> {
+    fn check_retiring_limit(&self) -> Result<(), EventsError> {
         if u64_of(self.groups.len()) < u64::from(2 * GROUPS_MAX) {
             return Ok(());
         }
@@ -157,4 +162,4 @@ fn changed(group: &Group) -> EventsAnswer {
 }
 
 /// The maximum number of events and deliveries that a retiring group releases in one log entry.
-const LET_GO_AT_ONCE: u64 = BATCH_MAX;
+const RELEASE_BATCH_MAX: u64 = BATCH_MAX;

@@ -81,14 +81,14 @@ impl Partition {
     }
 
     /// Points an event's holder at the new copy. Returns false if the holder no longer exists.
-    pub(in crate::events) fn carry(&mut self, carried: &Carried, stored: Stored) -> bool {
+    pub(in crate::events) fn relocate(&mut self, carried: &Carried, stored: Stored) -> bool {
         let before = match carried.holder {
             Holder::Recurring { schedule, revision } => {
                 let known = self.recurring.get_mut(&schedule).filter(|known| known.revision == revision);
                 known.map(|known| core::mem::replace(&mut known.made, stored))
             }
-            Holder::Scheduled { due_ms, offset } => self.schedule.carry(Slot { due_ms, offset }, stored),
-            Holder::Ready { seq } => self.backlog.carry(seq, stored),
+            Holder::Scheduled { due_ms, offset } => self.schedule.relocate(Slot { due_ms, offset }, stored),
+            Holder::Ready { seq } => self.backlog.relocate(seq, stored),
         };
         if let Some(before) = before {
             self.references.add(stored.op);
@@ -98,7 +98,7 @@ impl Partition {
     }
 
     /// Removes an ended event that is retained for future groups, unless a new group now needs it.
-    pub(in crate::events) fn let_go_of(&mut self, seq: u64, agenda: &mut Agenda) {
+    pub(in crate::events) fn evict_ended(&mut self, seq: u64, agenda: &mut Agenda) {
         let holders = self.groups_that_hold(seq);
         if let Some(ready) = self.backlog.drop_ended(seq, holders) {
             self.forget(seq, &ready, agenda);

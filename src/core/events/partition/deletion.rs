@@ -28,7 +28,7 @@ impl Partition {
     /// left.
     pub(in crate::events) fn close_further(&mut self, moment: Moment, agenda: &mut Agenda) {
         self.closes = None;
-        let mut left = LET_GO_AT_ONCE;
+        let mut left = RELEASE_BATCH_MAX;
         while left > 0 {
             let ended =
                 self.end_first_group(left, agenda).unwrap_or_else(|| u64::from(self.forget_one(agenda)));
@@ -80,4 +80,4 @@ impl Partition {
 }
 
 /// The maximum number of records that a deleted topic frees in one log entry.
-const LET_GO_AT_ONCE: u64 = BATCH_MAX;
+const RELEASE_BATCH_MAX: u64 = BATCH_MAX;

@@ -1,7 +1,7 @@
 //! Event expiry: once an event's time to live has passed, no consumer group receives or settles it.
 
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::group::Place;
+use crate::events::group::GroupKey;
 use crate::events::ids::Fate;
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
@@ -9,7 +9,7 @@ use crate::events::status::EventStatus;
 impl Partition {
     /// Expires a ready event whose alarm has fired.
     pub(in crate::events) fn expire(&mut self, seq: u64, agenda: &mut Agenda) {
-        self.backlog.expires_no_more(seq);
+        self.backlog.clear_expiry(seq);
         self.expire_for_all(seq, false, agenda);
     }
 
@@ -22,7 +22,7 @@ impl Partition {
         let (topic, key) = (self.number, ready.record.key);
         let mut ended = 0;
         for (number, group) in
-            self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.leaves())
+            self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.retiring())
         {
             let dropped = if letters_too { group.drop_letter(seq) } else { None };
             if dropped.is_some() && self.tracks_fates {
@@ -30,7 +30,7 @@ impl Partition {
             }
             let expires = dropped.is_none() && !ready.expired;
             let expired =
-                expires.then(|| group.expire(Place { topic, group: *number }, seq, key, agenda)).flatten();
+                expires.then(|| group.expire(GroupKey { topic, group: *number }, seq, key, agenda)).flatten();
             ended += u32::from(dropped.or(expired).is_some());
         }
         if let Some(at) = ready.expires {

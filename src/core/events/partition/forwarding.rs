@@ -7,18 +7,23 @@
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
 use crate::events::api::command::{Forwarded, GrantId, Source, Stored};
-use crate::events::forwarding_dedup::Arrivals;
+use crate::events::forwarding_dedup::ForwardDedup;
 use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::partition::Partition;
 
 impl Partition {
     /// Advances a source's watermark, adding the source if it is new. Returns its number.
-    pub(in crate::events) fn hear_source(&mut self, source: &Source, settled: GrantId, events: usize) -> u32 {
+    pub(in crate::events) fn advance_source(
+        &mut self,
+        source: &Source,
+        settled: GrantId,
+        events: usize,
+    ) -> u32 {
         let known = self.sources.iter().find(|(_, known)| known.from.source == *source);
         let number = known.map(|(number, _)| *number).unwrap_or_else(|| self.new_source(source));
         if let Some(arrivals) = self.sources.get_mut(&number) {
-            arrivals.hear(settled, events.saturating_mul(LOOKED_AT_FOR_EACH));
+            arrivals.advance(settled, events.saturating_mul(LOOKED_AT_FOR_EACH));
         }
         number
     }
@@ -30,7 +35,7 @@ impl Partition {
             self.sources.remove(&idle);
         }
         let number = self.sources.last_key_value().map_or(1, |(last, _)| last + 1);
-        self.sources.insert(number, Arrivals::new(source.clone()));
+        self.sources.insert(number, ForwardDedup::new(source.clone()));
         number
     }
 

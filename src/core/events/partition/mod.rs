@@ -21,8 +21,8 @@ use crate::events::api::command::{
 };
 use crate::events::api::error::{EventsError, Refusal, check_name};
 use crate::events::backlog::Backlog;
-use crate::events::forwarding_dedup::Arrivals;
-use crate::events::group::{Candidate, Group, Moment, Place};
+use crate::events::forwarding_dedup::ForwardDedup;
+use crate::events::group::{Candidate, Group, GroupKey, Moment};
 use crate::events::ids::{Fate, Ids, Named, PREFETCH_MAX};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventName, NameHash};
@@ -53,7 +53,7 @@ pub(in crate::events) struct Partition {
     /// Recurring schedules, numbered in order of creation.
     pub(in crate::events) recurring: BTreeMap<u32, Recurring>,
     /// Sources of forwarded events, numbered in order of arrival.
-    pub(in crate::events) sources: BTreeMap<u32, Arrivals>,
+    pub(in crate::events) sources: BTreeMap<u32, ForwardDedup>,
     /// The time of the next check of the retention age.
     pub(in crate::events) retain_at: Option<Timestamp>,
     /// The parts of the log that hold payloads. Derived from the other fields.
@@ -189,7 +189,7 @@ impl Partition {
             for Ending { group, dead } in &restored.endings {
                 let (number, status) = (self.group_named(group)?, statuses.next());
                 let group = self.groups.get_mut(&number);
-                if let Some(ended) = group.and_then(|group| group.had(seq, dead.clone())) {
+                if let Some(ended) = group.and_then(|group| group.restore_ending(seq, dead.clone())) {
                     if let Some(status) = status.filter(|status| *status != EventStatus::Processed) {
                         self.note_outcome(number, seq, status);
                     }
@@ -219,10 +219,10 @@ impl Partition {
     ) -> u32 {
         let fired: Vec<_> = (0..most).map_while(|_| self.schedule.take_due(at)).collect();
         for some in fired.chunks(PREFETCH_MAX) {
-            self.ids.foresee_fates(some.iter().map(|due| due.record().name));
+            self.ids.prefetch_fates(some.iter().map(|due| due.record().name));
             some.iter().for_each(|due| self.open(due, moment, agenda));
         }
-        self.follow(None, agenda);
+        self.update_due_alarm(None, agenda);
         u32::try_from(fired.len()).unwrap_or(most)
     }
 
@@ -340,7 +340,7 @@ impl Partition {
 
     /// Returns the consumer groups that are not retiring.
     pub(in crate::events) fn present(&self) -> impl Iterator<Item = (u32, &Group)> {
-        let groups = self.groups.iter().filter(|(_, group)| !group.leaves());
+        let groups = self.groups.iter().filter(|(_, group)| !group.retiring());
         groups.map(|(number, group)| (*number, group))
     }
 
@@ -354,8 +354,8 @@ impl Partition {
     }
 
     /// Returns a group's key in the agenda.
-    pub(in crate::events) fn place(&self, group: u32) -> Place {
-        Place { topic: self.number, group }
+    pub(in crate::events) fn place(&self, group: u32) -> GroupKey {
+        GroupKey { topic: self.number, group }
     }
 
     /// Grants buffered events in one group or in all, then applies the dead letter limit and
@@ -369,8 +369,8 @@ impl Partition {
             None => self.present().map(|(number, _)| number).collect(),
         };
         for number in numbers {
-            if self.groups.get(&number).is_some_and(Group::leaves) {
-                self.take_leave(number, moment, agenda);
+            if self.groups.get(&number).is_some_and(Group::retiring) {
+                self.continue_retirement(number, moment, agenda);
                 continue;
             }
             let (place, end) = (self.place(number), self.backlog.next_seq());
@@ -394,7 +394,7 @@ impl Partition {
                 self.settled(&ended);
             }
         }
-        self.keep_to_bounds(moment, agenda);
+        self.apply_retention(moment, agenda);
     }
 
     /// Grants up to `count` buffered events to a pulling member.
@@ -410,10 +410,10 @@ impl Partition {
     ) -> Result<Deliveries, EventsError> {
         let place = self.place(number);
         let Some(group) = self.groups.get_mut(&number) else { return Ok(Deliveries::default()) };
-        let before = group.claims(place, (member, count, lease), moment, agenda)?;
+        let before = group.begin_claim(place, (member, count, lease), moment, agenda)?;
         self.grant(Some(number), moment, agenda);
         let claimer = self.groups.get_mut(&number);
-        let granted = claimer.map(|group| group.takes_no_more(member, &before)).unwrap_or_default();
+        let granted = claimer.map(|group| group.end_claim(member, &before)).unwrap_or_default();
         let Some(group) = self.groups.get(&number) else { return Ok(Deliveries::default()) };
         let deliveries = granted.into_iter().filter_map(|seq| self.delivery(group, seq)).collect();
         Ok(Deliveries { deliveries, more: false })
@@ -447,14 +447,14 @@ impl Partition {
         match self.schedule.accept(record, moment.now) {
             Some(due) => self.make_ready(&due, moment, agenda),
             None => {
-                self.follow(before, agenda);
+                self.update_due_alarm(before, agenda);
                 Fate::Scheduled { due_ms: record.due_ms }
             }
         }
     }
 
     /// Moves the `Due` alarm from `before` to the earliest scheduled event.
-    pub(in crate::events) fn follow(&self, before: Option<Timestamp>, agenda: &mut Agenda) {
+    pub(in crate::events) fn update_due_alarm(&self, before: Option<Timestamp>, agenda: &mut Agenda) {
         let (next, alarm) = (self.schedule.next(), Alarm::Due { topic: self.number });
         if before == next || self.closes.is_some() {
             return;
@@ -474,9 +474,9 @@ impl Partition {
 
     fn take_scheduled(&mut self, slot: Slot, agenda: &mut Agenda) -> Result<Record, EventsError> {
         let before = self.schedule.next();
-        let record = self.schedule.take_back(slot);
+        let record = self.schedule.remove(slot);
         let record = record.ok_or_else(|| EventsError::NotScheduled("scheduled".to_string()))?;
-        self.follow(before, agenda);
+        self.update_due_alarm(before, agenda);
         Ok(record)
     }
 

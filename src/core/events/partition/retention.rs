@@ -18,19 +18,14 @@ use crate::types::{Timestamp, u64_of};
 
 impl Partition {
     /// Applies the topic's retention to a bounded number of events. Later log entries continue.
-    pub(in crate::events) fn keep_to_bounds(&mut self, moment: Moment, agenda: &mut Agenda) {
+    pub(in crate::events) fn apply_retention(&mut self, moment: Moment, agenda: &mut Agenda) {
         let bounds = Bounds::of(&self.config, moment.now);
-        self.let_go(&bounds, EVENTS_AT_ONCE, agenda);
+        self.evict(&bounds, EVENTS_AT_ONCE, agenda);
         self.set_retain_alarm(moment, agenda);
     }
 
     /// Removes up to `most` events that exceed the bounds. Returns their number and bytes.
-    pub(in crate::events) fn let_go(
-        &mut self,
-        bounds: &Bounds,
-        most: u64,
-        agenda: &mut Agenda,
-    ) -> (u64, u64) {
+    pub(in crate::events) fn evict(&mut self, bounds: &Bounds, most: u64, agenda: &mut Agenda) -> (u64, u64) {
         let mut gone = Vec::new();
         while u64_of(gone.len()) < most {
             if let Some(oldest) = self.take_oldest(bounds) {
@@ -38,14 +33,14 @@ impl Partition {
                 continue;
             }
             let Some((seq, ready)) = self.backlog.first() else { break };
-            let goes = !ready.ended && bounds.are_passed_by(seq, ready.at, self.backlog.bytes());
+            let goes = !ready.ended && bounds.is_exceeded_by(seq, ready.at, self.backlog.bytes());
             if !goes || !(self.config.expires_unsettled || self.groups_for(seq) == 0) {
                 break;
             }
             self.expire_for_all(seq, true, agenda);
         }
         for some in gone.chunks(PREFETCH_MAX) {
-            self.ids.foresee_fates(some.iter().map(|(_, ready)| ready.record.name));
+            self.ids.prefetch_fates(some.iter().map(|(_, ready)| ready.record.name));
             some.iter().for_each(|(seq, ready)| self.forget(*seq, ready, agenda));
         }
         (u64_of(gone.len()), gone.iter().map(|(_, ready)| u64::from(ready.record.bytes)).sum())
@@ -90,15 +85,15 @@ impl Partition {
         if let Some(at) = ready.expires {
             agenda.clear(at, Alarm::Expires { topic: self.number, seq });
         }
-        self.ids.kept_no_more(ready.record.name, ready.record.offset, self.last_fate(seq, ready));
+        self.ids.set_last_fate(ready.record.name, ready.record.offset, self.last_fate(seq, ready));
         self.groups.values_mut().for_each(|group| group.forget(seq));
         self.acknowledged_earlier.remove(seq);
     }
 
     fn set_retain_alarm(&mut self, moment: Moment, agenda: &mut Agenda) {
         let (Some(age), None) = (self.config.retain_age, self.retain_at) else { return };
-        let is_held_up = |seq| !self.config.expires_unsettled && self.groups_for(seq) > 0;
-        let oldest = self.backlog.first().filter(|(seq, ready)| ready.ended || !is_held_up(*seq));
+        let is_blocked = |seq| !self.config.expires_unsettled && self.groups_for(seq) > 0;
+        let oldest = self.backlog.first().filter(|(seq, ready)| ready.ended || !is_blocked(*seq));
         let Some((_, ready)) = oldest.or_else(|| self.backlog.first_ended()) else { return };
         let at = Timestamp::from_nanos(ready.at.as_nanos().saturating_add(age.as_nanos()));
         let at = at.max(moment.now.next());
@@ -112,7 +107,7 @@ fn groups_that_hold(groups: &BTreeMap<u32, Group>, seq: u64, ready: &Ready) -> u
     if !ready.expired {
         return groups_for(groups, seq);
     }
-    let present = groups.values().filter(|group| !group.leaves());
+    let present = groups.values().filter(|group| !group.retiring());
     let held = present.filter(|group| group.dead_letter(seq).is_some()).count();
     ready.settled_by.saturating_add(u32::try_from(held).unwrap_or(u32::MAX))
 }

@@ -5,7 +5,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::retention::kept;
-use super::{Lone, MS, event, nack, options, settlement};
+use super::{Fixture, MS, event, nack, options, settlement};
 use crate::events::api::command::EventsCommand as Command;
 use crate::events::{
     DeadLetter, Disposition, Due, Ending, EventsAnswer, EventsError, EventsQuery, EventsView, GroupChange,
@@ -15,43 +15,43 @@ use crate::events::{
 use crate::types::{Nanos, Timestamp};
 
 /// Returns a partition with ready events `a` to `d`. Member 1 of group `g` holds two of them.
-fn four() -> Lone {
-    let mut lone = Lone::keeping(100, TopicConfig::default());
+fn four() -> Fixture {
+    let mut fixture = Fixture::keeping(100, TopicConfig::default());
     for id in ["a", "b", "c", "d"] {
-        lone.publish(id, "", Due::In(0));
+        fixture.publish(id, "", Due::In(0));
     }
-    lone.attach("g", 1, 2, patient());
-    assert_eq!(lone.open("g", 1), [(0, 1), (1, 1)]);
-    lone
+    fixture.attach("g", 1, 2, patient());
+    assert_eq!(fixture.open("g", 1), [(0, 1), (1, 1)]);
+    fixture
 }
 
 fn patient() -> GroupOptions {
     GroupOptions { ack_timeout: Nanos::from_secs(60), ..options(Mode::Shared) }
 }
 
-fn pause(lone: &mut Lone, pauses: bool) {
+fn pause(fixture: &mut Fixture, pauses: bool) {
     let (topic, group) = ("t".to_string(), "g".to_string());
-    let answer = lone.ask(Command::PauseGroup { topic, group, pauses });
+    let answer = fixture.ask(Command::PauseGroup { topic, group, pauses });
     assert_eq!(answer, Ok(EventsAnswer::GroupChanged { options: patient(), is_paused: pauses }));
 }
 
-fn seek(lone: &mut Lone, to: Start) -> (u64, u64) {
-    match lone.ask(Command::Seek { topic: "t".to_string(), group: "g".to_string(), to }) {
+fn seek(fixture: &mut Fixture, to: Start) -> (u64, u64) {
+    match fixture.ask(Command::Seek { topic: "t".to_string(), group: "g".to_string(), to }) {
         Ok(EventsAnswer::Sought { seq, closed }) => (seq, closed),
         other => panic!("{other:?}"),
     }
 }
 
-fn delete(lone: &mut Lone, force: bool) -> Result<EventsAnswer, EventsError> {
-    lone.ask(Command::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force })
+fn delete(fixture: &mut Fixture, force: bool) -> Result<EventsAnswer, EventsError> {
+    fixture.ask(Command::DeleteGroup { topic: "t".to_string(), group: "g".to_string(), force })
 }
 
-fn ack(lone: &mut Lone, seq: u64) -> Vec<Settled> {
-    lone.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).expect("a member")
+fn ack(fixture: &mut Fixture, seq: u64) -> Vec<Settled> {
+    fixture.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).expect("a member")
 }
 
-fn groups(lone: &Lone) -> Vec<GroupView> {
-    match lone.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
+fn groups(fixture: &Fixture) -> Vec<GroupView> {
+    match fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
         EventsView::Partition(view) => view.groups,
         other => panic!("{other:?}"),
     }
@@ -59,34 +59,34 @@ fn groups(lone: &Lone) -> Vec<GroupView> {
 
 #[test]
 fn a_group_that_pauses_is_granted_nothing_and_settles_what_it_has() {
-    let mut lone = four();
-    pause(&mut lone, true);
-    assert_eq!(ack(&mut lone, 0), [Settled::Done]);
-    lone.settle("g", 1, vec![settlement(1, 1, nack())]).expect("a member");
-    lone.pass(1000);
-    assert_eq!(lone.open("g", 1), [], "what has rested waits as well");
-    lone.publish("e", "", Due::In(0));
-    lone.attach("g", 1, 2, patient());
-    assert_eq!(lone.open("g", 1), []);
-    assert!(groups(&lone)[0].is_paused);
-    assert_eq!(lone.restored(), lone.state);
-    pause(&mut lone, false);
-    assert_eq!(lone.open("g", 1), [(1, 2), (2, 1)]);
+    let mut fixture = four();
+    pause(&mut fixture, true);
+    assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
+    fixture.settle("g", 1, vec![settlement(1, 1, nack())]).expect("a member");
+    fixture.pass(1000);
+    assert_eq!(fixture.open("g", 1), [], "what has rested waits as well");
+    fixture.publish("e", "", Due::In(0));
+    fixture.attach("g", 1, 2, patient());
+    assert_eq!(fixture.open("g", 1), []);
+    assert!(groups(&fixture)[0].is_paused);
+    assert_eq!(fixture.restored(), fixture.state);
+    pause(&mut fixture, false);
+    assert_eq!(fixture.open("g", 1), [(1, 2), (2, 1)]);
 }
 
 #[test]
 fn a_seek_ends_what_is_open_and_delivers_what_lies_behind_the_place() {
-    let mut lone = four();
-    assert_eq!(ack(&mut lone, 0), [Settled::Done]);
-    let before = lone.deliveries("g", 1);
-    assert_eq!(seek(&mut lone, Start::Earliest), (0, 2));
-    assert_eq!(lone.open("g", 1), [(0, 1), (1, 1)], "with their attempts before them");
+    let mut fixture = four();
+    assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
+    let before = fixture.deliveries("g", 1);
+    assert_eq!(seek(&mut fixture, Start::Earliest), (0, 2));
+    assert_eq!(fixture.open("g", 1), [(0, 1), (1, 1)], "with their attempts before them");
     let late: Vec<Settlement> = before
         .iter()
         .map(|open| Settlement { granted: open.grant.op, ..settlement(open.grant.seq, 1, Disposition::Ack) })
         .collect();
     let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(1));
-    match lone.ask(Command::Settle { topic, group, member, settlements: late, after: None }) {
+    match fixture.ask(Command::Settle { topic, group, member, settlements: late, after: None }) {
         Ok(EventsAnswer::Settled { results, .. }) => {
             let is_named = |result: &Settled| match result {
                 Settled::Stale { why } => why.contains("set to another place"),
@@ -97,79 +97,79 @@ fn a_seek_ends_what_is_open_and_delivers_what_lies_behind_the_place() {
         other => panic!("{other:?}"),
     }
     for seq in 0..4 {
-        assert_eq!(ack(&mut lone, seq), [Settled::Done]);
+        assert_eq!(ack(&mut fixture, seq), [Settled::Done]);
     }
-    assert_eq!((groups(&lone)[0].floor, groups(&lone)[0].lag), (4, 0));
-    assert_eq!(seek(&mut lone, Start::At(3)), (3, 0));
-    assert_eq!(lone.open("g", 1), [(3, 1)]);
-    assert_eq!(lone.restored(), lone.state);
+    assert_eq!((groups(&fixture)[0].floor, groups(&fixture)[0].lag), (4, 0));
+    assert_eq!(seek(&mut fixture, Start::At(3)), (3, 0));
+    assert_eq!(fixture.open("g", 1), [(3, 1)]);
+    assert_eq!(fixture.restored(), fixture.state);
 }
 
 #[test]
 fn a_seek_goes_to_a_time_and_to_the_end() {
-    let mut lone = Lone::keeping(100, TopicConfig::default());
+    let mut fixture = Fixture::keeping(100, TopicConfig::default());
     for id in ["a", "b", "c"] {
-        lone.publish(id, "", Due::In(0));
-        lone.pass(100);
+        fixture.publish(id, "", Due::In(0));
+        fixture.pass(100);
     }
-    lone.attach("g", 1, 5, patient());
-    assert_eq!(seek(&mut lone, Start::Since(Timestamp::from_nanos(1_050_000_000))), (1, 3));
-    assert_eq!(lone.open("g", 1), [(1, 1), (2, 1)]);
-    assert_eq!(seek(&mut lone, Start::Latest), (3, 2));
-    assert_eq!(lone.open("g", 1), []);
-    lone.publish("d", "", Due::In(0));
-    assert_eq!(lone.open("g", 1), [(3, 1)]);
+    fixture.attach("g", 1, 5, patient());
+    assert_eq!(seek(&mut fixture, Start::Since(Timestamp::from_nanos(1_050_000_000))), (1, 3));
+    assert_eq!(fixture.open("g", 1), [(1, 1), (2, 1)]);
+    assert_eq!(seek(&mut fixture, Start::Latest), (3, 2));
+    assert_eq!(fixture.open("g", 1), []);
+    fixture.publish("d", "", Due::In(0));
+    assert_eq!(fixture.open("g", 1), [(3, 1)]);
     // The seek skipped b and c, so they are retained like settled events.
-    assert_eq!(kept(&lone, KeptFrom::Seq(0)), [0, 1, 2, 3]);
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [0, 1, 2, 3]);
     let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
-    lone.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
-    assert_eq!(kept(&lone, KeptFrom::Seq(0)), [3]);
+    fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [3]);
 }
 
 #[test]
 fn dead_letters_stay_over_a_seek_and_are_delivered_by_a_redrive_alone() {
     for to in [Start::Earliest, Start::Latest] {
-        let mut lone = four();
+        let mut fixture = four();
         let term = Disposition::Term { why: "never".to_string() };
-        lone.settle("g", 1, vec![settlement(1, 1, term)]).expect("a member");
-        seek(&mut lone, to);
+        fixture.settle("g", 1, vec![settlement(1, 1, term)]).expect("a member");
+        seek(&mut fixture, to);
         for seq in [0, 2, 3] {
-            ack(&mut lone, seq);
+            ack(&mut fixture, seq);
         }
         assert_eq!(
-            (lone.open("g", 1), groups(&lone)[0].dead, groups(&lone)[0].lag),
+            (fixture.open("g", 1), groups(&fixture)[0].dead, groups(&fixture)[0].lag),
             (vec![], 1, 0),
             "{to:?}"
         );
-        assert_eq!(lone.restored(), lone.state);
+        assert_eq!(fixture.restored(), fixture.state);
         let (topic, group, letters) = ("t".to_string(), "g".to_string(), vec![1]);
-        let redriven = lone.ask(Command::Redrive { topic, group, letters });
+        let redriven = fixture.ask(Command::Redrive { topic, group, letters });
         assert_eq!(redriven, Ok(EventsAnswer::Revived(1)));
-        assert_eq!(lone.open("g", 1), [(1, 1)]);
-        assert_eq!(ack(&mut lone, 1), [Settled::Done]);
-        assert_eq!((groups(&lone)[0].floor, groups(&lone)[0].lag), (4, 0));
+        assert_eq!(fixture.open("g", 1), [(1, 1)]);
+        assert_eq!(ack(&mut fixture, 1), [Settled::Done]);
+        assert_eq!((groups(&fixture)[0].floor, groups(&fixture)[0].lag), (4, 0));
     }
 }
 
 #[test]
 fn a_group_that_is_deleted_is_another_one_when_it_is_made_again() {
-    let mut lone = four();
+    let mut fixture = four();
     let term = Disposition::Term { why: "never".to_string() };
-    lone.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
-    let refused = delete(&mut lone, false);
+    fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
+    let refused = delete(&mut fixture, false);
     assert_eq!(refused, Err(EventsError::HasMembers { group: "g".to_string(), members: 1 }));
-    let late = lone.deliveries("g", 1);
-    assert_eq!(delete(&mut lone, true), Ok(EventsAnswer::GroupDeleted { closed: 2, dead: 1 }));
-    assert_eq!(groups(&lone), []);
-    assert_eq!(lone.restored(), lone.state);
-    assert_eq!(delete(&mut lone, true), Err(EventsError::UnknownGroup("g".to_string())));
+    let late = fixture.deliveries("g", 1);
+    assert_eq!(delete(&mut fixture, true), Ok(EventsAnswer::GroupDeleted { closed: 2, dead: 1 }));
+    assert_eq!(groups(&fixture), []);
+    assert_eq!(fixture.restored(), fixture.state);
+    assert_eq!(delete(&mut fixture, true), Err(EventsError::UnknownGroup("g".to_string())));
     // The unsettled events wait for the next group.
-    let open = lone.attach("g", 1, 9, patient());
+    let open = fixture.attach("g", 1, 9, patient());
     assert_eq!(open.len(), 4);
     assert!(open.iter().all(|open| open.grant > late[1].grant), "{open:?}");
     let late = Settlement { granted: late[0].grant.op, ..settlement(late[0].grant.seq, 1, Disposition::Ack) };
     let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(1));
-    match lone.ask(Command::Settle { topic, group, member, settlements: vec![late], after: None }) {
+    match fixture.ask(Command::Settle { topic, group, member, settlements: vec![late], after: None }) {
         Ok(EventsAnswer::Settled { results, .. }) => {
             assert!(matches!(results[..], [Settled::Stale { .. }]), "{results:?}");
         }
@@ -178,120 +178,120 @@ fn a_group_that_is_deleted_is_another_one_when_it_is_made_again() {
 }
 
 #[test]
-fn what_a_deleted_group_held_up_goes_with_what_the_others_have_settled() {
-    let mut lone = four();
-    lone.attach("other", 2, 9, patient());
+fn deleting_a_group_frees_events_that_the_others_settled() {
+    let mut fixture = four();
+    fixture.attach("other", 2, 9, patient());
     for seq in 0..4 {
         let acked = vec![settlement(seq, 1, Disposition::Ack)];
-        lone.settle("other", 2, acked).expect("a member");
+        fixture.settle("other", 2, acked).expect("a member");
     }
-    ack(&mut lone, 0);
+    ack(&mut fixture, 0);
     let config = TopicConfig { revision: 1, kept_max: 0, ..TopicConfig::default() };
-    lone.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
-    assert_eq!(kept(&lone, KeptFrom::Seq(0)), [1, 2, 3]);
-    delete(&mut lone, true).expect("forced");
-    assert_eq!(kept(&lone, KeptFrom::Seq(0)), []);
+    fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("another configuration");
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2, 3]);
+    delete(&mut fixture, true).expect("forced");
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), []);
 }
 
 #[test]
 fn a_group_behaves_otherwise_from_then_on() {
-    let mut lone = four();
+    let mut fixture = four();
     let alter = |change| Command::AlterGroup { topic: "t".to_string(), group: "g".to_string(), change };
     let change = GroupChange { attempts_max: Some(1), ..GroupChange::default() };
     let options = GroupOptions { attempts_max: 1, ..patient() };
-    assert_eq!(lone.ask(alter(change)), Ok(EventsAnswer::GroupChanged { options, is_paused: false }));
-    lone.settle("g", 1, vec![settlement(0, 1, nack())]).expect("a member");
-    assert_eq!(groups(&lone)[0].dead, 1);
+    assert_eq!(fixture.ask(alter(change)), Ok(EventsAnswer::GroupChanged { options, is_paused: false }));
+    fixture.settle("g", 1, vec![settlement(0, 1, nack())]).expect("a member");
+    assert_eq!(groups(&fixture)[0].dead, 1);
     let none = GroupChange { ack_timeout: Some(Nanos::from_millis(1)), ..GroupChange::default() };
-    assert!(matches!(lone.ask(alter(none)), Err(EventsError::OutOfRange { .. })));
+    assert!(matches!(fixture.ask(alter(none)), Err(EventsError::OutOfRange { .. })));
 }
 
 #[test]
-fn a_long_way_is_let_go_of_by_several_entries() {
-    let mut lone = Lone::keeping(0, TopicConfig::default());
+fn a_long_seek_spans_several_entries() {
+    let mut fixture = Fixture::keeping(0, TopicConfig::default());
     for batch in 0..3 {
         let new = |number: u64| event(&(batch * 4096 + number).to_string(), "", Due::In(0));
         let events = (0..4096).map(new).collect();
-        lone.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
     }
-    lone.attach("g", 1, 10_000, patient());
-    assert_eq!(seek(&mut lone, Start::Latest), (12_288, 4096));
-    assert_eq!(kept(&lone, KeptFrom::Seq(12_000)).len(), 288, "the rest follows");
-    assert_eq!((groups(&lone).len(), groups(&lone)[0].lag), (1, 0));
-    assert_eq!(lone.restored(), lone.state);
-    lone.publish("next", "", Due::In(0));
-    assert_eq!(lone.open("g", 1), [(12_288, 1)]);
-    lone.pass(10);
-    assert_eq!(kept(&lone, KeptFrom::Seq(0)), [12_288]);
-    assert_eq!(lone.restored(), lone.state);
+    fixture.attach("g", 1, 10_000, patient());
+    assert_eq!(seek(&mut fixture, Start::Latest), (12_288, 4096));
+    assert_eq!(kept(&fixture, KeptFrom::Seq(12_000)).len(), 288, "the rest follows");
+    assert_eq!((groups(&fixture).len(), groups(&fixture)[0].lag), (1, 0));
+    assert_eq!(fixture.restored(), fixture.state);
+    fixture.publish("next", "", Due::In(0));
+    assert_eq!(fixture.open("g", 1), [(12_288, 1)]);
+    fixture.pass(10);
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [12_288]);
+    assert_eq!(fixture.restored(), fixture.state);
 }
 
 #[test]
 fn a_topic_that_pauses_accepts_and_fires_and_delivers_nothing() {
-    let mut lone = four();
+    let mut fixture = four();
     let open = |revision, is_paused| {
         let config = TopicConfig { revision, is_paused, kept_max: 100, ..TopicConfig::default() };
         Command::Open { topic: "t".to_string(), config, id: 1 }
     };
-    lone.ask(open(1, true)).expect("another configuration");
-    assert_eq!(ack(&mut lone, 0), [Settled::Done]);
-    lone.publish("e", "", Due::In(100));
-    lone.pass(200);
-    assert_eq!(lone.open("g", 1), [(1, 1)]);
-    assert_eq!(groups(&lone)[0].lag, 4, "e is ready, and waits");
-    lone.ask(open(2, false)).expect("another configuration");
-    assert_eq!(lone.open("g", 1), [(1, 1), (2, 1)]);
+    fixture.ask(open(1, true)).expect("another configuration");
+    assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
+    fixture.publish("e", "", Due::In(100));
+    fixture.pass(200);
+    assert_eq!(fixture.open("g", 1), [(1, 1)]);
+    assert_eq!(groups(&fixture)[0].lag, 4, "e is ready, and waits");
+    fixture.ask(open(2, false)).expect("another configuration");
+    assert_eq!(fixture.open("g", 1), [(1, 1), (2, 1)]);
 }
 
 #[test]
 fn a_topic_that_is_closed_ends_with_all_it_has_and_another_one_may_have_its_name() {
-    let mut lone = four();
-    lone.publish("later", "", Due::In(500));
+    let mut fixture = four();
+    fixture.publish("later", "", Due::In(500));
     let term = Disposition::Term { why: "never".to_string() };
-    lone.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
+    fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
     let close = Command::Close { topic: "t".to_string(), id: 1 };
-    assert_eq!(lone.ask(close.clone()), Ok(EventsAnswer::Closed { scheduled: 1, ready: 4, dead: 1 }));
-    assert_eq!(lone.state.view(&EventsQuery::Partition { topic: "t".to_string() }), EventsView::Unknown);
-    assert_eq!(lone.restored(), lone.state);
+    assert_eq!(fixture.ask(close.clone()), Ok(EventsAnswer::Closed { scheduled: 1, ready: 4, dead: 1 }));
+    assert_eq!(fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }), EventsView::Unknown);
+    assert_eq!(fixture.restored(), fixture.state);
     let open = |id| Command::Open { topic: "t".to_string(), config: TopicConfig::default(), id };
-    assert_eq!(lone.ask(open(1)), Err(EventsError::TopicDeleted("t".to_string())));
-    assert_eq!(lone.ask(close), Ok(EventsAnswer::Closed { scheduled: 0, ready: 0, dead: 0 }));
-    assert_eq!(lone.ask(open(2)), Ok(EventsAnswer::Opened));
-    assert_eq!(lone.restored(), lone.state);
-    lone.pass(1);
-    assert_eq!(lone.state.partitions.len(), 1, "nothing is left of the first");
-    assert_eq!(lone.ask(open(3)), Err(EventsError::OtherTopic { topic: "t".to_string(), id: 2 }));
-    lone.attach("g", 1, 9, patient());
-    lone.pass(1000);
-    assert_eq!(lone.open("g", 1), [], "what was due is not any more");
-    assert_eq!(lone.restored(), lone.state);
+    assert_eq!(fixture.ask(open(1)), Err(EventsError::TopicDeleted("t".to_string())));
+    assert_eq!(fixture.ask(close), Ok(EventsAnswer::Closed { scheduled: 0, ready: 0, dead: 0 }));
+    assert_eq!(fixture.ask(open(2)), Ok(EventsAnswer::Opened));
+    assert_eq!(fixture.restored(), fixture.state);
+    fixture.pass(1);
+    assert_eq!(fixture.state.partitions.len(), 1, "nothing is left of the first");
+    assert_eq!(fixture.ask(open(3)), Err(EventsError::OtherTopic { topic: "t".to_string(), id: 2 }));
+    fixture.attach("g", 1, 9, patient());
+    fixture.pass(1000);
+    assert_eq!(fixture.open("g", 1), [], "what was due is not any more");
+    assert_eq!(fixture.restored(), fixture.state);
 }
 
 #[test]
-fn a_large_topic_is_let_go_of_by_several_entries() {
-    let mut lone = Lone::keeping(0, TopicConfig::default());
+fn deleting_a_large_topic_spans_several_entries() {
+    let mut fixture = Fixture::keeping(0, TopicConfig::default());
     for batch in 0..3 {
         let new = |number: u64| event(&(batch * 4096 + number).to_string(), "", Due::In(number % 2 * 60_000));
         let events = (0..4096).map(new).collect();
-        lone.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
+        fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("a topic");
     }
-    lone.attach("g", 1, 10_000, patient());
-    lone.ask(Command::Close { topic: "t".to_string(), id: 1 }).expect("always");
+    fixture.attach("g", 1, 10_000, patient());
+    fixture.ask(Command::Close { topic: "t".to_string(), id: 1 }).expect("always");
     let mut entries = 0;
-    while !lone.state.partitions.is_empty() {
-        assert_eq!(lone.restored(), lone.state);
-        lone.pass(1);
+    while !fixture.state.partitions.is_empty() {
+        assert_eq!(fixture.restored(), fixture.state);
+        fixture.pass(1);
         entries += 1;
         assert!(entries < 100, "it never ends");
     }
-    assert_eq!(lone.state.agenda.next(), None);
+    assert_eq!(fixture.state.agenda.next(), None);
 }
 
 #[test]
-fn who_was_done_with_an_event_of_a_backup_never_gets_it() {
-    let mut lone = four();
-    lone.attach("h", 2, 9, patient());
-    let before = lone.open("h", 2).len();
+fn a_restored_event_skips_groups_that_had_finished_it() {
+    let mut fixture = four();
+    fixture.attach("h", 2, 9, patient());
+    let before = fixture.open("h", 2).len();
     let letter = || Some(DeadLetter { attempts: 3, at: Timestamp::default(), why: "no".to_string() });
     let restored = |id: &str, due, endings: Vec<(&str, Option<DeadLetter>)>| RestoredEvent {
         event: event(id, "", due),
@@ -304,7 +304,7 @@ fn who_was_done_with_an_event_of_a_backup_never_gets_it() {
         restored("a", Due::In(0), vec![("g", None)]),
     ];
     let topic = || "t".to_string();
-    match lone.ask(Command::Restore { topic: topic(), events }) {
+    match fixture.ask(Command::Restore { topic: topic(), events }) {
         Ok(EventsAnswer::Published(results)) => {
             let offsets: Vec<_> = results
                 .iter()
@@ -318,35 +318,35 @@ fn who_was_done_with_an_event_of_a_backup_never_gets_it() {
         }
         other => panic!("{other:?}"),
     }
-    assert_eq!(lone.open("h", 2).len(), before);
-    assert_eq!(lone.restored(), lone.state);
-    let seen = groups(&lone);
+    assert_eq!(fixture.open("h", 2).len(), before);
+    assert_eq!(fixture.restored(), fixture.state);
+    let seen = groups(&fixture);
     assert_eq!((seen[1].dead, seen[1].lag), (1, 4));
     for seq in 0..4 {
-        lone.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).expect("a member");
+        fixture.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).expect("a member");
     }
-    assert_eq!(lone.open("g", 1), [(5, 1)], "what h has given up is for g all the same");
-    lone.pass(1100);
-    assert_eq!(lone.open("h", 2).last(), Some(&(6, 1)), "what still waited was nobody's");
+    assert_eq!(fixture.open("g", 1), [(5, 1)], "what h has given up is for g all the same");
+    fixture.pass(1100);
+    assert_eq!(fixture.open("h", 2).last(), Some(&(6, 1)), "what still waited was nobody's");
     let endings = vec![("nobody", None)];
     let refused =
-        lone.ask(Command::Restore { topic: topic(), events: vec![restored("i", Due::In(0), endings)] });
+        fixture.ask(Command::Restore { topic: topic(), events: vec![restored("i", Due::In(0), endings)] });
     assert_eq!(refused, Err(EventsError::UnknownGroup("nobody".to_string())));
 }
 
 #[test]
 fn names_of_a_backup_are_taken_for_as_long_as_they_would_have_been() {
     let config = TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() };
-    let mut lone = Lone::keeping(0, config);
+    let mut fixture = Fixture::keeping(0, config);
     let accepted = |published| match published {
         Published::Accepted { offset, .. } => Ok(offset),
         Published::Duplicate { offset } => Err(offset),
         Published::Refused(why) => panic!("{why}"),
     };
-    assert_eq!(accepted(lone.publish("a", "", Due::In(0))), Ok(0));
-    lone.pass(5000);
-    assert_eq!(accepted(lone.publish("b", "", Due::In(500))), Ok(1));
-    let (now_ms, topic) = (lone.now_ms, || "t".to_string());
+    assert_eq!(accepted(fixture.publish("a", "", Due::In(0))), Ok(0));
+    fixture.pass(5000);
+    assert_eq!(accepted(fixture.publish("b", "", Due::In(500))), Ok(1));
+    let (now_ms, topic) = (fixture.now_ms, || "t".to_string());
     let past = |id: &str, accepted_ms: u64, end| PastName {
         name: NameHash::of(&event(id, "", Due::In(0)).name),
         accepted_at: Timestamp::from_nanos(accepted_ms * MS),
@@ -358,20 +358,20 @@ fn names_of_a_backup_are_taken_for_as_long_as_they_would_have_been() {
         past("d", now_ms - 1000, PastEnd::Settled),
         past("e", now_ms + 9000, PastEnd::Cancelled),
     ];
-    let taken = lone.ask(Command::Remember { topic: topic(), names: names.clone() });
+    let taken = fixture.ask(Command::Remember { topic: topic(), names: names.clone() });
     assert_eq!(taken, Ok(EventsAnswer::Remembered(vec![None, Some(2), None, Some(3)])));
-    assert_eq!(lone.restored(), lone.state);
-    let told = lone.state.view(&EventsQuery::Past { topic: topic(), after: None });
+    assert_eq!(fixture.restored(), fixture.state);
+    let told = fixture.state.view(&EventsQuery::Past { topic: topic(), after: None });
     let EventsView::Past(rows) = told else { panic!("{told:?}") };
     assert_eq!(rows[0], (2, names[1]));
     assert_eq!((rows.len(), rows[1].0, rows[1].1.end), (2, 3, PastEnd::Cancelled));
     assert!(rows[1].1.accepted_at.as_nanos() < (now_ms + 1) * MS, "nothing was accepted later than now");
-    let behind = lone.state.view(&EventsQuery::Past { topic: topic(), after: Some(2) });
+    let behind = fixture.state.view(&EventsQuery::Past { topic: topic(), after: Some(2) });
     assert_eq!(behind, EventsView::Past(vec![rows[1]]));
 
-    assert_eq!(accepted(lone.publish("c", "", Due::In(0))), Err(2));
-    assert_eq!(accepted(lone.publish("d", "", Due::In(0))), Ok(4));
-    lone.pass(700);
-    assert_eq!(accepted(lone.publish("c", "", Due::In(0))), Ok(5));
-    assert_eq!(accepted(lone.publish("e", "", Due::In(0))), Err(3));
+    assert_eq!(accepted(fixture.publish("c", "", Due::In(0))), Err(2));
+    assert_eq!(accepted(fixture.publish("d", "", Due::In(0))), Ok(4));
+    fixture.pass(700);
+    assert_eq!(accepted(fixture.publish("c", "", Due::In(0))), Ok(5));
+    assert_eq!(accepted(fixture.publish("e", "", Due::In(0))), Err(3));
 }

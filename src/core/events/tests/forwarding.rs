@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::{Lone, event, nack, options, settlement};
+use super::{Fixture, event, nack, options, settlement};
 use crate::events::api::command::EventsCommand as Command;
 use crate::events::{
     Delivery, Disposition, Due, EventsAnswer, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent,
@@ -26,7 +26,7 @@ enum Came {
     Refused,
 }
 
-impl Lone {
+impl Fixture {
     /// Forwards the event of a delivery. A long one is refused.
     fn comes(&mut self, settled: GrantId, grant: GrantId, is_long: bool) -> Came {
         let source = Source { partition: 9, group: "endpoint:copies".to_string() };
@@ -75,8 +75,8 @@ fn forgetful() -> TopicConfig {
 }
 
 #[test]
-fn what_has_come_is_known_when_its_name_is_forgotten() {
-    let mut target = Lone::new(forgetful());
+fn forwarding_deduplicates_beyond_the_id_window() {
+    let mut target = Fixture::new(forgetful());
     let nothing = GrantId::default();
     assert_eq!(target.comes(nothing, place(1, 0), false), Came::New);
     (1..20).for_each(|seq| assert_eq!(target.comes(nothing, place(2, seq), false), Came::New));
@@ -85,7 +85,7 @@ fn what_has_come_is_known_when_its_name_is_forgotten() {
     (20..26).for_each(|seq| assert_eq!(target.comes(place(9, 20), place(10, seq), false), Came::New));
     assert_eq!(target.comes(nothing, place(3, 0), false), Came::Known);
     assert_eq!(target.comes(nothing, place(9, 19), false), Came::Known);
-    let kept = |target: &Lone| {
+    let kept = |target: &Fixture| {
         let (_, partition) = target.state.partitions.last().expect("the topic");
         partition
             .sources
@@ -102,7 +102,7 @@ fn what_has_come_is_known_when_its_name_is_forgotten() {
 
 #[test]
 fn a_delivery_from_before_a_refusal_does_not_arrive() {
-    let mut target = Lone::new(forgetful());
+    let mut target = Fixture::new(forgetful());
     let nothing = GrantId::default();
     assert_eq!(target.comes(nothing, place(5, 3), true), Came::Refused);
     assert_eq!(target.comes(nothing, place(5, 3), true), Came::Refused, "its answer was lost");
@@ -153,7 +153,7 @@ fn steps() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn an_event_arrives_once(course in prop::collection::vec(steps(), 1..300), is_ordered in any::<bool>()) {
-        let (mut source, mut target) = (Lone::new(TopicConfig::default()), Lone::new(forgetful()));
+        let (mut source, mut target) = (Fixture::new(TopicConfig::default()), Fixture::new(forgetful()));
         let mode = if is_ordered { Mode::Ordered } else { Mode::Shared };
         let options = GroupOptions { attempts_max: 0, start: Start::Earliest, ..options(mode) };
         source.attach("f", 1, 4, options.clone());

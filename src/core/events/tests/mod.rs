@@ -25,14 +25,14 @@ pub(super) const MS: u64 = 1_000_000;
 pub(super) const LEASE: Nanos = Nanos::from_millis(10_000);
 
 /// One partition of topic `t`, with a simulated op counter and clock.
-pub(super) struct Lone {
+pub(super) struct Fixture {
     pub(super) state: EventsState,
     op: u64,
     pub(super) now_ms: u64,
     stays: bool,
 }
 
-impl Lone {
+impl Fixture {
     pub(super) fn new(config: TopicConfig) -> Self {
         Self::keeping(0, config)
     }
@@ -40,9 +40,9 @@ impl Lone {
     /// Returns a partition that retains `kept_max` ended events.
     pub(super) fn keeping(kept_max: u64, config: TopicConfig) -> Self {
         let config = TopicConfig { kept_max, ..config };
-        let mut lone = Self { state: EventsState::default(), op: 0, now_ms: 1000, stays: false };
-        lone.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("a new topic");
-        lone
+        let mut fixture = Self { state: EventsState::default(), op: 0, now_ms: 1000, stays: false };
+        fixture.ask(Command::Open { topic: "t".to_string(), config, id: 1 }).expect("a new topic");
+        fixture
     }
 
     /// Puts the next command in the same log entry as the previous one.
@@ -68,7 +68,7 @@ impl Lone {
             self.now_ms = self.now_ms.max(at.as_nanos() / MS);
             let mut moment = self.moment();
             moment.now = moment.now.max(at);
-            self.state.ring(moment);
+            self.state.run_alarms(moment);
         }
         self.now_ms = end;
     }
@@ -181,40 +181,40 @@ pub(super) fn nack() -> Disposition {
 
 #[test]
 fn an_event_is_delivered_when_it_is_due_and_never_before() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    assert_eq!(lone.publish("a", "", Due::At(2000)), Published::Accepted { offset: 0, due_ms: 2000 });
-    assert_eq!(lone.publish("b", "", Due::At(5)), Published::Accepted { offset: 1, due_ms: 5 });
-    assert_eq!(lone.open("g", 1), [(1, 1)]);
-    lone.pass(999);
-    assert_eq!(lone.open("g", 1), [(1, 2)], "b was not settled in time");
-    assert_eq!(lone.event("a").state, EventState::Scheduled);
-    lone.pass(1);
-    assert!(lone.open("g", 1).contains(&(0, 1)));
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    assert_eq!(fixture.publish("a", "", Due::At(2000)), Published::Accepted { offset: 0, due_ms: 2000 });
+    assert_eq!(fixture.publish("b", "", Due::At(5)), Published::Accepted { offset: 1, due_ms: 5 });
+    assert_eq!(fixture.open("g", 1), [(1, 1)]);
+    fixture.pass(999);
+    assert_eq!(fixture.open("g", 1), [(1, 2)], "b was not settled in time");
+    assert_eq!(fixture.event("a").state, EventState::Scheduled);
+    fixture.pass(1);
+    assert!(fixture.open("g", 1).contains(&(0, 1)));
 }
 
 #[test]
 fn a_name_is_accepted_once_until_its_window_is_over() {
     let config = TopicConfig { dedup_window: Nanos::from_secs(60), ..TopicConfig::default() };
-    let mut lone = Lone::new(config);
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    lone.publish("a", "", Due::In(0));
-    assert_eq!(lone.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
-    lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
-    lone.pass(59_000);
-    assert_eq!(lone.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
-    lone.pass(2_000);
-    assert!(matches!(lone.publish("a", "", Due::In(0)), Published::Accepted { offset: 1, .. }));
+    let mut fixture = Fixture::new(config);
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
+    assert_eq!(fixture.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    fixture.pass(59_000);
+    assert_eq!(fixture.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
+    fixture.pass(2_000);
+    assert!(matches!(fixture.publish("a", "", Due::In(0)), Published::Accepted { offset: 1, .. }));
 }
 
 #[test]
 fn a_partition_tells_how_far_back_it_knows_names_once_they_push_each_other_out() {
-    let mut lone = Lone::new(TopicConfig { dedup_ids_max: 2, ..TopicConfig::default() });
+    let mut fixture = Fixture::new(TopicConfig { dedup_ids_max: 2, ..TopicConfig::default() });
     let [roomy, full, later] = ["a", "b", "c"].map(|id| {
-        lone.pass(5_000);
-        lone.publish(id, "", Due::At(1 << 40));
-        lone.ask(Command::Cancel { topic: "t".to_string(), event: name(id) }).expect("not due yet");
-        match lone.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
+        fixture.pass(5_000);
+        fixture.publish(id, "", Due::At(1 << 40));
+        fixture.ask(Command::Cancel { topic: "t".to_string(), event: name(id) }).expect("not due yet");
+        match fixture.state.view(&EventsQuery::Partition { topic: "t".to_string() }) {
             EventsView::Partition(view) => view.ids_since,
             other => panic!("{other:?}"),
         }
@@ -226,125 +226,126 @@ fn a_partition_tells_how_far_back_it_knows_names_once_they_push_each_other_out()
 #[test]
 fn the_name_of_an_open_event_is_never_forgotten() {
     let config = TopicConfig { dedup_ids_max: 2, ..TopicConfig::default() };
-    let mut lone = Lone::new(config);
-    lone.publish("a", "", Due::At(1 << 40));
-    lone.publish("b", "", Due::At(1 << 40));
+    let mut fixture = Fixture::new(config);
+    fixture.publish("a", "", Due::At(1 << 40));
+    fixture.publish("b", "", Due::At(1 << 40));
     let refused = Published::Refused(Refusal::TooManyIds { max: 2 });
-    assert_eq!(lone.publish("c", "", Due::In(0)), refused);
-    lone.ask(Command::Cancel { topic: "t".to_string(), event: name("b") }).expect("not due yet");
-    assert!(matches!(lone.publish("c", "", Due::In(0)), Published::Accepted { .. }));
-    assert_eq!(lone.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
+    assert_eq!(fixture.publish("c", "", Due::In(0)), refused);
+    fixture.ask(Command::Cancel { topic: "t".to_string(), event: name("b") }).expect("not due yet");
+    assert!(matches!(fixture.publish("c", "", Due::In(0)), Published::Accepted { .. }));
+    assert_eq!(fixture.publish("a", "", Due::In(0)), Published::Duplicate { offset: 0 });
 }
 
 #[test]
-fn what_fails_too_often_is_a_dead_letter_and_comes_back_when_it_is_redriven() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    lone.publish("a", "", Due::In(0));
+fn a_delivery_without_attempts_is_dead_until_redriven() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
     for attempt in 1..=3 {
-        assert_eq!(lone.open("g", 1), [(0, attempt)]);
-        assert_eq!(lone.settle("g", 1, vec![settlement(0, attempt, nack())]), Ok(vec![Settled::Done]));
-        lone.pass(250);
+        assert_eq!(fixture.open("g", 1), [(0, attempt)]);
+        assert_eq!(fixture.settle("g", 1, vec![settlement(0, attempt, nack())]), Ok(vec![Settled::Done]));
+        fixture.pass(250);
     }
-    assert_eq!(lone.open("g", 1), []);
-    let deliveries = lone.event("a").deliveries;
+    assert_eq!(fixture.open("g", 1), []);
+    let deliveries = fixture.event("a").deliveries;
     assert!(
         matches!(&deliveries[0].1, DeliveryState::FailedTerminal(dead) if dead.attempts == 3 && dead.why == "no")
     );
     let redrive = Command::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0, 7] };
-    assert_eq!(lone.ask(redrive), Ok(EventsAnswer::Revived(1)));
-    assert_eq!(lone.open("g", 1), [(0, 1)]);
-    lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.event("a").state, EventState::Settled);
+    assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
+    assert_eq!(fixture.open("g", 1), [(0, 1)]);
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.event("a").state, EventState::Settled);
 }
 
 #[test]
 fn an_answer_to_an_earlier_attempt_is_refused() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    lone.publish("a", "", Due::In(0));
-    lone.pass(700);
-    assert_eq!(lone.open("g", 1), [(0, 2)], "the first attempt was not settled in time");
-    let stale = lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
+    fixture.pass(700);
+    assert_eq!(fixture.open("g", 1), [(0, 2)], "the first attempt was not settled in time");
+    let stale = fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     assert_eq!(stale, [Settled::Stale { why: "attempt 2 is open, and not 1".to_string() }]);
-    assert_eq!(lone.settle("g", 2, Vec::new()), Err(EventsError::NotAMember));
+    assert_eq!(fixture.settle("g", 2, Vec::new()), Err(EventsError::NotAMember));
 }
 
 #[test]
 fn an_answer_from_before_a_redrive_is_refused() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, GroupOptions { attempts_max: 1, ..options(Mode::Shared) });
-    lone.publish("a", "", Due::In(0));
-    let before = lone.deliveries("g", 1)[0].grant.op;
-    lone.pass(600);
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, GroupOptions { attempts_max: 1, ..options(Mode::Shared) });
+    fixture.publish("a", "", Due::In(0));
+    let before = fixture.deliveries("g", 1)[0].grant.op;
+    fixture.pass(600);
     let redrive = Command::Redrive { topic: "t".to_string(), group: "g".to_string(), letters: vec![0] };
-    assert_eq!(lone.ask(redrive), Ok(EventsAnswer::Revived(1)));
-    assert_eq!(lone.open("g", 1), [(0, 1)], "attempts count anew");
+    assert_eq!(fixture.ask(redrive), Ok(EventsAnswer::Revived(1)));
+    assert_eq!(fixture.open("g", 1), [(0, 1)], "attempts count anew");
     let late = Settlement { granted: before, ..settlement(0, 1, Disposition::Ack) };
     let (topic, group, settlements) = ("t".to_string(), "g".to_string(), vec![late]);
     let late = Command::Settle { topic, group, member: MemberId(1), settlements, after: None };
-    let answer = lone.ask(late).expect("a member");
+    let answer = fixture.ask(late).expect("a member");
     assert!(
         matches!(answer, EventsAnswer::Settled { results, .. } if matches!(&results[0], Settled::Stale { .. }))
     );
 }
 
 #[test]
-fn what_a_silent_member_had_goes_to_others() {
-    let mut lone = Lone::new(TopicConfig::default());
+fn deliveries_of_an_expired_member_are_reassigned() {
+    let mut fixture = Fixture::new(TopicConfig::default());
     let patient = GroupOptions { ack_timeout: Nanos::from_secs(3600), ..options(Mode::Shared) };
-    lone.attach("g", 1, 1, patient.clone());
-    lone.publish("a", "", Due::In(0));
-    lone.attach("g", 2, 1, patient);
-    assert_eq!((lone.open("g", 1).len(), lone.open("g", 2).len()), (1, 0));
-    lone.pass(9_000);
-    lone.settle("g", 2, Vec::new()).expect("it says that it is there");
-    lone.pass(2_000);
-    assert_eq!(lone.open("g", 2), [(0, 2)]);
+    fixture.attach("g", 1, 1, patient.clone());
+    fixture.publish("a", "", Due::In(0));
+    fixture.attach("g", 2, 1, patient);
+    assert_eq!((fixture.open("g", 1).len(), fixture.open("g", 2).len()), (1, 0));
+    fixture.pass(9_000);
+    fixture.settle("g", 2, Vec::new()).expect("it says that it is there");
+    fixture.pass(2_000);
+    assert_eq!(fixture.open("g", 2), [(0, 2)]);
 }
 
 #[test]
 fn of_one_ordering_key_one_is_open_and_a_retry_holds_it_up() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Ordered));
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Ordered));
     for (id, key) in [("a1", "a"), ("a2", "a"), ("b1", "b"), ("a3", "a")] {
-        lone.publish(id, key, Due::In(0));
+        fixture.publish(id, key, Due::In(0));
     }
-    assert_eq!(lone.open("g", 1), [(0, 1), (2, 1)]);
-    lone.settle("g", 1, vec![settlement(0, 1, nack()), settlement(2, 1, Disposition::Ack)])
+    assert_eq!(fixture.open("g", 1), [(0, 1), (2, 1)]);
+    fixture
+        .settle("g", 1, vec![settlement(0, 1, nack()), settlement(2, 1, Disposition::Ack)])
         .expect("a member");
-    assert_eq!(lone.open("g", 1), []);
-    lone.pass(101);
-    assert_eq!(lone.open("g", 1), [(0, 2)]);
+    assert_eq!(fixture.open("g", 1), []);
+    fixture.pass(101);
+    assert_eq!(fixture.open("g", 1), [(0, 2)]);
     let why = "never".to_string();
-    lone.settle("g", 1, vec![settlement(0, 2, Disposition::Term { why })]).expect("a member");
-    assert_eq!(lone.open("g", 1), [(1, 1)], "a dead letter holds its key up no more");
-    lone.settle("g", 1, vec![settlement(1, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.open("g", 1), [(3, 1)]);
+    fixture.settle("g", 1, vec![settlement(0, 2, Disposition::Term { why })]).expect("a member");
+    assert_eq!(fixture.open("g", 1), [(1, 1)], "a dead letter holds its key up no more");
+    fixture.settle("g", 1, vec![settlement(1, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.open("g", 1), [(3, 1)]);
 }
 
 #[test]
 fn a_group_that_comes_later_begins_with_the_oldest_that_is_kept_or_with_the_next() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    (0..3).for_each(|n| drop(lone.publish(&format!("{n}"), "", Due::In(0))));
-    lone.settle("g", 1, vec![settlement(1, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.attach("early", 1, 10, options(Mode::Shared)).len(), 2, "1 has ended already");
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    (0..3).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
+    fixture.settle("g", 1, vec![settlement(1, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.attach("early", 1, 10, options(Mode::Shared)).len(), 2, "1 has ended already");
     let latest = GroupOptions { start: Start::Latest, ..options(Mode::Shared) };
-    assert_eq!(lone.attach("late", 1, 10, latest).len(), 0);
-    lone.publish("3", "", Due::In(0));
-    assert_eq!(lone.open("early", 1).len(), 3);
-    assert_eq!(lone.open("late", 1), [(3, 1)]);
+    assert_eq!(fixture.attach("late", 1, 10, latest).len(), 0);
+    fixture.publish("3", "", Due::In(0));
+    assert_eq!(fixture.open("early", 1).len(), 3);
+    assert_eq!(fixture.open("late", 1), [(3, 1)]);
 }
 
 #[test]
 fn a_member_that_insists_on_other_options_is_refused_and_one_that_does_not_is_told_of_them() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Ordered));
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Ordered));
     let mut attach = |insists| {
         let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(2));
         let options = options(Mode::Shared);
-        lone.ask(Command::Attach { topic, group, options, insists, member, credits: 1, lease: LEASE })
+        fixture.ask(Command::Attach { topic, group, options, insists, member, credits: 1, lease: LEASE })
     };
     let others = "mode Ordered and not Shared".to_string();
     assert_eq!(attach(true), Err(EventsError::OtherOptions { group: "g".to_string(), others }));
@@ -353,160 +354,161 @@ fn a_member_that_insists_on_other_options_is_refused_and_one_that_does_not_is_to
 }
 
 #[test]
-fn what_had_ended_before_a_group_came_and_expires_as_its_dead_letter_stays_one() {
-    let mut lone = Lone::keeping(1, TopicConfig::default());
-    lone.attach("first", 1, 10, options(Mode::Shared));
+fn a_later_groups_dead_letter_survives_expiry() {
+    let mut fixture = Fixture::keeping(1, TopicConfig::default());
+    fixture.attach("first", 1, 10, options(Mode::Shared));
     let events = vec![NewEvent { expires: Some(Expires::After(500)), ..event("a", "", Due::In(0)) }];
-    lone.ask(Command::Publish { topic: "t".to_string(), events }).expect("it is accepted");
-    lone.settle("first", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
-    lone.attach("later", 1, 10, options(Mode::Shared));
+    fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("it is accepted");
+    fixture.settle("first", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    fixture.attach("later", 1, 10, options(Mode::Shared));
     let term = Disposition::Term { why: "no".to_string() };
-    lone.settle("later", 1, vec![settlement(0, 1, term)]).expect("a member");
-    lone.pass(1000);
+    fixture.settle("later", 1, vec![settlement(0, 1, term)]).expect("a member");
+    fixture.pass(1000);
     for id in ["b", "c", "d"] {
-        lone.publish(id, "", Due::In(0));
-        let seqs = lone.open("later", 1).iter().map(|(offset, _)| *offset).collect::<Vec<u64>>();
+        fixture.publish(id, "", Due::In(0));
+        let seqs = fixture.open("later", 1).iter().map(|(offset, _)| *offset).collect::<Vec<u64>>();
         for group in ["first", "later"] {
             let acks = seqs.iter().map(|seq| settlement(*seq, 1, Disposition::Ack)).collect();
-            lone.settle(group, 1, acks).expect("a member");
+            fixture.settle(group, 1, acks).expect("a member");
         }
     }
     let (topic, group) = ("t".to_string(), "later".to_string());
-    let EventsView::Dead(dead) = lone.state.view(&EventsQuery::Dead { topic, group, from: 0 }) else {
+    let EventsView::Dead(dead) = fixture.state.view(&EventsQuery::Dead { topic, group, from: 0 }) else {
         panic!("the group is there");
     };
     assert_eq!(dead.iter().map(|letter| letter.offset).collect::<Vec<u64>>(), [0]);
 }
 
 #[test]
-fn who_claims_gets_what_is_buffered_and_nothing_before_it_claims_again() {
-    let mut lone = Lone::new(TopicConfig::default());
-    assert_eq!(lone.claim("g", 1, 2), [], "the group is made by it");
-    (0..4).for_each(|n| drop(lone.publish(&format!("{n}"), "", Due::In(0))));
-    assert_eq!(lone.open("g", 1), [], "it waits until it is asked for");
-    assert_eq!(lone.claim("g", 1, 2), [(0, 1), (1, 1)]);
-    assert_eq!(lone.claim("g", 1, 1), [(2, 1)], "what it has already is not told again");
-    lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.open("g", 1), [(1, 1), (2, 1)]);
-    lone.settle("g", 1, vec![settlement(1, 1, nack())]).expect("a member");
-    lone.pass(60_000);
-    assert_eq!(lone.open("g", 1), [], "it fell silent");
-    assert_eq!(lone.claim("g", 2, 1000), [(1, 2), (2, 2), (3, 1)]);
+fn a_pulling_member_gets_deliveries_only_by_claiming() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    assert_eq!(fixture.claim("g", 1, 2), [], "the group is made by it");
+    (0..4).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
+    assert_eq!(fixture.open("g", 1), [], "it waits until it is asked for");
+    assert_eq!(fixture.claim("g", 1, 2), [(0, 1), (1, 1)]);
+    assert_eq!(fixture.claim("g", 1, 1), [(2, 1)], "what it has already is not told again");
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.open("g", 1), [(1, 1), (2, 1)]);
+    fixture.settle("g", 1, vec![settlement(1, 1, nack())]).expect("a member");
+    fixture.pass(60_000);
+    assert_eq!(fixture.open("g", 1), [], "it fell silent");
+    assert_eq!(fixture.claim("g", 2, 1000), [(1, 2), (2, 2), (3, 1)]);
     let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(2));
     let (options, insists) = (options(Mode::Shared), true);
     let none = Command::Claim { topic, group, options, insists, member, count: 0, lease: LEASE };
-    let refused = lone.ask(none).expect_err("it asks for nothing");
+    let refused = fixture.ask(none).expect_err("it asks for nothing");
     assert_eq!(refused.to_string(), "count must be 1 to 1000");
 }
 
 #[test]
-fn what_had_not_begun_is_anybodys_again_and_spends_no_attempt() {
-    let mut lone = Lone::new(TopicConfig::default());
+fn a_released_delivery_uses_no_attempt() {
+    let mut fixture = Fixture::new(TopicConfig::default());
     let once = GroupOptions { attempts_max: 1, ..options(Mode::Shared) };
-    lone.attach("g", 1, 4, once.clone());
-    (0..4).for_each(|n| drop(lone.publish(&format!("{n}"), "", Due::In(0))));
-    lone.settle("g", 1, vec![settlement(0, 1, Disposition::Release)]).expect("a member");
+    fixture.attach("g", 1, 4, once.clone());
+    (0..4).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Release)]).expect("a member");
     assert_eq!(
-        lone.open("g", 1),
+        fixture.open("g", 1),
         [(1, 1), (2, 1), (3, 1), (0, 1)],
         "it comes to who has room, as the first attempt"
     );
-    lone.attach("g", 2, 4, once);
+    fixture.attach("g", 2, 4, once);
     let (topic, group) = ("t".to_string(), "g".to_string());
-    let begun = lone.deliveries("g", 1)[1].grant;
-    lone.ask(Command::Detach { topic, group, member: MemberId(1), begun }).expect("a member");
+    let begun = fixture.deliveries("g", 1)[1].grant;
+    fixture.ask(Command::Detach { topic, group, member: MemberId(1), begun }).expect("a member");
     assert_eq!(
-        lone.open("g", 2),
+        fixture.open("g", 2),
         [(0, 1), (3, 1)],
         "the others may have been processed, and are dead letters"
     );
-    assert!(matches!(lone.event("1").deliveries[..], [(_, DeliveryState::FailedTerminal(_))]));
+    assert!(matches!(fixture.event("1").deliveries[..], [(_, DeliveryState::FailedTerminal(_))]));
 }
 
 #[test]
-fn who_settles_nothing_in_time_gets_nothing_while_others_have_room() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 4, options(Mode::Shared));
-    lone.publish("a", "", Due::In(0));
-    lone.attach("g", 2, 2, options(Mode::Shared));
-    lone.pass(700);
-    assert_eq!(lone.open("g", 2), [(0, 2)], "it is tried again at the other one");
-    (1..4).for_each(|n| drop(lone.publish(&format!("{n}"), "", Due::In(0))));
-    assert_eq!((lone.open("g", 1).len(), lone.open("g", 2).len()), (2, 2), "there is no more room");
+fn a_late_member_is_skipped_while_others_have_credits() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 4, options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
+    fixture.attach("g", 2, 2, options(Mode::Shared));
+    fixture.pass(700);
+    assert_eq!(fixture.open("g", 2), [(0, 2)], "it is tried again at the other one");
+    (1..4).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
+    assert_eq!((fixture.open("g", 1).len(), fixture.open("g", 2).len()), (2, 2), "there is no more room");
 }
 
 #[test]
 fn a_dead_letter_that_is_forgotten_is_not_taken_for_a_delivery_that_was_processed() {
-    let mut lone = Lone::keeping(10, TopicConfig::default());
-    lone.attach("g", 1, 1, options(Mode::Shared));
-    lone.publish("a", "", Due::In(0));
+    let mut fixture = Fixture::keeping(10, TopicConfig::default());
+    fixture.attach("g", 1, 1, options(Mode::Shared));
+    fixture.publish("a", "", Due::In(0));
     let term = Disposition::Term { why: "no".to_string() };
-    lone.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
+    fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
     let (topic, group) = ("t".to_string(), "g".to_string());
-    lone.ask(Command::Discard { topic: topic.clone(), group: group.clone(), letters: vec![0] })
+    fixture
+        .ask(Command::Discard { topic: topic.clone(), group: group.clone(), letters: vec![0] })
         .expect("dead");
-    assert_eq!(lone.event("a").deliveries, [("g".to_string(), DeliveryState::Discarded)]);
-    assert_eq!(lone.restored(), lone.state);
-    lone.ask(Command::Seek { topic, group, to: Start::Earliest }).expect("a group");
-    lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.event("a").deliveries, [("g".to_string(), DeliveryState::Processed)]);
+    assert_eq!(fixture.event("a").deliveries, [("g".to_string(), DeliveryState::Discarded)]);
+    assert_eq!(fixture.restored(), fixture.state);
+    fixture.ask(Command::Seek { topic, group, to: Start::Earliest }).expect("a group");
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.event("a").deliveries, [("g".to_string(), DeliveryState::Processed)]);
 }
 
 #[test]
 fn a_member_without_credits_keeps_what_it_has_and_is_granted_nothing() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.attach("g", 1, 1, options(Mode::Shared));
-    (0..2).for_each(|n| drop(lone.publish(&format!("{n}"), "", Due::In(0))));
-    assert_eq!(lone.attach("g", 1, 0, options(Mode::Shared)).len(), 1);
-    lone.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.open("g", 1), []);
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.attach("g", 1, 1, options(Mode::Shared));
+    (0..2).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
+    assert_eq!(fixture.attach("g", 1, 0, options(Mode::Shared)).len(), 1);
+    fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.open("g", 1), []);
     let buffered = EventsQuery::Buffered { topic: "t".to_string(), group: "g".to_string() };
-    assert!(lone.state.is_query_ready(&buffered));
-    assert_eq!(lone.state.view(&buffered), EventsView::Buffered(true));
-    assert_eq!(lone.attach("g", 1, 1, options(Mode::Shared)).len(), 1);
-    assert!(!lone.state.is_query_ready(&buffered));
-    assert_eq!(lone.state.view(&buffered), EventsView::Buffered(false));
+    assert!(fixture.state.is_query_ready(&buffered));
+    assert_eq!(fixture.state.view(&buffered), EventsView::Buffered(true));
+    assert_eq!(fixture.attach("g", 1, 1, options(Mode::Shared)).len(), 1);
+    assert!(!fixture.state.is_query_ready(&buffered));
+    assert_eq!(fixture.state.view(&buffered), EventsView::Buffered(false));
 }
 
 #[test]
-fn what_has_ended_is_kept_for_a_group_that_comes_later() {
-    let mut lone = Lone::keeping(2, TopicConfig::default());
-    lone.attach("g", 1, 10, options(Mode::Shared));
-    (0..4).for_each(|n| drop(lone.publish(&format!("{n}"), "", Due::In(0))));
+fn settled_events_are_retained_for_later_groups() {
+    let mut fixture = Fixture::keeping(2, TopicConfig::default());
+    fixture.attach("g", 1, 10, options(Mode::Shared));
+    (0..4).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
     let all = (0..4).map(|seq| settlement(seq, 1, Disposition::Ack)).collect();
-    lone.settle("g", 1, all).expect("a member");
-    assert_eq!(lone.event("1").state, EventState::Settled);
-    assert_eq!(lone.event("3").state, EventState::Ready { seq: 3 });
-    lone.attach("early", 1, 10, options(Mode::Shared));
-    assert_eq!(lone.open("early", 1), [(2, 1), (3, 1)]);
-    lone.publish("4", "", Due::In(0));
-    lone.settle("g", 1, vec![settlement(4, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(lone.open("early", 1).len(), 3, "what a slow group has not settled is kept");
+    fixture.settle("g", 1, all).expect("a member");
+    assert_eq!(fixture.event("1").state, EventState::Settled);
+    assert_eq!(fixture.event("3").state, EventState::Ready { seq: 3 });
+    fixture.attach("early", 1, 10, options(Mode::Shared));
+    assert_eq!(fixture.open("early", 1), [(2, 1), (3, 1)]);
+    fixture.publish("4", "", Due::In(0));
+    fixture.settle("g", 1, vec![settlement(4, 1, Disposition::Ack)]).expect("a member");
+    assert_eq!(fixture.open("early", 1).len(), 3, "what a slow group has not settled is kept");
     let all = (2..5).map(|seq| settlement(seq, 1, Disposition::Ack)).collect();
-    lone.settle("early", 1, all).expect("a member");
-    assert_eq!(lone.event("2").state, EventState::Settled);
-    assert_eq!(lone.event("4").state, EventState::Ready { seq: 4 });
+    fixture.settle("early", 1, all).expect("a member");
+    assert_eq!(fixture.event("2").state, EventState::Settled);
+    assert_eq!(fixture.event("4").state, EventState::Ready { seq: 4 });
 }
 
 #[test]
 fn a_duplicate_that_was_allowed_is_due_by_itself() {
-    let mut lone = Lone::new(TopicConfig::default());
-    assert_eq!(lone.publish("a", "", Due::At(3000)), Published::Accepted { offset: 0, due_ms: 3000 });
+    let mut fixture = Fixture::new(TopicConfig::default());
+    assert_eq!(fixture.publish("a", "", Due::At(3000)), Published::Accepted { offset: 0, due_ms: 3000 });
     let events = vec![NewEvent { allow_duplicate: true, ..event("a", "", Due::At(2000)) }];
-    lone.ask(Command::Publish { topic: "t".to_string(), events }).expect("it is allowed");
-    lone.pass(1500);
-    assert_eq!(lone.event("a").state, EventState::Scheduled);
-    lone.pass(1000);
-    assert_eq!(lone.event("a").state, EventState::Ready { seq: 1 });
+    fixture.ask(Command::Publish { topic: "t".to_string(), events }).expect("it is allowed");
+    fixture.pass(1500);
+    assert_eq!(fixture.event("a").state, EventState::Scheduled);
+    fixture.pass(1000);
+    assert_eq!(fixture.event("a").state, EventState::Ready { seq: 1 });
 }
 
 #[test]
 fn events_that_are_not_due_are_told_the_next_one_first() {
-    let mut lone = Lone::new(TopicConfig::default());
+    let mut fixture = Fixture::new(TopicConfig::default());
     for (id, due_ms) in [("a", 9000), ("b", 7000), ("c", 8000), ("d", 7000)] {
-        lone.publish(id, "", Due::At(due_ms));
+        fixture.publish(id, "", Due::At(due_ms));
     }
-    let told = |after| match lone.state.view(&EventsQuery::Scheduled { topic: "t".to_string(), after }) {
+    let told = |after| match fixture.state.view(&EventsQuery::Scheduled { topic: "t".to_string(), after }) {
         EventsView::Scheduled(rows) => rows.iter().map(|row| (row.due_ms, row.offset)).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     };
@@ -516,16 +518,16 @@ fn events_that_are_not_due_are_told_the_next_one_first() {
 
 #[test]
 fn an_event_that_is_not_due_can_be_taken_back_or_put_off_and_one_that_is_due_cannot() {
-    let mut lone = Lone::new(TopicConfig::default());
-    lone.publish("a", "", Due::At(2000));
+    let mut fixture = Fixture::new(TopicConfig::default());
+    fixture.publish("a", "", Due::At(2000));
     let (topic, event) = ("t".to_string(), name("a"));
     let put_off = Command::Reschedule { topic: topic.clone(), event: event.clone(), due: Due::At(3000) };
-    assert_eq!(lone.ask(put_off), Ok(EventsAnswer::Rescheduled { offset: 0, due_ms: 3000 }));
-    lone.pass(1500);
-    assert_eq!(lone.event("a").state, EventState::Scheduled);
-    lone.pass(500);
-    assert_eq!(lone.event("a").state, EventState::Ready { seq: 0 });
-    let taken = lone.ask(Command::Cancel { topic, event });
+    assert_eq!(fixture.ask(put_off), Ok(EventsAnswer::Rescheduled { offset: 0, due_ms: 3000 }));
+    fixture.pass(1500);
+    assert_eq!(fixture.event("a").state, EventState::Scheduled);
+    fixture.pass(500);
+    assert_eq!(fixture.event("a").state, EventState::Ready { seq: 0 });
+    let taken = fixture.ask(Command::Cancel { topic, event });
     assert_eq!(taken, Err(EventsError::NotScheduled("ready".to_string())));
 }
 
@@ -535,41 +537,41 @@ fn watch(id: &str, known: Option<EventView>) -> EventsQuery {
 }
 
 #[test]
-fn who_watches_an_event_waits_for_as_long_as_its_fate_is_the_one_that_is_known() {
-    let mut lone = Lone::keeping(10, TopicConfig::default());
-    lone.publish("a", "", Due::In(50));
-    let scheduled = Some(lone.event("a"));
-    assert!(lone.state.is_query_ready(&watch("a", None)));
-    assert!(!lone.state.is_query_ready(&watch("a", scheduled.clone())));
-    lone.publish("b", "", Due::In(50));
-    assert!(!lone.state.is_query_ready(&watch("a", scheduled.clone())));
-    lone.pass(60);
-    assert!(lone.state.is_query_ready(&watch("a", scheduled)));
-    assert!(!lone.state.is_query_ready(&watch("unknown", None)));
+fn a_watch_waits_until_the_event_changes() {
+    let mut fixture = Fixture::keeping(10, TopicConfig::default());
+    fixture.publish("a", "", Due::In(50));
+    let scheduled = Some(fixture.event("a"));
+    assert!(fixture.state.is_query_ready(&watch("a", None)));
+    assert!(!fixture.state.is_query_ready(&watch("a", scheduled.clone())));
+    fixture.publish("b", "", Due::In(50));
+    assert!(!fixture.state.is_query_ready(&watch("a", scheduled.clone())));
+    fixture.pass(60);
+    assert!(fixture.state.is_query_ready(&watch("a", scheduled)));
+    assert!(!fixture.state.is_query_ready(&watch("unknown", None)));
 }
 
 #[test]
-fn what_is_ready_is_listed_from_any_place_with_where_it_stands_in_a_group() {
-    let mut lone = Lone::keeping(10, TopicConfig::default());
+fn ready_events_are_listed_with_their_delivery_state() {
+    let mut fixture = Fixture::keeping(10, TopicConfig::default());
     for id in ["a", "b", "c"] {
-        lone.publish(id, "", Due::In(0));
+        fixture.publish(id, "", Due::In(0));
     }
-    let open = lone.attach("g", 1, 2, options(Mode::Shared));
-    let listed = |lone: &Lone, group: &str, from| {
+    let open = fixture.attach("g", 1, 2, options(Mode::Shared));
+    let listed = |fixture: &Fixture, group: &str, from| {
         let (topic, group) = ("t".to_string(), group.to_string());
-        match lone.state.view(&EventsQuery::Kept { topic, group, from: KeptFrom::Seq(from) }) {
+        match fixture.state.view(&EventsQuery::Kept { topic, group, from: KeptFrom::Seq(from) }) {
             EventsView::Kept { rows, .. } => rows,
             other => panic!("{other:?}"),
         }
     };
-    let rows = listed(&lone, "g", 0);
+    let rows = listed(&fixture, "g", 0);
     assert_eq!(rows.iter().map(|row| (row.seq, row.offset)).collect::<Vec<_>>(), [(0, 0), (1, 1), (2, 2)]);
     assert!(matches!(rows[1].delivery, Some(DeliveryState::Processing { .. })), "{rows:?}");
     assert_eq!(rows[2].delivery, Some(DeliveryState::Buffered));
     assert_eq!(open.len(), 2);
-    let rest = listed(&lone, "", 2);
+    let rest = listed(&fixture, "", 2);
     assert_eq!(rest.iter().map(|row| (row.seq, row.delivery.clone())).collect::<Vec<_>>(), [(2, None)]);
     let (topic, group) = ("t".to_string(), "other".to_string());
     let from = KeptFrom::Seq(0);
-    assert_eq!(lone.state.view(&EventsQuery::Kept { topic, group, from }), EventsView::Unknown);
+    assert_eq!(fixture.state.view(&EventsQuery::Kept { topic, group, from }), EventsView::Unknown);
 }

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Lone, event};
+use super::{Fixture, event};
 use crate::events::api::command::EventsCommand as Command;
 use crate::events::{
     Due, EventName, EventState, EventsAnswer, EventsError, EventsQuery, EventsView, NewEvent, Published,
@@ -12,7 +12,7 @@ use crate::events::{
 };
 use crate::types::Op;
 
-impl Lone {
+impl Fixture {
     fn recurs(&mut self, every_ms: u64) -> (Op, i64, Vec<u64>) {
         let (topic, schedule, rule) = ("t".to_string(), "s".to_string(), Rule::Every { ms: every_ms });
         match self.ask(Command::Recur { topic, schedule, rule, event: event("", "", Due::In(0)) }) {
@@ -81,74 +81,74 @@ fn stale<T>() -> Result<T, EventsError> {
 
 #[test]
 fn a_schedule_wants_its_next_plan_when_half_of_the_last_is_over() {
-    let mut lone = Lone::new(TopicConfig::default());
-    let (revision, until, withdrawn) = lone.recurs(100);
-    assert_eq!((lone.wants_plans(), withdrawn.len()), (1, 0));
-    let next = lone.plans((revision, until), 100, 4).expect("the first plan");
-    assert_eq!(lone.wants_plans(), 0);
-    assert_eq!(lone.plans((revision, until), 100, 4), stale(), "the same plan again");
-    assert_eq!(lone.plans((revision, next), 100, 4), stale(), "it wants none");
-    lone.pass(299);
-    assert_eq!(lone.wants_plans(), 0);
-    lone.pass(2);
-    assert_eq!(lone.wants_plans(), 1);
-    assert_eq!(lone.plans((Op::new(9999), next), 100, 4), stale(), "another revision");
-    assert_eq!(lone.plans((revision, next + 5), 100, 4), stale(), "a gap");
-    lone.plans((revision, next), 100, 4).expect("the next plan");
-    assert!(matches!(lone.state_of(occurrence(until + 300)), Some(EventState::Ready { .. })));
-    assert_eq!(lone.state_of(occurrence(until + 400)), Some(EventState::Scheduled));
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let (revision, until, withdrawn) = fixture.recurs(100);
+    assert_eq!((fixture.wants_plans(), withdrawn.len()), (1, 0));
+    let next = fixture.plans((revision, until), 100, 4).expect("the first plan");
+    assert_eq!(fixture.wants_plans(), 0);
+    assert_eq!(fixture.plans((revision, until), 100, 4), stale(), "the same plan again");
+    assert_eq!(fixture.plans((revision, next), 100, 4), stale(), "it wants none");
+    fixture.pass(299);
+    assert_eq!(fixture.wants_plans(), 0);
+    fixture.pass(2);
+    assert_eq!(fixture.wants_plans(), 1);
+    assert_eq!(fixture.plans((Op::new(9999), next), 100, 4), stale(), "another revision");
+    assert_eq!(fixture.plans((revision, next + 5), 100, 4), stale(), "a gap");
+    fixture.plans((revision, next), 100, 4).expect("the next plan");
+    assert!(matches!(fixture.state_of(occurrence(until + 300)), Some(EventState::Ready { .. })));
+    assert_eq!(fixture.state_of(occurrence(until + 400)), Some(EventState::Scheduled));
 }
 
 #[test]
-fn who_pauses_or_changes_a_schedule_takes_back_what_it_has_planned() {
-    let mut lone = Lone::new(TopicConfig::default());
-    let (revision, until, _) = lone.recurs(100);
-    lone.plans((revision, until), 100, 4).expect("a plan");
-    lone.pass(150);
+fn pausing_or_changing_a_schedule_cancels_its_plan() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let (revision, until, _) = fixture.recurs(100);
+    fixture.plans((revision, until), 100, 4).expect("a plan");
+    fixture.pass(150);
     let pause = |pauses| Command::Pause { topic: "t".to_string(), schedule: "s".to_string(), pauses };
-    match lone.ask(pause(true)) {
+    match fixture.ask(pause(true)) {
         Ok(EventsAnswer::Recurs { withdrawn, .. }) => assert_eq!(withdrawn, [1, 2, 3]),
         other => panic!("{other:?}"),
     }
-    assert_eq!(lone.state_of(occurrence(until + 200)), None, "the instant may be meant again");
-    assert!(matches!(lone.state_of(occurrence(until + 100)), Some(EventState::Ready { .. })));
-    lone.pass(1000);
-    assert_eq!(lone.wants_plans(), 0, "it pauses");
-    let Ok(EventsAnswer::Recurs { revision: resumed, until_ms, .. }) = lone.ask(pause(false)) else {
+    assert_eq!(fixture.state_of(occurrence(until + 200)), None, "the instant may be meant again");
+    assert!(matches!(fixture.state_of(occurrence(until + 100)), Some(EventState::Ready { .. })));
+    fixture.pass(1000);
+    assert_eq!(fixture.wants_plans(), 0, "it pauses");
+    let Ok(EventsAnswer::Recurs { revision: resumed, until_ms, .. }) = fixture.ask(pause(false)) else {
         panic!("it goes on")
     };
     assert!(resumed > revision && until_ms >= until + 1100, "it goes on from now");
-    assert_eq!(lone.plans((revision, until + 400), 100, 4), stale(), "a plan from before");
-    lone.plans((resumed, until_ms), 100, 2).expect("a plan");
+    assert_eq!(fixture.plans((revision, until + 400), 100, 4), stale(), "a plan from before");
+    fixture.plans((resumed, until_ms), 100, 2).expect("a plan");
     for pauses in [true, false] {
-        lone.ask(pause(pauses)).expect("a schedule");
+        fixture.ask(pause(pauses)).expect("a schedule");
     }
-    let (revision, after) = lone.wanting();
+    let (revision, after) = fixture.wanting();
     let step = until_ms + 100 - after;
-    lone.plans((revision, after), step, 1).expect("an instant that was taken back");
-    assert_eq!(lone.state_of(occurrence(until_ms + 100)), Some(EventState::Scheduled));
-    let (_, _, withdrawn) = lone.recurs(200);
+    fixture.plans((revision, after), step, 1).expect("an instant that was taken back");
+    assert_eq!(fixture.state_of(occurrence(until_ms + 100)), Some(EventState::Scheduled));
+    let (_, _, withdrawn) = fixture.recurs(200);
     assert_eq!(withdrawn.len(), 1);
     let forget = Command::Forget { topic: "t".to_string(), schedule: "s".to_string() };
-    assert!(matches!(lone.ask(forget.clone()), Ok(EventsAnswer::Forgotten { .. })));
-    assert_eq!(lone.ask(forget), Err(EventsError::UnknownSchedule("s".to_string())));
-    assert_eq!(lone.wants_plans(), 0);
+    assert!(matches!(fixture.ask(forget.clone()), Ok(EventsAnswer::Forgotten { .. })));
+    assert_eq!(fixture.ask(forget), Err(EventsError::UnknownSchedule("s".to_string())));
+    assert_eq!(fixture.wants_plans(), 0);
 }
 
 #[test]
 fn a_rule_that_has_no_more_instants_wants_nothing_more() {
-    let mut lone = Lone::new(TopicConfig::default());
-    let (revision, after_ms, _) = lone.recurs(100);
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let (revision, after_ms, _) = fixture.recurs(100);
     let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), i64::MAX);
     let over = Command::Occur { topic, schedule, revision, after_ms, until_ms, events: Vec::new() };
-    assert!(matches!(lone.ask(over), Ok(EventsAnswer::Occurred { .. })));
-    lone.pass(1_000_000);
-    assert_eq!(lone.wants_plans(), 0);
+    assert!(matches!(fixture.ask(over), Ok(EventsAnswer::Occurred { .. })));
+    fixture.pass(1_000_000);
+    assert_eq!(fixture.wants_plans(), 0);
 }
 
 #[test]
-fn what_no_schedule_can_be_is_refused() {
-    let mut lone = Lone::new(TopicConfig::default());
+fn invalid_schedules_are_refused() {
+    let mut fixture = Fixture::new(TopicConfig::default());
     let recur = |schedule: &str, rule, payload: usize| Command::Recur {
         topic: "t".to_string(),
         schedule: schedule.to_string(),
@@ -165,28 +165,28 @@ fn what_no_schedule_can_be_is_refused() {
         recur("s", every(1000), (64 << 10) + 1),
     ];
     for command in refused {
-        let refused = lone.ask(command);
+        let refused = fixture.ask(command);
         assert!(
             matches!(refused, Err(EventsError::OutOfRange { .. } | EventsError::BadName { .. })),
             "{refused:?}"
         );
     }
-    assert_eq!(lone.wants_plans(), 0);
+    assert_eq!(fixture.wants_plans(), 0);
 }
 
 #[test]
 fn an_occurrence_that_somebody_has_cancelled_stays_so_when_the_schedule_is_planned_anew() {
-    let mut lone = Lone::new(TopicConfig::default());
-    let (revision, until, _) = lone.recurs(100);
-    lone.plans((revision, until), 100, 4).expect("a plan");
+    let mut fixture = Fixture::new(TopicConfig::default());
+    let (revision, until, _) = fixture.recurs(100);
+    fixture.plans((revision, until), 100, 4).expect("a plan");
     let event = occurrence(until + 300);
-    lone.ask(Command::Cancel { topic: "t".to_string(), event: event.clone() }).expect("it waits");
-    let (revision, after, withdrawn) = lone.recurs(100);
+    fixture.ask(Command::Cancel { topic: "t".to_string(), event: event.clone() }).expect("it waits");
+    let (revision, after, withdrawn) = fixture.recurs(100);
     assert_eq!(withdrawn, [0, 1, 3]);
     let at = |nth| NewEvent { name: occurrence(until + nth), ..event_at(until + nth) };
     let events = [100, 200, 300, 400].map(at).to_vec();
     let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), until + 400);
-    match lone.ask(Command::Occur { topic, schedule, revision, after_ms: after, until_ms, events }) {
+    match fixture.ask(Command::Occur { topic, schedule, revision, after_ms: after, until_ms, events }) {
         Ok(EventsAnswer::Occurred { published, .. }) => {
             assert!(matches!(
                 published[..],
@@ -200,7 +200,7 @@ fn an_occurrence_that_somebody_has_cancelled_stays_so_when_the_schedule_is_plann
         }
         other => panic!("{other:?}"),
     }
-    assert_eq!(lone.state_of(event), Some(EventState::Cancelled));
+    assert_eq!(fixture.state_of(event), Some(EventState::Cancelled));
 }
 
 fn event_at(ms: i64) -> NewEvent {

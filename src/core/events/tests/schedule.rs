@@ -70,7 +70,7 @@ proptest! {
                     let slot: Slot = *which.get(&accepted);
                     let known = model.remove(&(slot.due_ms, slot.offset));
                     prop_assert_eq!(schedule.get(slot), known);
-                    prop_assert_eq!(schedule.take_back(slot), known);
+                    prop_assert_eq!(schedule.remove(slot), known);
                 }
                 Act::Pass { ms, most } => {
                     now += ms;

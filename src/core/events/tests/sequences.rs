@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::{LEASE, Lone, event, nack, name, options, settlement};
+use super::{Fixture, LEASE, event, nack, name, options, settlement};
 use crate::events::api::command::EventsCommand as Command;
 use crate::events::group::Group;
 use crate::events::{
@@ -154,7 +154,7 @@ fn starts() -> impl Strategy<Value = Start> {
     ]
 }
 
-impl Lone {
+impl Fixture {
     fn take(&mut self, step: Step) {
         let topic = "t".to_string();
         let group_name = |group: u8| ["shared", "ordered"][usize::from(group)].to_string();
@@ -320,7 +320,7 @@ impl Lone {
                 let most = group.member(member).map_or(0, |member| member.credits);
                 assert!(count <= most || member == MemberId(u128::from(CLAIMER)), "{member:?}");
             }
-            let below = partition.backlog.saved(None).take_while(|(seq, _)| *seq < group.in_hand_from());
+            let below = partition.backlog.saved(None).take_while(|(seq, _)| *seq < group.first_unfinished());
             for (seq, ready) in below.filter(|(seq, _)| group.is_for(*seq)) {
                 assert!(group.is_settled(seq, ready.record.key), "{seq} is in hand: {ready:?}");
             }
@@ -353,38 +353,38 @@ proptest! {
             expires_unsettled,
             ..TopicConfig::default()
         };
-        let mut lone = Lone::keeping(3, config);
+        let mut fixture = Fixture::keeping(3, config);
         for (number, step) in course.into_iter().enumerate() {
             if number == tracks_from {
-                lone.state.track_fates();
+                fixture.state.track_fates();
             }
-            lone.take(step);
-            lone.check();
+            fixture.take(step);
+            fixture.check();
         }
-        prop_assert!(snapshot::goes_on_anywhere(&lone.state));
-        prop_assert_eq!(lone.restored(), lone.state);
+        prop_assert!(snapshot::resumes_anywhere(&fixture.state));
+        prop_assert_eq!(fixture.restored(), fixture.state);
     }
 
     #[test]
     fn everything_ends_once_consumers_are_live(course in prop::collection::vec(steps(), 1..120)) {
-        let mut lone = Lone::new(TopicConfig::default());
+        let mut fixture = Fixture::new(TopicConfig::default());
         for step in course {
-            lone.take(step);
+            fixture.take(step);
         }
-        lone.take(Step::Open { is_paused: false });
+        fixture.take(Step::Open { is_paused: false });
         for round in 0..400 {
             for group in 0..2 {
-                lone.take(Step::PauseGroup { group, pauses: false });
+                fixture.take(Step::PauseGroup { group, pauses: false });
                 if round % 5 == 0 {
-                    lone.take(Step::Attach { group, member: 1 });
+                    fixture.take(Step::Attach { group, member: 1 });
                 }
                 for which in 0..4 {
-                    lone.take(Step::Settle { group, member: 1, which, how: 0 });
+                    fixture.take(Step::Settle { group, member: 1, which, how: 0 });
                 }
             }
-            lone.pass(300);
+            fixture.pass(300);
         }
-        let (_, partition) = lone.state.partitions.last().expect("one topic");
+        let (_, partition) = fixture.state.partitions.last().expect("one topic");
         prop_assert_eq!(partition.schedule.len(), 0);
         for group in partition.groups.values() {
             prop_assert_eq!(group.head.floor, partition.backlog.next_seq(), "{}", group.head.name.clone());
