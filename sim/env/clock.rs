@@ -1,4 +1,7 @@
-//! The clocks of one node: both run at the node's own speed; the wall clock is off, and may jump or stand still.
+//! The simulated clocks of one node.
+//!
+//! The monotonic and the wall clock drift at the same rate. The wall clock also has an offset, and
+//! may jump or freeze.
 
 use chronon_core::types::{Monotonic, Now, Wall};
 
@@ -10,31 +13,31 @@ pub struct SimClock {
     drift_ppm: i32,
     monotonic_origin: u64,
     wall_offset_ns: i64,
-    stands: Option<Standstill>,
+    frozen: Option<Freeze>,
 }
 
-/// The wall clock does not go on.
+/// A period during which the wall clock is frozen.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Standstill {
+struct Freeze {
     since: WorldTime,
     until: WorldTime,
 }
 
-/// What the wall clocks show when a run begins, before any offset: 2026-01-01T00:00:00Z.
+/// The wall time at the start of a run, before any offset: 2026-01-01T00:00:00Z.
 const WALL_EPOCH_NS: i128 = 1_767_225_600_000_000_000;
 const MILLION: u64 = 1_000_000;
 
 impl SimClock {
-    /// Clocks that gain `drift_ppm` microseconds a second, a wall clock off by `wall_offset_ns`, and a monotonic clock
-    /// that shows `monotonic_origin` when the run begins.
+    /// Creates clocks that gain `drift_ppm` microseconds per second. The wall clock is off by
+    /// `wall_offset_ns`, and the monotonic clock starts at `monotonic_origin`.
     pub fn new(drift_ppm: i32, monotonic_origin: u64, wall_offset_ns: i64) -> Self {
-        Self { drift_ppm, monotonic_origin, wall_offset_ns, stands: None }
+        Self { drift_ppm, monotonic_origin, wall_offset_ns, frozen: None }
     }
 
-    /// What the clocks show at `at`.
+    /// Returns the clock readings at `at`.
     pub fn now(&self, at: WorldTime) -> Now {
         let elapsed = self.elapsed(at);
-        let shown = self.stands.map_or(elapsed, |stands| self.elapsed(stands.since));
+        let shown = self.frozen.map_or(elapsed, |frozen| self.elapsed(frozen.since));
         let wall = WALL_EPOCH_NS + shown + i128::from(self.wall_offset_ns);
         Now {
             monotonic: Monotonic::from_nanos(self.monotonic_origin.saturating_add(clamp(elapsed))),
@@ -42,41 +45,42 @@ impl SimClock {
         }
     }
 
-    /// The first moment at which the monotonic clock shows `deadline` or more.
+    /// Returns the earliest time at which the monotonic clock reads `deadline` or more.
     pub fn when(&self, deadline: Monotonic) -> WorldTime {
         let elapsed = deadline.as_nanos().saturating_sub(self.monotonic_origin);
         let speed = MILLION.saturating_add_signed(i64::from(self.drift_ppm));
-        // Whole parts and the rest apart, so that no division needs 128 bits. Rounded up: a deadline is never met early.
+        // Split into quotient and remainder to avoid a 128-bit division. Round up, so that a
+        // deadline never fires early.
         let (whole, rest) = (elapsed / speed, elapsed % speed);
         WorldTime::from_nanos(whole.saturating_mul(MILLION).saturating_add((rest * MILLION).div_ceil(speed)))
     }
 
-    /// The wall clock jumps by `by_ns`, forward or back. The monotonic one does not.
+    /// Moves the wall clock forward or back by `by_ns`. The monotonic clock is unaffected.
     pub fn jump(&mut self, by_ns: i64) {
         self.wall_offset_ns = self.wall_offset_ns.saturating_add(by_ns);
     }
 
-    /// The wall clock stands still from `at` on, until then at least. It may be set meanwhile.
+    /// Freezes the wall clock from `at` until at least `until`. A frozen clock can still jump.
     pub fn freeze(&mut self, at: WorldTime, until: WorldTime) {
-        let stands = self.stands.get_or_insert(Standstill { since: at, until });
-        stands.until = stands.until.max(until);
+        let frozen = self.frozen.get_or_insert(Freeze { since: at, until });
+        frozen.until = frozen.until.max(until);
     }
 
-    /// The wall clock goes on at `at` from what it shows, unless it stands still for longer.
+    /// Resumes the wall clock at `at` from its frozen value, unless a longer freeze is active.
     pub fn go_on(&mut self, at: WorldTime) {
-        let Some(Standstill { since, .. }) = self.stands.take_if(|stands| stands.until <= at) else { return };
+        let Some(Freeze { since, .. }) = self.frozen.take_if(|frozen| frozen.until <= at) else { return };
         let lost = self.elapsed(at) - self.elapsed(since);
         self.jump(i64::try_from(-lost).unwrap_or(i64::MIN));
     }
 
-    /// Somebody sets the wall clock right at `at`; it drifts on from there.
+    /// Corrects the wall clock at `at`. It drifts again from there.
     pub fn set_right(&mut self, at: WorldTime) {
-        self.stands = None;
+        self.frozen = None;
         let gained = self.elapsed(at) - i128::from(at.as_nanos());
         self.wall_offset_ns = i64::try_from(-gained).unwrap_or(0);
     }
 
-    /// Nanoseconds that the node's own oscillator counted since the run began.
+    /// Returns the nanoseconds that the node's oscillator has counted since the start of the run.
     fn elapsed(&self, at: WorldTime) -> i128 {
         let (at, drift) = (at.as_nanos(), i64::from(self.drift_ppm));
         let (whole, rest) = (at / MILLION, at % MILLION);

@@ -1,7 +1,8 @@
-//! The outside world: sinks where side effects take effect, and what goes wrong there.
+//! Simulated sinks: the external systems that receive side effects.
 //!
-//! A sink does what a good receiver does: it knows the keys of what it has done, and the highest fencing token of each group.
-//! Whatever it is asked, it may be slow, down, or say nothing; it may do what it is asked and then say that it failed.
+//! A sink is a correct receiver: it deduplicates by idempotency key and tracks each group's highest
+//! fencing token. It may be slow, be down, lose its reply, or apply a side effect and then report a
+//! failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +12,21 @@ use chronon_core::types::{Blob, GroupId, Nanos};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// How sinks behave while faults go on.
+/// The behaviour of sinks during the fault phase.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SinkModel {
-    /// From a node to a sink, and back, typically; long tails overtake each other.
+    /// Typical one-way delay between a node and a sink, in nanoseconds. Long tails reorder
+    /// attempts.
     pub delay_ns: u64,
-    /// The share of attempts that fail, with nothing done, in parts per million.
+    /// The share of attempts that fail without any effect, in parts per million.
     pub fail_ppm: u32,
-    /// The share of attempts whose answer is lost, whatever was done.
+    /// The share of attempts whose reply is lost, whatever their effect.
     pub silent_ppm: u32,
-    /// The share of attempts that take effect and are answered with a failure.
+    /// The share of attempts that report a failure even if they took effect.
     pub lie_ppm: u32,
-    /// The share of time in which a sink is down.
+    /// The share of time for which a sink is down.
     pub down_ppm: u32,
-    /// The share of time in which a sink refuses whatever it is asked.
+    /// The share of time for which a sink refuses every attempt.
     pub refuse_ppm: u32,
 }
 
@@ -34,32 +36,32 @@ impl Default for SinkModel {
     }
 }
 
-/// What a sink goes through for a while.
+/// A temporary failure mode of a sink.
 #[derive(Clone, Copy, Debug)]
-enum Spell {
-    /// Nothing reaches it.
+enum FailureMode {
+    /// The sink is unreachable.
     Outage,
-    /// It refuses.
+    /// The sink refuses every attempt.
     Refusal,
 }
 
-/// What became of an attempt at a sink.
+/// The outcome of an attempt at its sink.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum Verdict {
-    /// It took effect.
+    /// The side effect took effect.
     TookEffect,
-    /// It had taken effect before.
+    /// The side effect had already taken effect.
     Repeated,
-    /// A later primary of the group was here before: nothing was done.
+    /// The sink has seen a higher fencing token and ignored the attempt.
     Fenced,
-    /// The sink will never do such a thing.
+    /// The sink rejected the side effect permanently.
     Refused,
-    /// Nothing was done.
+    /// The attempt failed without any effect.
     Failed,
 }
 
 impl Verdict {
-    /// Each with its word.
+    /// Every verdict with its name.
     pub const WORDS: [(Self, &'static str); 5] = [
         (Self::TookEffect, Self::TookEffect.word()),
         (Self::Repeated, Self::Repeated.word()),
@@ -68,7 +70,7 @@ impl Verdict {
         (Self::Failed, Self::Failed.word()),
     ];
 
-    /// For people.
+    /// Returns the name used in reports.
     pub const fn word(self) -> &'static str {
         match self {
             Self::TookEffect => "took_effect",
@@ -80,16 +82,16 @@ impl Verdict {
     }
 }
 
-/// An attempt on its way.
+/// The delays and failures drawn for one attempt.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Fate {
-    /// When it reaches the sink.
+    /// The delay until it reaches the sink.
     pub arrives_ns: u64,
-    /// From the sink back to the node; `None` when the answer is lost.
+    /// The delay of the reply, or `None` if the reply is lost.
     pub returns_ns: Option<u64>,
-    /// The sink fails without doing anything.
+    /// True if the sink fails without any effect.
     fails: bool,
-    /// The sink says that it failed, whatever it did.
+    /// True if the sink reports a failure even after a success.
     lies: bool,
 }
 
@@ -107,17 +109,17 @@ impl Sinks {
         Self { model, randomness, done: BTreeSet::new(), tokens: BTreeMap::new() }
     }
 
-    /// From now on draws are those of `randomness`.
+    /// Takes all further draws from `randomness`.
     pub(crate) fn branch(&mut self, randomness: Randomness) {
         self.randomness = randomness;
     }
 
-    /// Sinks are prompt and nothing goes wrong from here on, but that attempts are refused which are to be.
+    /// Ends all sink faults. The sink [`REFUSES`] still refuses everything.
     pub(crate) fn heal(&mut self) {
         self.model = SinkModel::default();
     }
 
-    /// What is to become of an attempt that begins now.
+    /// Draws the delays and failures of an attempt that starts now.
     pub(crate) fn fate(&self, attempt: &Attempt) -> Fate {
         let mut draw = self.draw(attempt);
         let SinkModel { delay_ns, fail_ppm, silent_ppm, lie_ppm, .. } = self.model;
@@ -126,7 +128,7 @@ impl Sinks {
         Fate { arrives_ns, returns_ns: (!silent).then_some(returns_ns), fails, lies }
     }
 
-    /// An attempt reaches its sink.
+    /// Executes an attempt at its sink. Returns what happened and what the sink replies.
     pub(crate) fn take(
         &mut self,
         now: WorldTime,
@@ -152,7 +154,7 @@ impl Sinks {
     }
 
     fn judge(&mut self, now: WorldTime, group: GroupId, attempt: &Attempt, fate: &Fate) -> Verdict {
-        if fate.fails || self.goes_through(now, attempt.side_effect.target(), Spell::Outage) {
+        if fate.fails || self.is_in_mode(now, attempt.side_effect.target(), FailureMode::Outage) {
             return Verdict::Failed;
         }
         let highest = self.tokens.entry(group).or_insert(attempt.token);
@@ -161,20 +163,20 @@ impl Sinks {
         }
         *highest = attempt.token;
         let target = attempt.side_effect.target();
-        if target == REFUSES || self.goes_through(now, target, Spell::Refusal) {
+        if target == REFUSES || self.is_in_mode(now, target, FailureMode::Refusal) {
             return Verdict::Refused;
         }
         if self.done.insert(attempt.id) { Verdict::TookEffect } else { Verdict::Repeated }
     }
 
-    /// Whether a sink goes through such a spell.
-    fn goes_through(&self, now: WorldTime, target: &str, spell: Spell) -> bool {
+    /// Returns true if the sink `target` is in this failure mode at `now`.
+    fn is_in_mode(&self, now: WorldTime, target: &str, mode: FailureMode) -> bool {
         let entity = target.bytes().fold(0, |sum: u64, byte| sum << 8 ^ sum >> 56 ^ u64::from(byte));
-        let when = now.as_nanos() / SPELL_NS;
+        let when = now.as_nanos() / FAILURE_PERIOD_NS;
         let draw = |about: &[u64]| self.randomness.draw(Purpose::Sink, entity, about);
-        match spell {
-            Spell::Outage => draw(&[when]).chance(self.model.down_ppm),
-            Spell::Refusal => draw(&[when, REFUSAL]).chance(self.model.refuse_ppm),
+        match mode {
+            FailureMode::Outage => draw(&[when]).chance(self.model.down_ppm),
+            FailureMode::Refusal => draw(&[when, REFUSAL]).chance(self.model.refuse_ppm),
         }
     }
 
@@ -187,9 +189,9 @@ impl Sinks {
     }
 }
 
-/// The sink that does nothing that it is asked.
+/// The target of a sink that refuses every attempt.
 pub const REFUSES: &str = "sink-that-refuses";
-/// A spell of a sink lasts so long, or a multiple of it.
-const SPELL_NS: u64 = 3 * SECOND;
-/// Keys the draw of when a sink refuses.
+/// A sink's failure mode lasts for a multiple of this.
+const FAILURE_PERIOD_NS: u64 = 3 * SECOND;
+/// Distinguishes the draw for refusals from the draw for outages.
 const REFUSAL: u64 = 1;

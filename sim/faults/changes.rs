@@ -1,4 +1,5 @@
-//! What the world's operator wants of each group, one after the other: other members, another primary.
+//! Planned membership changes and leadership transfers, which the simulated operator requests in
+//! order for each group.
 
 use std::fmt;
 
@@ -8,28 +9,28 @@ use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, Node
 use crate::random::Draw;
 use crate::time::{SECOND, WorldTime};
 
-/// One change. The operator asks for it again and again, from when it is due until it is done.
+/// One planned change. The operator repeats the request from its due time until it is complete.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Change {
-    /// When it is due.
+    /// The time at which the change is due.
     pub at: WorldTime,
     /// The group.
     pub group: GroupId,
-    /// What is wanted.
+    /// The requested change.
     pub what: Wanted,
 }
 
-/// What an operator wants of a group.
+/// A change that an operator requests for a group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Wanted {
-    /// Other members.
+    /// A membership change.
     Members(MembershipChange),
-    /// That this voter leads.
+    /// A leadership transfer to this voter.
     Lead(NodeId),
 }
 
 impl Wanted {
-    /// What is said to whoever leads the group.
+    /// Returns the admin operation that requests this change.
     pub fn deed(&self) -> AdminOp {
         match self {
             Self::Members(change) => AdminOp::Change(change.clone()),
@@ -37,10 +38,10 @@ impl Wanted {
         }
     }
 
-    /// The membership once this is done.
+    /// Returns the membership after this change.
     ///
     /// # Errors
-    /// Why it cannot be.
+    /// The reason why the change is invalid for `membership`.
     pub fn after(&self, membership: &Membership, init: &GroupInit) -> Result<Membership, String> {
         match self {
             Self::Members(change) => {
@@ -48,11 +49,11 @@ impl Wanted {
                 changed.map_err(|error| error.to_string())
             }
             Self::Lead(node) if membership.voters.contains(node) => Ok(membership.clone()),
-            Self::Lead(node) => Err(format!("node {node} has no vote by then, and can lead nothing")),
+            Self::Lead(node) => Err(format!("node {node} has no vote by then, so it cannot become primary")),
         }
     }
 
-    /// Whether it says anything of `node`.
+    /// Returns true if the change names `node`.
     pub fn concerns(&self, node: NodeId) -> bool {
         match self {
             Self::Members(change) => change.concerns(node),
@@ -70,7 +71,7 @@ impl fmt::Display for Wanted {
     }
 }
 
-/// Whether the change is done in this membership.
+/// Returns true if `membership` already reflects the change.
 pub(crate) fn is_done(what: &MembershipChange, membership: &Membership) -> bool {
     let votes = |node: &NodeId| membership.voters.contains(node);
     match what {
@@ -83,7 +84,8 @@ pub(crate) fn is_done(what: &MembershipChange, membership: &Membership) -> bool 
     }
 }
 
-/// A few things that are wanted of one group among these nodes: other primaries, and other members where those come and go.
+/// Draws a few leadership transfers for one group, mixed with membership changes among `nodes` if
+/// `changes_members` is true.
 pub(crate) fn draw_changes(
     draw: &mut Draw,
     init: &GroupInit,
@@ -106,7 +108,8 @@ pub(crate) fn draw_changes(
     changes
 }
 
-/// Node `lost` is lost, and the other one of two voters goes on alone; in some groups a third node takes its place.
+/// Draws a forced reconfiguration that removes `lost`, one of two voters. In half of the cases
+/// `third` then joins.
 pub(crate) fn draw_survival(
     draw: &mut Draw,
     init: &GroupInit,
@@ -122,7 +125,7 @@ pub(crate) fn draw_survival(
     wanted.into_iter().map(|wanted| change_of(init, wanted)).collect()
 }
 
-/// Node `lost` is lost, and another one takes its place.
+/// Draws the changes that replace `lost` with `other`.
 pub(crate) fn draw_replacement(
     draw: &mut Draw,
     init: &GroupInit,
@@ -147,14 +150,14 @@ fn possible(membership: &Membership, nodes: &[NodeId]) -> Vec<MembershipChange> 
         possible.push(MembershipChange::AddLearner { node, address: String::new() });
     }
     for node in membership.learners.iter().copied() {
-        // Learners are there to vote.
+        // Make a promotion twice as likely, because that is what learners are for.
         possible.extend([MembershipChange::Promote { node }, MembershipChange::Promote { node }]);
         let replaces = |voter: &NodeId| MembershipChange::Replace { node: *voter, by: node };
         possible.extend(membership.voters.iter().map(replaces));
         possible.push(MembershipChange::Remove { node });
     }
     if membership.voters.len() == 2 {
-        // Whoever is given up so may be alive.
+        // The node that is declared lost may still be running.
         possible.extend(membership.voters.iter().map(|node| MembershipChange::Outlive { node: *node }));
     }
     if membership.voters.len() > 1 {

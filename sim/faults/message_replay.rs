@@ -1,9 +1,9 @@
-//! Old messages that come late, or again: each link remembers some of what was sent on it, and delivers it while it
-//! echoes.
+//! Message replay: a link stores some of its past messages and delivers them again during an `echo`
+//! fault.
 //!
-//! A network that doubles a message delivers both copies within a few round trips, and one that loses it never does.
-//! Here a message comes many views later, when most of what it speaks of is no longer so. Only links that some fault will
-//! make echo remember anything.
+//! Ordinary duplicates arrive within a few round trips, and lost messages never arrive. A replayed
+//! message may arrive many views later, when it is long out of date. Only links that a planned
+//! fault will affect store anything.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::env::net::{Endpoint, MessageKind};
 use crate::faults::plan::{Fault, FaultKind};
 use crate::random::{Key, Purpose, Randomness};
 
-/// The memory of all links; `T` is a message as it travels.
+/// The stored messages of all links. `T` is a message in flight.
 #[derive(Clone, Debug)]
 pub struct Echoes<T> {
     links: BTreeMap<(Endpoint, Endpoint), Link<T>>,
@@ -21,13 +21,13 @@ pub struct Echoes<T> {
 
 #[derive(Clone, Debug)]
 struct Link<T> {
-    /// Of all draws about its echoes.
+    /// The key of all draws about the link's replays.
     key: Key,
-    /// Faults that make it echo at present, and those that do or will.
-    at_work: u32,
+    /// Number of active replay faults. `left` also counts the future ones.
+    active: u32,
     left: u32,
-    /// By kind, so that what is said seldom is not crowded out; and each message in a slot of its own choice, so that
-    /// one more or less of them changes one slot.
+    /// The stored messages by kind, so that frequent kinds do not displace rare ones. Each message
+    /// draws its own slot, so adding or removing a message changes only one slot.
     kept: Arc<BTreeMap<MessageKind, [Option<T>; SLOTS]>>,
 }
 
@@ -38,57 +38,58 @@ impl<T> Default for Echoes<T> {
 }
 
 impl<T: Clone> Echoes<T> {
-    /// Beside the faults at work these are to come, and no others. From now on draws are those of `randomness`.
+    /// Replaces the future faults with `faults`, and takes all further draws from `randomness`.
+    /// Active faults continue.
     pub fn expect<'a>(&mut self, faults: impl IntoIterator<Item = &'a Fault>, randomness: Randomness) {
         let key = |from: Endpoint, to: Endpoint| randomness.key(Purpose::Echo, from.word()).and(to.word());
-        // What a link remembers for a fault that never comes is nothing to another one.
-        self.links.retain(|_, link| link.at_work > 0);
+        // Drop the messages that were stored for faults that will no longer happen.
+        self.links.retain(|_, link| link.active > 0);
         for ((from, to), link) in &mut self.links {
-            (link.left, link.key) = (link.at_work, key(*from, *to));
+            (link.left, link.key) = (link.active, key(*from, *to));
         }
         for fault in faults {
             let FaultKind::Echo { links: named, .. } = &fault.what else { continue };
             for (from, to) in named {
-                let silent = Link { key: key(*from, *to), at_work: 0, left: 0, kept: Arc::default() };
+                let silent = Link { key: key(*from, *to), active: 0, left: 0, kept: Arc::default() };
                 self.links.entry((*from, *to)).or_insert(silent).left += 1;
             }
         }
     }
 
-    /// One more fault makes this link echo.
+    /// Starts a replay fault on a link.
     pub fn begin(&mut self, from: Endpoint, to: Endpoint) {
         if let Some(link) = self.links.get_mut(&(from, to)) {
-            link.at_work += 1;
+            link.active += 1;
         }
     }
 
-    /// One fault less does. After the last one the link remembers nothing.
+    /// Ends a replay fault on a link. After the last one, the link stores nothing.
     pub fn end(&mut self, from: Endpoint, to: Endpoint) {
         let Some(link) = self.links.get_mut(&(from, to)) else { return };
-        link.at_work = link.at_work.saturating_sub(1);
+        link.active = link.active.saturating_sub(1);
         link.left = link.left.saturating_sub(1);
         if link.left == 0 {
             self.links.remove(&(from, to));
         }
     }
 
-    /// Nothing echoes any more.
+    /// Ends all replays.
     pub fn heal(&mut self) {
         self.links.clear();
     }
 
-    /// How many old messages were to come.
+    /// Returns the number of messages replayed.
     pub fn count(&self) -> u64 {
         self.echoed
     }
 
-    /// Whether what is sent on this link may come again.
+    /// Returns true if the link stores messages for replay.
     pub fn remembers(&self, from: Endpoint, to: Endpoint) -> bool {
         self.links.contains_key(&(from, to))
     }
 
-    /// Somebody sends `message`, which may be lost; the older one that comes with it, if the link echoes. `sending` keys
-    /// the draws about it.
+    /// Records a sent message, even if it is lost. Returns an older message to deliver with it if a
+    /// replay fault is active. `sending` keys the draws.
     pub fn sent(
         &mut self,
         from: Endpoint,
@@ -100,8 +101,7 @@ impl<T: Clone> Echoes<T> {
         let link = self.links.get_mut(&(from, to))?;
         let mut draw = link.key.draw(&[sending]);
         let (own, replaces) = (draw.below(SLOTS as u64) as usize, draw.chance(REPLACES_PPM));
-        let older =
-            (link.at_work > 0).then(|| (draw.pick(MessageKind::AIMED_AT).0, draw.below(SLOTS as u64)));
+        let older = (link.active > 0).then(|| (draw.pick(MessageKind::AIMED_AT).0, draw.below(SLOTS as u64)));
         let older = older.and_then(|(other, echoed)| {
             link.kept.get(&other).and_then(|slots| slots[echoed as usize].clone())
         });
@@ -115,9 +115,9 @@ impl<T: Clone> Echoes<T> {
     }
 }
 
-/// Messages of one kind that a link remembers.
+/// Number of messages of each kind that a link stores.
 const SLOTS: usize = 32;
-/// How often a message takes the place of an older one: the ages of what is kept are spread.
+/// The chance that a message replaces the one in its slot. A low chance gives a wide range of ages.
 const REPLACES_PPM: u32 = 250_000;
 
 #[cfg(test)]

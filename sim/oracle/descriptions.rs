@@ -1,140 +1,190 @@
-//! What each invariant promises, in a sentence.
+//! One-sentence descriptions of the invariants, shown to the user when a run fails.
 
-/// The promise behind an invariant's name; none when there is no such invariant.
+/// Returns a sentence that states what the named invariant guarantees, or `None` if there is no
+/// such invariant.
 pub fn promise_of(invariant: &str) -> Option<&'static str> {
-    PROMISES.iter().find(|(name, _)| *name == invariant).map(|(_, promise)| *promise)
+    DESCRIPTIONS.iter().find(|(name, _)| *name == invariant).map(|(_, promise)| *promise)
 }
 
-const PROMISES: &[(&str, &str)] = &[
-    ("AbdicateQuiet", "a primary that has given its view up never says again that it leads it"),
-    ("AckedSurvives", "what a client was told is committed is in every replica once the world has healed"),
-    ("Addressed", "messages and answers go to somebody who exists"),
-    ("AmnesiacMute", "a disk that was wiped or put back says nothing under its old name, and is told so"),
-    ("ApplyOnce", "a request of a session is executed once, at one op, however often it is sent"),
+const DESCRIPTIONS: &[(&str, &str)] = &[
+    ("AbdicateQuiet", "a primary that has given up its view never claims to lead that view again"),
+    ("AckedSurvives", "every acknowledged command is applied on every replica once the faults have stopped"),
+    ("Addressed", "every message and reply is addressed to a node or client that exists"),
+    (
+        "AmnesiacMute",
+        "a node whose disk was wiped or rolled back detects this and stays silent under its old id",
+    ),
+    ("ApplyOnce", "each request in a session is executed once, at one op, however often it is retried"),
     (
         "ApplyPure",
-        "an event does the same whenever and wherever it is applied to one state: answer, side effects, state",
+        "applying the same event to the same state always gives the same reply, side effects and new \
+         state",
+    ),
+    ("ArchiveAgree", "an archive chunk is identical on every disk and holds only committed entries"),
+    ("ArchiveDurable", "a node reports an op as archived only when all chunks up to that op are durable"),
+    ("Bounded", "every queue stays within its configured limit"),
+    ("CancelWins", "an event that was cancelled before it was due never becomes ready"),
+    ("CaughtUpToVote", "a new voter durably holds the log up to the entry that made it a member"),
+    (
+        "ChainMatch",
+        "each entry contains the hash of the previous one, so one hash identifies a whole log prefix",
+    ),
+    ("Codec", "decoding an encoded message gives the original message"),
+    ("CommittedImmutable", "the entry committed at an op never changes"),
+    ("CommittedOnQuorum", "an entry is committed only once a quorum has held it durably"),
+    (
+        "ConfigEqualsLog",
+        "every replica goes through the memberships that its group's log records, in log order",
+    ),
+    ("CreditRespected", "no consumer has more open deliveries than it has credits or has claimed"),
+    (
+        "DeadKept",
+        "a dead-lettered side effect is listed with its last result until it is redriven or dropped",
     ),
     (
-        "ArchiveAgree",
-        "a chunk of an archive is the same on every disk, and holds what was committed and nothing else",
+        "DedupHolds",
+        "a message id is accepted once per deduplication window, and a duplicate returns the original's \
+         offset",
     ),
-    ("ArchiveDurable", "an archive is said to reach an op only when its chunks up to there are durable"),
-    ("Bounded", "every queue stays within its named limit"),
-    ("CancelWins", "an event that was cancelled before it was due never becomes ready"),
-    ("CaughtUpToVote", "who gets a vote holds the log up to the entry that made it a member"),
-    ("ChainMatch", "each entry names the hash of the one before it, so that one hash names a whole prefix"),
-    ("Codec", "a message is read back as it was written"),
-    ("CommittedImmutable", "what is committed at an op never changes"),
-    ("CommittedOnQuorum", "an entry is committed only once a quorum has held it durably"),
-    ("ConfigEqualsLog", "who the members of a group are is what its log says, everywhere and in its order"),
-    ("CreditRespected", "nobody has more deliveries open than it has credits for"),
-    ("DeadKept", "what was given up is shown as it ended, until it is tried again or forgotten"),
-    ("DedupHolds", "a name is accepted once within its window, and a duplicate is told of the first"),
-    ("DurableMonotone", "the views that a disk promises never go back"),
-    ("EffectEventually", "a side effect that was promised takes effect, or is given up and shown so"),
-    ("EffectFromCommit", "a side effect is executed only once what emitted it is committed"),
-    ("EffectOnce", "a side effect takes effect once at a receiver that knows its key"),
-    ("EndRecorded", "what a worker is told is recorded, the log says of its attempt"),
-    ("ErrorKeepsState", "what an application refuses leaves its state as it was"),
-    ("EvictDeterministic", "sessions are evicted in one order, and the evicted never execute"),
+    ("DurableMonotone", "the view and log view stored on a disk never decrease"),
+    ("EffectEventually", "every committed side effect either takes effect or is reported as dead-lettered"),
+    ("EffectFromCommit", "a side effect is executed only after the entry that emitted it is committed"),
+    ("EffectOnce", "a side effect takes effect once at a receiver that deduplicates by idempotency key"),
+    ("EndRecorded", "an attempt's result is in the log before the worker is told that it is recorded"),
+    ("ErrorKeepsState", "a command that the application rejects leaves its state unchanged"),
+    (
+        "EvictDeterministic",
+        "all replicas evict sessions in the same order, and an evicted session executes nothing",
+    ),
     (
         "ExpiryHolds",
-        "an event is delivered while it is of use and not after, and expires by its time or its topic's bounds alone",
+        "an event is never delivered after it expires, and expires only by its expiry time or its \
+         topic's retention limits",
     ),
-    ("FailStop", "after a failed disk operation a node says nothing more"),
-    ("FaultySilent", "an entry that rotted counts as held again only once it is repaired"),
+    ("FailStop", "after a failed write, fsync barrier or allocation, a node halts and sends nothing more"),
+    (
+        "FaultySilent",
+        "a replica does not acknowledge a corrupt entry, or report it as present, until it is repaired",
+    ),
     (
         "FenceMonotone",
-        "a fencing token is one primary's alone, that of its view, and no sink accepts a lower one than before",
+        "only the primary of a view uses that view's fencing token, and no sink accepts a token lower \
+         than an earlier one",
     ),
-    ("FireBounded", "an entry sees to all that is due, up to its limit"),
-    ("FireOnce", "an event becomes ready once, and has one place in the ready sequence"),
-    ("FloorContiguous", "a consumer group's floor passes nothing that is not settled or dead"),
-    ("FlushPrefix", "an acknowledged flush has every earlier flush durable"),
-    ("ForwardedOnce", "an event goes from one topic to another once, however long that takes"),
+    ("FireBounded", "a wake-up entry makes all due events ready, in order, up to the limit per entry"),
+    ("FireOnce", "an event becomes ready once, at one position in the ready sequence"),
     (
-        "FullDiskPrefix",
-        "a disk on which no space is left stops no node, and changes nothing that was durable",
+        "FloorContiguous",
+        "a consumer group's floor advances only past events that are settled or dead-lettered",
     ),
-    ("GrantedOnce", "under one token an attempt is granted to one worker, once"),
-    ("HandedOverWhole", "who is handed a group holds all of the log of whoever led it"),
+    ("FlushPrefix", "a flush is acknowledged only when every earlier flush is durable"),
+    (
+        "ForwardedOnce",
+        "an event is forwarded from one topic to another exactly once, however long that takes",
+    ),
+    ("FullDiskPrefix", "a full disk neither halts the node nor changes durable data"),
+    ("GrantedOnce", "an attempt is granted to one worker, once per fencing token"),
+    ("HandedOverWhole", "the target of a leadership transfer holds the old primary's entire log"),
     (
         "GenerationHolds",
-        "once a consumer group is set to another place or deleted, what it was granted before never counts, and it begins there; a topic that was deleted never comes back",
+        "after a seek or a deletion of a consumer group, its earlier deliveries are void and it starts \
+         at the new position; a deleted topic never reappears",
     ),
     (
         "Heals",
-        "once faults stop, one primary leads, the replicas become equal and a fresh request is answered",
+        "once the faults stop, each group elects one primary, its replicas converge, and a new request \
+         succeeds",
     ),
-    ("Intersect", "the quorum that starts a view meets every quorum that committed in an earlier one"),
+    ("Intersect", "the quorum that starts a view overlaps every quorum that committed in an earlier view"),
     (
         "KeptInOrder",
-        "what is kept is told in the order in which it became ready, from any place and any time",
+        "retained events are listed in the order in which they became ready, from any position or time",
     ),
-    ("KeyOrder", "of one ordering key one delivery is open, and none overtakes an earlier one"),
-    ("KeyStable", "all attempts at a side effect have one key, and no other side effect has it"),
-    ("LeaderComplete", "the log that a view starts with holds everything committed before"),
-    ("LearnerNeverCounts", "who does not vote leads nothing, and tells no new primary of its log"),
-    ("Linearizable", "each operation takes effect at one moment between its request and its answer"),
-    ("LogView", "the log view is not above the view, and equal to it while normal"),
-    ("ManifestFresh", "a start goes on from the newest manifest that was durable"),
-    ("NackSound", "a replica never says that it did not hold what rotted on its disk"),
+    ("KeyOrder", "each ordering key has at most one open delivery, and no event overtakes an earlier one"),
+    ("KeyStable", "all attempts at a side effect share one idempotency key, which no other side effect has"),
+    ("LeaderComplete", "a new view starts with a log that holds every entry committed before"),
+    ("LearnerNeverCounts", "a learner never becomes primary and never sends DoViewChange"),
+    ("Linearizable", "each operation takes effect at one instant between its request and its reply"),
+    ("LogView", "the log view never exceeds the view, and equals it outside a view change"),
+    ("ManifestFresh", "a node boots from its newest durable manifest"),
+    ("NackSound", "a replica never nacks an entry that it once held and lost to corruption"),
     ("NeverEarly", "no event is ready before its time, in consensus time"),
-    ("NeverPanics", "an application panics over nothing that it is asked"),
-    ("NeverSilent", "an event that was accepted is in exactly one state, which can be asked for"),
-    ("NoCommittedTruncate", "no replica cuts a copy on which a commit rests"),
-    ("NoGap", "below a commit that a disk promises no entry is missing on it"),
+    ("NeverPanics", "the application never panics on a command or query"),
+    ("NeverSilent", "every accepted event is in exactly one state, which a query can report"),
+    ("NoCommittedTruncate", "no replica truncates a copy of an entry that a commit depends on"),
+    ("NoGap", "a disk holds every entry up to the commit recorded in its hard state"),
     (
         "NoStartAfterAck",
-        "a node begins no attempt at what it knows to have ended, unless an operator has it tried again",
+        "a node never retries a side effect that it knows has ended, unless an operator redrives it",
     ),
-    ("NoStraddle", "after a view-change message for a view nothing is acknowledged in an earlier one"),
+    (
+        "NoStraddle",
+        "after sending DoViewChange for a view, a replica acknowledges nothing in an earlier view",
+    ),
     ("OnePrimary", "at most one node ever leads a view"),
-    ("OrdinalWins", "of two records of one op the later one is read, wherever it lies"),
-    ("OwnAcks", "a commit rests on a quorum's acknowledgements in its own view"),
-    ("OwnerOnly", "an event changes its state only by the hand that may change it"),
+    ("OrdinalWins", "of two journal records for one op, recovery uses the later one, wherever it is stored"),
+    ("OwnAcks", "a commit requires acknowledgements from a quorum in the same view"),
+    (
+        "OwnerOnly",
+        "an event changes state only through the consumer, publisher or timer that is entitled to change \
+         it",
+    ),
     (
         "PanicHalts",
-        "a panic halts every replica of its group at the event, until the log skips that, and nothing else",
+        "an application panic halts only its own group, on every replica at the same event, until an \
+         operator skips that event",
     ),
-    ("PauseHolds", "while a consumer group pauses, or its topic, nothing is granted to it"),
+    ("PauseHolds", "a consumer group receives no deliveries while it or its topic is paused"),
     (
         "PlannedOnce",
-        "an instant of a recurring schedule is planned once and taken back with it, and the next plan is asked for in time",
+        "each occurrence of a recurring schedule is planned once and withdrawn with its schedule, and \
+         the next plan is requested in time",
     ),
-    ("ReadAsOf", "a read beside the log shows the state as of the op that it names, stale or not"),
+    ("ReadAsOf", "every query, stale or not, returns the state as of the op that it reports"),
+    ("ReadFresh", "a linearizable query reflects everything that was acknowledged before it began"),
+    ("ReplyOnlyCommitted", "a reply reports only the outcome of a committed entry"),
+    ("RestoreKeepsState", "a state restored from a snapshot behaves like the state that wrote the snapshot"),
     (
-        "ReadFresh",
-        "a linearizable read beside the log shows everything that was acknowledged before it began",
+        "RetainedReadable",
+        "a retained archive entry can be read by op and by time, exactly as it was committed",
     ),
-    ("ReplyOnlyCommitted", "a client is told only what a committed entry did"),
-    ("RestoreKeepsState", "a state that was restored from its snapshot goes on as the one that wrote it"),
-    ("RetainedReadable", "an entry that an archive keeps is found by op and by time, as it was committed"),
-    ("RotNotTruncated", "a start never drops what was acknowledged, whatever rotted"),
-    ("RotRepaired", "what a running node has read and found rotten it writes again"),
-    ("SameReply", "a request that is sent again gets the first answer, byte for byte"),
-    ("SchemaKnown", "a schema comes into force once every build in the group knows it"),
-    ("SendImpliesDurable", "what a message claims, its sender had made durable before"),
+    ("RotNotTruncated", "recovery never drops an acknowledged entry, even if the journal is corrupt"),
+    ("RotRepaired", "a running node rewrites every entry that it finds corrupt"),
+    ("SameReply", "a retried request gets the first answer again, byte for byte"),
+    ("SchemaKnown", "a schema is activated only when every node in the group supports it"),
+    (
+        "SendImpliesDurable",
+        "a replica makes its state durable before it sends a message that depends on that state",
+    ),
     ("SnapshotAgree", "snapshots of a group at one op are the same bytes on every disk"),
-    ("SnapshotAtomic", "a snapshot in force is complete and as it was written, unless it rotted"),
+    (
+        "SnapshotAtomic",
+        "the snapshot that a manifest names is complete and readable, unless a fault corrupted it",
+    ),
     (
         "SpaceReturned",
-        "unreferenced chunks leave the disk, and a node stays full only while space is lacking",
+        "a node deletes unreferenced chunks, and reports a full disk only while it lacks space",
     ),
-    ("StallNamed", "a group that stands still beyond the fault budget names an entry that no voter has"),
+    (
+        "StallNamed",
+        "a group that stalls after faults beyond the fault budget names an entry that no voter holds",
+    ),
     ("StateSafety", "replicas that applied the same op are in the same state"),
-    ("TerminalStays", "a delivery that has ended stays as it ended, unless an operator revives it"),
-    ("TimeBounded", "an entry is stamped with a time that a majority of its group's clocks bears out"),
-    ("TimeMonotone", "each entry is stamped later than the one before it, across views"),
-    ("UnbegunIsFree", "a delivery that is given back before it has begun spends no attempt"),
-    ("FateIsTrue", "the reported status of an event and of each delivery is what happened to it"),
-    ("PayloadKept", "an archive lets nothing go that an event needs which waits, is ready, or is kept"),
-    ("Undisturbed", "a view is left only when a quorum of the voters wishes so"),
-    ("ViewChangeStable", "a replica says the same about its log as often as it is asked in one view change"),
-    ("WakeupMovesOn", "a wake-up changes the state, or the next one is later"),
-    ("Workload", "answers and final states are such as the application promises"),
-    ("not deterministic", "the same seed goes the same way"),
+    ("TerminalStays", "a delivery stays in its final state, unless an operator redrives or discards it"),
+    ("TimeBounded", "an entry's timestamp agrees with a majority of its group's clocks"),
+    ("TimeMonotone", "each entry has a later timestamp than the previous one, even across views"),
+    ("UnbegunIsFree", "a delivery that is released before processing starts uses no attempt"),
+    ("FateIsTrue", "the reported status of each event and delivery matches what happened to it"),
+    ("PayloadKept", "the archive never deletes the payload of a scheduled, ready or retained event"),
+    (
+        "Undisturbed",
+        "a view change starts only when a majority of the voters asks for it, or on a requested \
+         leadership transfer",
+    ),
+    ("ViewChangeStable", "a replica reports the same log in every DoViewChange for one view"),
+    ("WakeupMovesOn", "a wake-up either changes the state or is followed by a later wake-up time"),
+    ("Workload", "replies and final states pass the workload's own checks"),
+    ("not deterministic", "the same seed always produces the same run"),
 ];
 
 #[cfg(test)]
@@ -145,7 +195,7 @@ mod tests {
     fn every_invariant_of_an_oracle_has_a_promise() {
         for oracle in crate::oracle::all() {
             for name in oracle.invariants() {
-                assert!(promise_of(name).is_some(), "{name} promises nothing");
+                assert!(promise_of(name).is_some(), "{name} has no description");
             }
         }
         assert!(crate::oracle::OF_THE_WORLD.iter().all(|name| promise_of(name).is_some()));

@@ -1,10 +1,11 @@
-//! Linearizable (11): what the clients of each group asked and heard has an order that explains every answer.
+//! Checks that each group's client history is linearizable (`Linearizable`, 11).
 //!
-//! Operations that nobody was answered stay open. The whole history is judged once, at the end of the run: registers
-//! key by key, a bank as one object. The order of the committed log is tried first: if it explains every answer, that
-//! is the proof. If it does not, the search says whether another order does.
+//! The whole history is checked once, at the end of the run: registers key by key, and a bank as
+//! one object. An operation without a reply stays pending. The oracle first tries the order of the
+//! committed log. If that order does not explain every reply, it searches for another.
 //!
-//! ReadAsOf: what a read beside the log shows, a stale one too, is the state as of the op that it names.
+//! It also checks `ReadAsOf`: every query, stale or not, returns the state as of the op that it
+//! reports.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, HashMap};
@@ -29,19 +30,19 @@ use crate::oracle::decode::journal::CommandId;
 #[derive(Clone, Debug)]
 pub(super) struct History {
     kind: Kind,
-    /// Places in real time.
+    /// A counter that orders invocations and replies in real time.
     events: u64,
     operations: BTreeMap<u64, Asked>,
-    /// Which operation a command is.
+    /// The operation of each command, by client, session and request number.
     by_command: BTreeMap<(u128, u64, u64), u64>,
     /// Operations in the order of the committed log, each with its op.
     order: Vec<(Op, u64)>,
-    /// Reads beside the log, by numbers that no operation has.
+    /// Queries, under numbers that no operation uses.
     reads: BTreeMap<u64, Read>,
     pub compared: u64,
-    /// Reads that were held against the state as of their op.
+    /// Number of queries compared with the state as of their op.
     pub read_as_of: u64,
-    /// Objects of which neither was known when the search reached its limits.
+    /// Number of objects for which the search reached its limits without a verdict.
     pub given_up: u64,
 }
 
@@ -59,26 +60,27 @@ struct Asked {
     returned: Option<(u64, Outcome)>,
 }
 
-/// A read beside the log.
+/// A query, which reads the state without a log entry.
 #[derive(Clone, Debug)]
 struct Read {
     question: BuiltinQuery,
     freshness: Freshness,
     invoked: u64,
-    /// When, the op that it is said to reflect, and what it shows, if it is an answer at all.
+    /// The time of the reply, the op that it reports, and its result if that decodes.
     returned: Option<(u64, Op, Option<BuiltinView>)>,
 }
 
-/// The operations on one object, and for each the operation of the history that it is.
+/// The operations on one object, and their numbers in the history.
 struct Object<O> {
     timed: Vec<Timed<O>>,
     numbers: Vec<u64>,
-    /// Reads that may show what was long ago, and their numbers.
+    /// Queries that may return old state, by number.
     stale: BTreeMap<u64, O>,
 }
 
 impl History {
-    /// The history of a group; `None` of an application that this oracle does not know.
+    /// Creates a group's history. Returns `None` for an application that this oracle has no model
+    /// of.
     pub(super) fn new(init: &GroupInit) -> Option<Self> {
         let kind = match init.kind.as_str() {
             "bank" => Kind::Bank,
@@ -102,7 +104,7 @@ impl History {
     pub(super) fn invoke(&mut self, operation: u64, command: &Command) {
         self.events += 1;
         let number = command.number.get();
-        // A registration opens a session and asks the application nothing.
+        // A registration only opens a session and does not reach the application.
         if number > 0 {
             let asked = Asked { body: command.body.clone(), invoked: self.events, returned: None };
             self.operations.insert(operation, asked);
@@ -117,22 +119,22 @@ impl History {
         }
     }
 
-    /// A command is executed in the committed log.
+    /// Records that the committed log executes a command at `op`.
     pub(super) fn commit(&mut self, op: u64, command: CommandId) {
         let CommandId { client, session, number } = command;
         let operation = self.by_command.remove(&(client, session, number));
         self.order.extend(operation.map(|operation| (Op::new(op), operation)));
     }
 
-    /// Somebody reads beside the log.
+    /// Records the start of a query.
     pub(super) fn ask(&mut self, read: u64, question: &Blob, freshness: Freshness) {
         self.events += 1;
-        // The builtin application refuses what is no question.
+        // The builtin application rejects a query that does not decode.
         let Ok(question) = codec::decode(question.as_slice()) else { return };
         self.reads.insert(read | READS, Read { question, freshness, invoked: self.events, returned: None });
     }
 
-    /// A read was answered.
+    /// Records the result of a query.
     pub(super) fn tell(&mut self, read: u64, op: Op, answer: &Blob) {
         self.events += 1;
         if let Some(read) = self.reads.get_mut(&(read | READS)) {
@@ -140,7 +142,8 @@ impl History {
         }
     }
 
-    /// The order of the log, with each read behind the op that it is said to reflect, and behind the reads of that op that began before it.
+    /// Returns the log order with each query inserted after the op that it reports. Queries of the
+    /// same op are ordered by start time.
     fn whole_order(&self) -> Vec<u64> {
         let place = |(number, read): (&u64, &Read)| {
             let (_, op, _) = read.returned.as_ref()?;
@@ -152,11 +155,11 @@ impl History {
         order.into_iter().map(|(_, number)| number).collect()
     }
 
-    /// Judges the whole history.
+    /// Checks the whole history.
     pub(super) fn judge(&mut self) -> Vec<Broken> {
         let verdicts = match self.kind {
-            Kind::Bank => self.judge_bank(),
-            Kind::Register => self.judge_registers(),
+            Kind::Bank => self.check_bank(),
+            Kind::Register => self.check_registers(),
         };
         let mut broken = Vec::new();
         for Verdicts { verdict, as_of } in verdicts {
@@ -173,7 +176,7 @@ impl History {
         broken
     }
 
-    fn judge_registers(&self) -> Vec<Verdicts> {
+    fn check_registers(&self) -> Vec<Verdicts> {
         let mut values = Numbers::default();
         let mut keys: BTreeMap<Blob, Object<RegisterOp>> = BTreeMap::new();
         for (number, asked) in &self.operations {
@@ -203,7 +206,7 @@ impl History {
         keys.iter().map(|(key, object)| object.verdicts(&name(key), &Register, &order)).collect()
     }
 
-    fn judge_bank(&self) -> Vec<Verdicts> {
+    fn check_bank(&self) -> Vec<Verdicts> {
         let mut accounts = Numbers::default();
         let mut object = Object::default();
         for (number, asked) in &self.operations {
@@ -239,19 +242,19 @@ impl Read {
     }
 }
 
-/// What was found of an object.
+/// The results for one object.
 struct Verdicts {
-    /// How many operations were judged and found linearizable.
+    /// The number of operations, if they are linearizable.
     verdict: Result<u64, Failed>,
-    /// How many reads were judged and show the state as of their op.
+    /// The number of queries, if each returned the state as of its op.
     as_of: Result<u64, String>,
 }
 
-/// Why an object's history did not pass.
+/// The reason why an object's history did not pass.
 enum Failed {
-    /// The search reached its limits: neither proven nor refuted.
+    /// The search reached its limits without a verdict.
     GaveUp,
-    /// Nothing explains it.
+    /// No sequential order explains the history.
     Violation(String),
 }
 
@@ -260,7 +263,8 @@ impl Asked {
         Timed { op, invoked: self.invoked, returned: self.returned.as_ref().map(|(at, _)| *at) }
     }
 
-    /// The outcome, when the application was asked at all: `None` says that the command was refused before.
+    /// Returns the outcome, or `Some(None)` if there was no reply. Returns `None` if the command
+    /// never reached the application.
     fn executed(&self) -> Option<Option<&Outcome>> {
         match &self.returned {
             None => Some(None),
@@ -272,13 +276,14 @@ impl Asked {
         }
     }
 
-    /// The key, and what the answer says about it; `None` when it says nothing.
+    /// Returns the key and the model's operation, or `None` if the reply reveals nothing about the
+    /// state.
     fn register_op(&self, values: &mut Numbers<Bytes>) -> Option<(Blob, RegisterOp)> {
         let command: RegisterCommand = codec::decode(self.body.as_slice()).ok()?;
         let answer: Option<RegisterAnswer> = match self.executed()? {
             None => None,
             Some(Outcome::Done(body)) => Some(codec::decode(body.as_slice()).ok()?),
-            // A refusal speaks of the command's form alone.
+            // A rejection only means that the command was malformed.
             Some(_) => return None,
         };
         let mut number = |value: &Option<Blob>| value.as_ref().map_or(UNSET, |value| values.of(&value.0));
@@ -307,7 +312,7 @@ impl Asked {
         })
     }
 
-    /// What the answer says about the books; `None` when it says nothing.
+    /// Returns the model's operation, or `None` if the reply reveals nothing about the accounts.
     fn bank_op(&self, accounts: &mut Numbers<u64>) -> Option<BankOp> {
         let command: BankCommand = codec::decode(self.body.as_slice()).ok()?;
         let mut account = |number: u64| accounts.of(&number) as usize - 1;
@@ -345,7 +350,7 @@ impl Asked {
     }
 }
 
-/// What a bank's refusal says about its books.
+/// Returns the fact about the accounts that a rejection reveals.
 fn refusal(error: &Blob, mut account: impl FnMut(u64) -> usize) -> Option<BankOp> {
     match decode_error(error)? {
         BankError::Exists { account: open } => Some(BankOp::Present(account(open))),
@@ -391,13 +396,14 @@ impl<O: Clone + std::fmt::Debug> Object<O> {
         Verdicts { verdict: self.verdict(name, model, order), as_of: self.as_of(name, model, order) }
     }
 
-    /// The place of an operation with this number; they ascend, as they are put in their order.
+    /// Returns the index of the operation with this number. Numbers are inserted in ascending
+    /// order.
     fn place(&self, number: u64) -> Option<usize> {
         self.numbers.binary_search(&number).ok()
     }
 
-    /// Executes the log, and holds each read against the state that it is said to show. A log that does not explain its own
-    /// answers says nothing about reads: that is for the other verdict.
+    /// Replays the log and compares each query with the state at its op. Stops if the log does not
+    /// explain its own replies, which the linearizability check handles.
     fn as_of<M: Model<Op = O>>(&self, name: &str, model: &M, order: &[u64]) -> Result<u64, String> {
         let (mut state, mut compared) = (model.initial(), 0);
         for number in order {
@@ -407,11 +413,12 @@ impl<O: Clone + std::fmt::Debug> Object<O> {
                 Some(after) => state = after,
                 None if number & READS > 0 => {
                     return Err(format!(
-                        "{name}: a read shows {op:?}, and as of the op that it names the state is {}",
+                        "expected a read of {name} to return the state as of its op, {}, but it returned \
+                         {op:?}",
                         model.show(&state)
                     ));
                 }
-                // Nobody heard its answer, so it may as well have been refused.
+                // The client got no reply, so the command may have been rejected.
                 None if timed.is_some_and(|timed| timed.returned.is_none()) => {}
                 None => return Ok(compared),
             }
@@ -430,15 +437,15 @@ impl<O: Clone + std::fmt::Debug> Object<O> {
             Judged::Linearizable => Ok(count),
             Judged::GaveUp(_) => Err(Failed::GaveUp),
             Judged::Violation(evidence) => {
-                let shown = evidence.operations.iter().take(TOLD_MAX);
+                let shown = evidence.operations.iter().take(LISTED_MAX);
                 let told: Vec<String> = shown.map(|index| tell(&self.timed[*index])).collect();
                 let count = evidence.operations.len();
-                let all = if count > TOLD_MAX { "the first of them are " } else { "" };
+                let all = if count > LISTED_MAX { "the first of them are " } else { "" };
                 let states: Vec<String> = evidence.states.iter().map(ToString::to_string).collect();
-                let before = if evidence.since.is_some() { ", whatever was before them" } else { "" };
+                let before = if evidence.since.is_some() { ", whatever preceded them" } else { "" };
                 Err(Failed::Violation(format!(
-                    "{name}: nothing explains {}; possible before it: {}; {count} operations prove it{before}: \
-                     {all}{}",
+                    "expected a linearizable history of {name}, but nothing explains {}; possible states \
+                     before it: {}; {count} operations prove it{before}: {all}{}",
                     tell(&self.timed[evidence.failed]),
                     states.join(" or "),
                     told.join(", ")
@@ -455,9 +462,9 @@ fn tell<O: std::fmt::Debug>(timed: &Timed<O>) -> String {
     }
 }
 
-/// Numbers for values, from 1 in the order in which they are met.
+/// Assigns numbers to values, from 1 in order of first use.
 ///
-/// The map is asked and never walked, so that its order plays no part.
+/// The map is never iterated, so its order cannot affect determinism.
 #[derive(Debug)]
 struct Numbers<T>(HashMap<T, u32, BuildHasherDefault<DefaultHasher>>);
 
@@ -474,11 +481,11 @@ impl<T: Hash + Eq + Clone> Numbers<T> {
     }
 }
 
-/// In the numbers of reads.
+/// The bit that marks a number as a query's.
 const READS: u64 = 1 << 63;
 
-/// A bound that a run of a few thousand operations stays far below.
+/// Search limits that a run of a few thousand operations stays far below.
 const LIMITS: Limits = Limits { configurations_max: 200_000, steps_max: 20_000_000 };
 
-/// Operations named in a violation's sentence.
-const TOLD_MAX: usize = 12;
+/// The most operations that a violation message lists.
+const LISTED_MAX: usize = 12;

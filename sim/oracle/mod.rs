@@ -1,9 +1,13 @@
-//! Oracles: what judges a run, from outside.
+//! Oracles: checkers that observe a simulated run and report violated invariants.
 //!
-//! An oracle is shown everything that crosses a border of the world (inputs, effects, disk operations, what survives
-//! a crash, what clients ask and hear) in the order in which it happens, and says which invariant of the design broke.
-//! It never calls the code that it judges: it imports the types of the door and of the messages, and reads disks with
-//! decoders of its own. Oracles are part of the world: they are cloned with it.
+//! An oracle sees every input, effect, disk operation, crash, client request and reply, in the
+//! order in which they happen. Oracles are part of the world and are cloned with it.
+//!
+//! To stay independent of the code under test, oracles use only its I/O and message types and read
+//! disks with their own decoders. The exception is [`EventFates`], which re-executes the log to
+//! query the application's state.
+//!
+//! Numbers in parentheses in these modules refer to `docs/internals/invariants.md`.
 
 mod consensus;
 pub(crate) mod decode;
@@ -14,6 +18,7 @@ mod linearizability;
 mod simple;
 mod small_map;
 mod storage;
+pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -48,269 +53,272 @@ use crate::env::sink::Verdict;
 use crate::record::tally::Tally;
 use crate::time::WorldTime;
 
-/// One thing that happened in the world.
+/// An event in the simulated world, as passed to oracles.
 #[derive(Debug)]
 pub enum Observed<'a> {
-    /// The first thing shown, once.
+    /// The first observation of a run.
     Begin {
         /// Every node, ascending.
         nodes: &'a [NodeId],
         /// Every group, ascending.
         groups: &'a [GroupInit],
-        /// The bounds that all nodes run with.
+        /// The limits that all nodes use.
         limits: &'a Limits,
-        /// The paces that all nodes run with.
+        /// The timeouts that all nodes use.
         timeouts: &'a Timeouts,
     },
-    /// A process starts on the disk that its last one left. Shown before its first step.
+    /// A process boots on the disk that the node's previous process left. Precedes its first step.
     Start {
         /// The node.
         node: NodeId,
-        /// Counts its processes, from 1.
+        /// The node's boot number, from 1.
         boot: u64,
     },
     /// A node is about to take an input. What comes of it is shown next, as an [`Observed::Step`].
     Input {
         /// The node.
         node: NodeId,
-        /// Its process.
+        /// The boot number of its process.
         boot: u64,
-        /// What its clocks say.
+        /// The node's clock readings.
         now: Now,
-        /// What it takes.
+        /// The input.
         input: &'a Input,
     },
-    /// A node took an input. Shown after the step and before any effect of it happens; the disk operations among the
-    /// effects are then shown once more, each as [`Observed::DiskSubmitted`].
+    /// A node has processed an input, and none of the effects has happened yet. Each disk operation
+    /// among them is then also observed as [`Observed::DiskSubmitted`].
     Step {
         /// The node.
         node: NodeId,
-        /// What it wants done, in order.
+        /// The effects of the step, in order.
         effects: &'a [Effect],
-        /// What it is now, all of it.
+        /// The node's full status after the step.
         status: &'a NodeStatus,
-        /// The replicas whose status is not what it was after the step before, as they are now.
+        /// The new status of each replica whose status changed in this step.
         changed: &'a [GroupStatus],
     },
-    /// A replica is the first one in an epoch: the one before it is over, by the commit of the entry that made this one. Shown
-    /// before the [`Observed::Step`] that took it there.
+    /// The first replica enters a new epoch, because a membership entry was committed. Precedes the
+    /// [`Observed::Step`] in which it does so.
     Epoch {
         /// The node.
         node: NodeId,
         /// The group.
         group: GroupId,
-        /// Who the members are, and which entry says so.
+        /// The new membership and the op of its entry.
         membership: &'a Membership,
-        /// The view that it led until then, if it did: as its primary it has committed that entry.
+        /// The view that the replica led until then, if any. In that case it committed the entry as
+        /// primary.
         led: Option<View>,
     },
-    /// A disk takes an operation: of a node, or of the formatting that made the data directory.
+    /// A disk operation is submitted, by a node or by the formatting of its data directory.
     DiskSubmitted {
         /// The node.
         node: NodeId,
         /// The operation.
         op: &'a DiskOp,
     },
-    /// A disk completed an operation. From here on a barrier's writes survive any crash, whether or not the node
-    /// lives to hear of it; the node hears of it in a later [`Observed::Step`], or never.
+    /// A disk operation completes. The writes before a completed barrier now survive any crash. The
+    /// node learns of the completion in a later [`Observed::Step`], unless it crashes first.
     DiskCompleted {
         /// The node.
         node: NodeId,
-        /// Which operation, and how.
+        /// The operation's id and outcome.
         done: &'a DiskDone,
     },
-    /// A process dies. Operations that did not complete never will.
+    /// A process crashes. Its pending disk operations never complete.
     Crash {
         /// The node.
         node: NodeId,
-        /// The process that died.
+        /// The boot number of the process.
         boot: u64,
-        /// What its disk holds from now on: what a barrier covered, and whatever survived of the rest. A clone of it
-        /// is cheap.
+        /// The disk's contents after the crash: all writes that a barrier covered, and any others
+        /// that survived. Cheap to clone.
         disk: &'a DiskImage,
     },
-    /// A flush that was durable rots where it lies.
+    /// A fault corrupts durable data.
     Rot {
         /// The node.
         node: NodeId,
-        /// What rots, for people.
+        /// A readable description of the corrupted data.
         what: &'a str,
         /// The file.
         file: FileId,
-        /// Where the flush begins in it.
+        /// The offset of the flush in the file.
         offset: u64,
-        /// The flush as it was.
+        /// The flush before the corruption.
         flush: &'a Bytes,
-        /// The bytes of it that are no longer what they were.
+        /// The corrupted byte range within the flush.
         harmed: std::ops::Range<usize>,
     },
-    /// A disk was wiped, or put back as it was: its node is to take no part any more. What it does from here on is
-    /// shown to those alone that want [`Kind::Lost`].
+    /// A disk is wiped or rolled back, so its node must stop participating. Only oracles that want
+    /// [`Kind::Lost`] observe the node from now on.
     DiskLost {
         /// The node.
         node: NodeId,
     },
-    /// A client asks. Shown once an operation, however often the client sends it again.
+    /// A client starts an operation. Observed once per operation, however often it is retried.
     Invoke {
-        /// Counts all operations of all clients, from 1.
+        /// The operation's number among those of all clients, from 1.
         operation: u64,
-        /// Who asks. A process has one open operation, and never asks again after one that it abandoned.
+        /// The client process. It has one pending operation at a time, and starts none after it
+        /// abandons one.
         process: u64,
-        /// The group it asks.
+        /// The target group.
         group: GroupId,
-        /// What it asks.
+        /// The command.
         command: &'a Command,
     },
-    /// The client hears the first answer that settles an operation.
+    /// A client receives the first final reply to an operation.
     Return {
         /// The operation.
         operation: u64,
-        /// Who asked.
+        /// The client process.
         process: u64,
-        /// The group it asked.
+        /// The target group.
         group: GroupId,
-        /// What it asked.
+        /// The command.
         command: &'a Command,
         /// Always [`Answer::Committed`].
         answer: &'a Answer,
     },
-    /// A client that had its answer sent the same request again, and heard this. It must be the first answer, byte for
+    /// A client resent a completed request and got another reply. It must equal the first byte for
     /// byte, unless the session was evicted in between.
     Repeated {
         /// The operation.
         operation: u64,
-        /// Who asked.
+        /// The client process.
         process: u64,
-        /// The group it asked.
+        /// The target group.
         group: GroupId,
-        /// What it asked.
+        /// The command.
         command: &'a Command,
-        /// What it heard first.
+        /// The first reply.
         first: &'a Answer,
-        /// What it heard now. Always [`Answer::Committed`].
+        /// The new reply. Always [`Answer::Committed`].
         answer: &'a Answer,
     },
-    /// The client gave up: the operation may have taken effect, may still do so, or never.
+    /// A client abandons an operation, which may take effect earlier, later or never.
     Abandoned {
         /// The operation.
         operation: u64,
-        /// Who asked.
+        /// The client process.
         process: u64,
     },
-    /// Somebody asks a replica for the state of its group.
+    /// A reader sends a query to a replica.
     Asked {
         /// The replica's node.
         node: NodeId,
-        /// Tells it from all others of the run.
+        /// The query's number, unique within the run.
         read: u64,
         /// The group.
         group: GroupId,
-        /// The question.
+        /// The encoded query.
         body: &'a Blob,
-        /// How new the state must be.
+        /// The required freshness of the state.
         freshness: Freshness,
     },
-    /// It was answered.
+    /// A reader receives the result of a query.
     Told {
         /// The replica's node.
         node: NodeId,
-        /// Which.
+        /// The query's number.
         read: u64,
         /// The group.
         group: GroupId,
-        /// The op that the answer is said to reflect.
+        /// The op that the result claims to reflect.
         op: Op,
-        /// The answer.
+        /// The encoded result.
         body: &'a Blob,
     },
-    /// The next entry of a group's committed log: shown once, before the first [`Observed::Step`] after which a replica has applied it,
-    /// unless nobody had it then any more.
+    /// The next entry of a group's committed log. Observed once, before the first
+    /// [`Observed::Step`] in which a replica applies it. Omitted if no node still held the entry by
+    /// then.
     Applied {
         /// The group.
         group: GroupId,
         /// The entry.
         entry: &'a Entry,
     },
-    /// Somebody asked a replica for the side effects of its group that were given up, and was answered.
+    /// A replica answers a query for its group's dead-lettered side effects.
     ToldOfTheDead {
         /// The replica's node.
         node: NodeId,
         /// The group.
         group: GroupId,
-        /// The op that the answer is said to reflect.
+        /// The op that the result claims to reflect.
         op: Op,
-        /// The first page of them.
+        /// The first page of dead letters.
         page: &'a DeadPage,
     },
-    /// A worker is told that how an attempt ended is recorded.
+    /// A node confirms to a worker that the result of an attempt is recorded.
     Recorded {
-        /// Who says so.
+        /// The confirming node.
         node: NodeId,
         /// The group whose side effect it is.
         group: GroupId,
-        /// What that node has applied.
+        /// The last op that the node has applied.
         op: Op,
         /// The attempt.
         attempt: &'a Attempt,
-        /// How it ended.
+        /// The attempt's result.
         result: &'a AttemptResult,
     },
     /// An attempt at a side effect reached its sink.
     Executed {
-        /// Whose attempt it is.
+        /// The node that started the attempt.
         node: NodeId,
         /// The group whose side effect it is.
         group: GroupId,
         /// The attempt.
         attempt: &'a Attempt,
-        /// What became of it.
+        /// The sink's response.
         verdict: Verdict,
     },
-    /// All faults are over: every node is up or starting, every link works.
+    /// All faults have ended: every node is up or booting, and every link works.
     Healed,
-    /// More rotted than the design survives: the run is over, and these groups stand still for want of an entry, or others
-    /// for want of a quorum of nodes that have not halted.
+    /// The run ends because corruption exceeded the fault budget. The listed groups are stalled on
+    /// a missing entry. Others may lack a quorum of nodes that have not halted.
     Stalled {
-        /// One a group.
+        /// At most one per group.
         stalls: &'a [Stall],
         /// Nodes that have halted, or whose disks were lost.
         absent: &'a [NodeId],
     },
-    /// The healed world has converged, and the run is over. What can be judged only as a whole is judged now.
+    /// The run ends with all replicas converged. Checks of the whole history run now.
     End,
 }
 
-/// A group stands still: it names an entry that no replica has.
+/// A group that cannot make progress because it needs an entry that no replica has.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Stall {
     /// The group.
     pub group: GroupId,
     /// The entry's op.
     pub op: Op,
-    /// No snapshot will do in its place: an archive wants the entry itself, and another voter may come back with it, or a learner
-    /// is to have it.
+    /// True if a snapshot cannot replace the entry, because an archive needs its payload: a
+    /// returning voter may still supply it, or a learner is to receive it.
     pub wants_payload: bool,
 }
 
-/// What sort of thing happened: an oracle says which it wants to see.
+/// A category of observations. Each oracle chooses the categories that it receives.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Kind {
     /// [`Observed::Input`].
     Input,
-    /// [`Observed::Step`] after which every replica's status is as it was.
+    /// An [`Observed::Step`] that changed no replica's status.
     Step,
-    /// [`Observed::Step`] after which some replica's is not.
+    /// An [`Observed::Step`] that changed some replica's status.
     Change,
     /// [`Observed::DiskSubmitted`] and [`Observed::DiskCompleted`].
     Disk,
-    /// Whatever happens to a node whose disk was lost.
+    /// Any observation of a node whose disk was wiped or rolled back.
     Lost,
-    /// Whatever else: rare beside these.
+    /// All other observations, which are comparatively rare.
     Rest,
 }
 
 impl Observed<'_> {
-    /// The node that it befalls, if it befalls one.
+    /// Returns the node that the observation concerns, if any.
     fn node(&self) -> Option<NodeId> {
         match self {
             Self::Start { node, .. }
@@ -332,7 +340,7 @@ impl Observed<'_> {
             | Self::Repeated { .. }
             | Self::Abandoned { .. }
             | Self::Applied { .. }
-            // What is on its way takes effect, whatever has become of its sender.
+            // An attempt in flight takes effect even if its sender has lost its disk.
             | Self::Executed { .. }
             | Self::Healed
             | Self::Stalled { .. }
@@ -356,36 +364,36 @@ impl Kind {
     }
 }
 
-/// A broken invariant.
+/// A violated invariant.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Violation {
-    /// Its name in the list of invariants, such as `AckedSurvives`.
+    /// The invariant's name, such as `AckedSurvives`.
     pub invariant: &'static str,
-    /// The node that broke it, if one did.
+    /// The node that violated it, if there is one.
     pub node: Option<NodeId>,
-    /// The group in which it broke, if in one.
+    /// The group in which it was violated, if there is one.
     pub group: Option<GroupId>,
-    /// What was seen and what was demanded, in a sentence.
+    /// A sentence that says what was expected and what happened.
     pub what: String,
-    /// The line that reported it: violations of one line are taken for one bug.
+    /// The source line that reported it. Violations from the same line are grouped as one bug.
     pub site: &'static Location<'static>,
 }
 
 impl Violation {
-    /// A violation that belongs to no node or group in particular.
+    /// Creates a violation without a node or group.
     #[track_caller]
     pub fn new(invariant: &'static str, what: String) -> Self {
         Self { invariant, node: None, group: None, what, site: Location::caller() }
     }
 
-    /// The same, at `node`.
+    /// Attributes the violation to `node`.
     #[must_use]
     pub fn at(mut self, node: NodeId) -> Self {
         self.node = Some(node);
         self
     }
 
-    /// The same, in `group`.
+    /// Attributes the violation to `group`.
     #[must_use]
     pub fn of(mut self, group: GroupId) -> Self {
         self.group = Some(group);
@@ -393,7 +401,7 @@ impl Violation {
     }
 }
 
-/// How often each invariant was held against something, by its name. A run that compared nothing is a failure.
+/// Number of checks made for each invariant, by name. A run that checked nothing fails.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Counts(BTreeMap<Cow<'static, str>, u64>);
 
@@ -410,23 +418,23 @@ impl Counts {
         }
     }
 
-    /// Every invariant that reported, by name, and its comparisons.
+    /// Returns each reported invariant's name and number of checks, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
         self.0.iter().map(|(invariant, count)| (invariant.as_ref(), *count))
     }
 
-    /// All comparisons.
+    /// Returns the total number of checks.
     pub fn total(&self) -> u64 {
         self.0.values().sum::<u64>() - self.given_up()
     }
 
-    /// Histories of objects that were not judged to the end.
+    /// Returns the number of object histories whose linearizability search ended without a verdict.
     pub fn given_up(&self) -> u64 {
         self.0.get(GIVEN_UP).copied().unwrap_or_default()
     }
 }
 
-/// What the world asserts of itself, beside the oracles.
+/// The invariants that the world checks itself, outside the oracles.
 pub(crate) const OF_THE_WORLD: [&str; 10] = [
     "Addressed",
     "ApplyPure",
@@ -440,43 +448,45 @@ pub(crate) const OF_THE_WORLD: [&str; 10] = [
     "Workload",
 ];
 
-/// Under this name stands what was not compared after all.
+/// The key under which [`Counts`] records linearizability searches without a verdict.
 pub(crate) const GIVEN_UP: &str = "Linearizable (given up)";
 
-/// What judges a run.
+/// A checker of invariants.
 ///
-/// `observe` runs at every step of every world: it must not allocate or hash where nothing of its concern happened.
+/// `observe` runs at every step of every world, so it must not allocate or hash for observations
+/// that do not concern it.
 pub trait Oracle: Send {
-    /// Takes note of `seen`, and appends what broke to `found`. The run ends at the first violation.
+    /// Processes `seen` and appends any violations to `found`. The run ends at the first violation.
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>);
 
-    /// Takes note that the committed log of `group`, executed up to `op`, needs no entry below
+    /// Records that the committed log of `group`, executed up to `op`, needs no entry below
     /// `needed`. Called only for applications that keep no history.
     fn observe_references(&mut self, group: GroupId, op: Op, needed: Op) {
         let _ = (group, op, needed);
     }
 
-    /// Whether it is shown what is of this kind: everything but what lost disks lead to, unless it says otherwise.
+    /// Returns true if the oracle receives observations of this kind. The default is all but
+    /// [`Kind::Lost`].
     fn wants(&self, kind: Kind) -> bool {
         kind != Kind::Lost
     }
 
-    /// The invariants it asserts, by their names in the list.
+    /// Returns the names of the invariants that the oracle checks.
     fn invariants(&self) -> &'static [&'static str];
 
-    /// Adds how much it compared so far.
+    /// Adds the number of checks made so far to `counts`.
     fn count(&self, counts: &mut Counts);
 
-    /// Adds what it saw of what a tally counts.
+    /// Adds the oracle's statistics to `tally`.
     fn tally(&self, tally: &mut Tally) {
         let _ = tally;
     }
 
-    /// A copy, for a clone of the world: `Box::new(self.clone())`.
+    /// Returns a copy for a clone of the world, usually `Box::new(self.clone())`.
     fn fork(&self) -> Box<dyn Oracle>;
 }
 
-/// Every oracle there is.
+/// Returns all built-in oracles.
 pub fn all() -> Vec<Box<dyn Oracle>> {
     vec![
         Box::<OnePrimary>::default(),
@@ -499,17 +509,17 @@ pub fn all() -> Vec<Box<dyn Oracle>> {
     ]
 }
 
-/// The oracles of one run, and what they found.
-pub(crate) struct Judges {
+/// The oracles of one run, and the violations that they found.
+pub(crate) struct OracleSet {
     oracles: Vec<Box<dyn Oracle>>,
-    /// By kind: the places of the oracles that want it.
+    /// The indexes of the oracles that want each [`Kind`].
     wanted: [Vec<usize>; Kind::ALL.len()],
     /// Nodes whose disks were lost.
     lost: Vec<NodeId>,
     found: Vec<Violation>,
 }
 
-impl Clone for Judges {
+impl Clone for OracleSet {
     fn clone(&self) -> Self {
         let oracles = self.oracles.iter().map(|oracle| oracle.fork()).collect();
         let (wanted, lost) = (self.wanted.clone(), self.lost.clone());
@@ -517,7 +527,7 @@ impl Clone for Judges {
     }
 }
 
-impl Judges {
+impl OracleSet {
     pub(crate) fn new(oracles: Vec<Box<dyn Oracle>>) -> Self {
         let by_kind = |kind| (0..oracles.len()).filter(|place| oracles[*place].wants(kind)).collect();
         let wanted = Kind::ALL.map(by_kind);
@@ -537,7 +547,7 @@ impl Judges {
         self.oracles.iter_mut().for_each(|oracle| oracle.observe_references(group, op, needed));
     }
 
-    /// Takes what the world itself found.
+    /// Records a violation that the world itself found.
     pub(crate) fn report(&mut self, violation: Violation) {
         self.found.push(violation);
     }

@@ -1,5 +1,5 @@
-//! The oracles that need no more than answers and statuses: OnePrimary, AckedSurvives, SameReply, Bounded, FailStop,
-//! FullDiskPrefix.
+//! Oracles that need no model of the log: `OnePrimary`, `AckedSurvives`, `SameReply`, `Bounded`,
+//! `FailStop` and `FullDiskPrefix`.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,17 @@ use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Effect, GroupStatus, HaltReason, Input, Limits, Message, Role};
 use chronon_core::types::{GroupId, NodeId, Op, View};
 
-use super::small_map::Few;
+use super::small_map::SmallMap;
 use super::{Counts, Kind, Observed, Oracle, Violation};
+use crate::oracle::summary;
 use crate::time::WorldTime;
 
-/// At most one node ever leads a view.
+/// Oracle that checks that at most one node ever leads a view.
 #[derive(Clone, Debug, Default)]
 pub struct OnePrimary {
-    /// Of each group, who led which views. Views below the highest are kept: a late claim to one breaks the rule too.
-    leaders: Few<GroupId, BTreeMap<View, NodeId>>,
+    /// The primary of each view of each group. Old views are retained, because a late claim to one
+    /// is a violation too.
+    leaders: SmallMap<GroupId, BTreeMap<View, NodeId>>,
     compared: u64,
 }
 
@@ -28,8 +30,10 @@ impl Oracle for OnePrimary {
             self.compared += 1;
             let leader = *self.leaders.or_default(status.group).entry(status.view).or_insert(*node);
             if leader != *node {
-                let what =
-                    format!("view {} is led by node {node}, and was led by node {leader}", status.view);
+                let what = format!(
+                    "expected one primary in view {}, but both node {leader} and node {node} led it",
+                    status.view
+                );
                 found.push(Violation::new("OnePrimary", what).at(*node).of(status.group));
             }
         }
@@ -52,11 +56,11 @@ impl Oracle for OnePrimary {
     }
 }
 
-/// What a client was told is committed stays so: the same question gets the same answer, and once the world has
-/// converged every replica has applied all that was acknowledged.
+/// Oracle that checks that acknowledged commands are never lost. A retry gets the same reply, and
+/// at the end of the run every replica has applied every acknowledged op.
 #[derive(Clone, Debug, Default)]
 pub struct AckedSurvives {
-    groups: Few<GroupId, Acked>,
+    groups: SmallMap<GroupId, Acked>,
     survived: u64,
     same: u64,
 }
@@ -66,8 +70,8 @@ struct Acked {
     sessions_max: u64,
     sessions: u64,
     members: Vec<NodeId>,
-    /// What each replica has applied.
-    applied: Few<NodeId, Op>,
+    /// The last op that each replica has applied.
+    applied: SmallMap<NodeId, Op>,
     highest: Op,
 }
 
@@ -86,7 +90,7 @@ impl AckedSurvives {
         else {
             return None;
         };
-        // A registration asked for again after an eviction opens another session.
+        // A registration that is retried after an eviction opens a new session.
         let anew = matches!(is, Outcome::Registered { .. }) && first_op != op;
         if *is == Outcome::Evicted || anew {
             return self.evicted(group);
@@ -94,28 +98,33 @@ impl AckedSurvives {
         self.same += 1;
         if first_op != op {
             let what = format!(
-                "a command acknowledged at op {first_op} was executed again, or lost, and is at op {op}"
+                "expected a retry to return op {first_op}, where the command was acknowledged, but it \
+                 returned op {op}: the command was lost or executed twice"
             );
             return Some(Violation::new("AckedSurvives", what).of(group));
         }
         (was != is).then(|| {
-            let what = format!("op {op}: a retry was answered {is}, and the first answer was {was}");
+            let (was, is) = (summary::outcome(was), summary::outcome(is));
+            let what = format!("expected a retry of op {op} to get the first reply, {was}, but it got {is}");
             Violation::new("SameReply", what).of(group)
         })
     }
 
-    /// An eviction forgets a session; with fewer sessions than the group holds, only a lost log does.
+    /// Checks a missing session. If the session table was far from full, only a lost log can
+    /// explain it.
     fn evicted(&self, group: GroupId) -> Option<Violation> {
         let acked = self.groups.get(group)?;
         (acked.sessions <= acked.sessions_max / 4).then(|| {
             let Acked { sessions, sessions_max, .. } = acked;
-            let what =
-                format!("a session is gone, although only {sessions} of {sessions_max} were acknowledged");
+            let what = format!(
+                "expected no eviction with only {sessions} of {sessions_max} sessions registered, but an \
+                 acknowledged session is gone"
+            );
             Violation::new("AckedSurvives", what).of(group)
         })
     }
 
-    fn judge_the_end(&mut self, found: &mut Vec<Violation>) {
+    fn check_end(&mut self, found: &mut Vec<Violation>) {
         for (group, acked) in self.groups.iter() {
             for member in &acked.members {
                 self.survived += 1;
@@ -123,7 +132,8 @@ impl AckedSurvives {
                 if applied < acked.highest {
                     let highest = acked.highest;
                     let what = format!(
-                        "applied up to op {applied}, and a client was told that op {highest} is committed"
+                        "expected the replica to apply acknowledged op {highest} by the end of the run, \
+                         but it stopped at op {applied}"
                     );
                     found.push(Violation::new("AckedSurvives", what).at(*member).of(group));
                 }
@@ -138,7 +148,7 @@ impl Oracle for AckedSurvives {
             Observed::Begin { groups, .. } => {
                 for init in *groups {
                     let (members, sessions_max) = (init.voters.clone(), u64::from(init.sessions_max));
-                    let (applied, highest) = (Few::default(), Op::GENESIS);
+                    let (applied, highest) = (SmallMap::default(), Op::GENESIS);
                     let acked = Acked { sessions_max, sessions: 0, members, applied, highest };
                     self.groups.insert(init.group, acked);
                 }
@@ -164,7 +174,7 @@ impl Oracle for AckedSurvives {
             Observed::Repeated { group, first, answer, .. } => {
                 found.extend(self.repeated(*group, first, answer))
             }
-            Observed::End => self.judge_the_end(found),
+            Observed::End => self.check_end(found),
             _ => {}
         }
     }
@@ -187,16 +197,18 @@ impl Oracle for AckedSurvives {
     }
 }
 
-/// After a write, a barrier or an allocation failed, a node says nothing more.
+/// Oracle that checks that a node only halts after a failed write, barrier or allocation, and that
+/// a full disk alone does not halt it.
 #[derive(Clone, Debug, Default)]
 pub struct FailStop {
     /// Reads that have not completed.
-    reads: Few<NodeId, Vec<DiskOpId>>,
-    failed: Few<NodeId, bool>,
-    /// An allocation of this process found no space.
-    full: Few<NodeId, bool>,
-    /// Something has rotted on its disk: whether it may stop over that is the world's to judge, by what it names.
-    rotted: Few<NodeId, bool>,
+    reads: SmallMap<NodeId, Vec<DiskOpId>>,
+    failed: SmallMap<NodeId, bool>,
+    /// True if an allocation by the current process found the disk full.
+    full: SmallMap<NodeId, bool>,
+    /// True if the node's disk was corrupted. The world then decides from the halt reason whether a
+    /// halt is justified.
+    rotted: SmallMap<NodeId, bool>,
     compared: u64,
     compared_full: u64,
 }
@@ -215,7 +227,8 @@ impl Oracle for FailStop {
             Observed::Rot { node, .. } => {
                 self.rotted.insert(*node, true);
             }
-            // When the node hears of it: a paused one may do so late.
+            // The failure counts from when the node receives it, which is late if the node is
+            // paused.
             Observed::Input { node, input: Input::Disk(done), .. } => {
                 let reads = self.reads.or_default(*node);
                 let read = reads.iter().position(|id| *id == done.id).map(|place| reads.swap_remove(place));
@@ -230,7 +243,11 @@ impl Oracle for FailStop {
             Observed::Step { node, effects, .. } if self.failed.get(*node) == Some(&true) => {
                 self.compared += 1;
                 if let Some(effect) = effects.iter().find(|effect| !matches!(effect, Effect::Halt(_))) {
-                    let what = format!("{effect}, after a disk operation failed");
+                    let effect = summary::effect(*node, effect);
+                    let what = format!(
+                        "expected the node to halt after a failed disk operation, but it emitted \
+                         {effect}"
+                    );
                     found.push(Violation::new("FailStop", what).at(*node));
                 }
             }
@@ -242,7 +259,9 @@ impl Oracle for FailStop {
                     effect => matches!(effect, Effect::Halt(_)),
                 };
                 if let Some(effect) = effects.iter().find(is_for_space) {
-                    let what = format!("{effect}, although all that it lacks is space");
+                    let effect = summary::effect(*node, effect);
+                    let what =
+                        format!("expected the node to keep running on a full disk, but it emitted {effect}");
                     found.push(Violation::new("FullDiskPrefix", what).at(*node));
                 }
             }
@@ -264,11 +283,11 @@ impl Oracle for FailStop {
     }
 }
 
-/// What leaves a node stays within the limits that it was given.
+/// Oracle that checks that a node's messages, effects and disk operations stay within their limits.
 #[derive(Clone, Debug, Default)]
 pub struct Bounded {
     limits: Limits,
-    disk_ops: Few<NodeId, u64>,
+    disk_ops: SmallMap<NodeId, u64>,
     compared: u64,
 }
 
@@ -285,19 +304,21 @@ impl Bounded {
                 self.compared += 1;
                 let (bytes, max) = (entry.payload().len() as u64, u64::from(self.limits.batch_bytes_max));
                 (bytes > max).then(|| {
-                    format!("op {}: an entry of {bytes} bytes; at most {max} are allowed", entry.op())
+                    format!("expected entries of at most {max} bytes, but op {} has {bytes}", entry.op())
                 })
             }
             VsrMessage::Entries { entries, .. } => {
                 self.compared += 1;
                 let (count, max) = (entries.len() as u64, u64::from(self.limits.repair_entries_max));
                 if count > max {
-                    return Some(format!("an answer with {count} entries; at most {max} are allowed"));
+                    return Some(format!(
+                        "expected at most {max} entries per repair message, but one has {count}"
+                    ));
                 }
                 let bytes: u64 = entries.iter().map(|entry| entry.payload().len() as u64).sum();
                 let max = u64::from(self.limits.repair_bytes_max);
                 (count > 1 && bytes > max)
-                    .then(|| format!("an answer of {bytes} bytes; at most {max} are allowed"))
+                    .then(|| format!("expected at most {max} bytes per repair message, but one has {bytes}"))
             }
             _ => None,
         }
@@ -310,8 +331,10 @@ impl Oracle for Bounded {
             Observed::Begin { limits, .. } => self.limits = **limits,
             Observed::Step { node, effects, .. } => {
                 if effects.len() > EFFECTS_MAX {
-                    let what =
-                        format!("{} effects in one step; at most {EFFECTS_MAX} are sane", effects.len());
+                    let what = format!(
+                        "expected at most {EFFECTS_MAX} effects per step, but one step emitted {}",
+                        effects.len()
+                    );
                     found.push(Violation::new("Bounded", what).at(*node));
                 }
                 for effect in *effects {
@@ -327,7 +350,10 @@ impl Oracle for Bounded {
                 *count += 1;
                 self.compared += 1;
                 if *count > DISK_OPS_MAX {
-                    let what = format!("{count} disk operations in flight; at most {DISK_OPS_MAX} are sane");
+                    let what = format!(
+                        "expected at most {DISK_OPS_MAX} disk operations in flight, but there are \
+                         {count}"
+                    );
                     found.push(Violation::new("Bounded", what).at(*node));
                 }
             }

@@ -1,30 +1,28 @@
-//! A map of a handful of keys, such as nodes and groups: looking at each of them is quicker than a search tree.
+//! A map for a handful of keys, such as nodes or groups, where a linear scan is faster than a tree.
 
-/// Keys and their values, in the order in which they came.
+/// A map that keeps its keys in insertion order.
 #[derive(Clone, Debug)]
-pub(super) struct Few<K, V> {
+pub(super) struct SmallMap<K, V> {
     keys: Vec<K>,
     values: Vec<V>,
 }
 
-impl<K, V> Default for Few<K, V> {
+impl<K, V> Default for SmallMap<K, V> {
     fn default() -> Self {
         Self { keys: Vec::new(), values: Vec::new() }
     }
 }
 
-impl<K: Copy + Eq, V> Few<K, V> {
-    /// The value of `key`.
+impl<K: Copy + Eq, V> SmallMap<K, V> {
     pub(super) fn get(&self, key: K) -> Option<&V> {
         self.place(key).map(|place| &self.values[place])
     }
 
-    /// The same, to be changed.
     pub(super) fn get_mut(&mut self, key: K) -> Option<&mut V> {
         self.place(key).map(|place| &mut self.values[place])
     }
 
-    /// The value of `key`; the default one if it had none.
+    /// Returns the value of `key`, inserting the default if there is none.
     pub(super) fn or_default(&mut self, key: K) -> &mut V
     where
         V: Default,
@@ -37,7 +35,7 @@ impl<K: Copy + Eq, V> Few<K, V> {
         &mut self.values[place]
     }
 
-    /// Gives `key` a value; the one that it had is gone.
+    /// Sets the value of `key`, replacing any previous one.
     pub(super) fn insert(&mut self, key: K, value: V) {
         match self.place(key) {
             Some(place) => self.values[place] = value,
@@ -48,17 +46,14 @@ impl<K: Copy + Eq, V> Few<K, V> {
         }
     }
 
-    /// Every key and its value.
     pub(super) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
         self.keys.iter().copied().zip(&self.values)
     }
 
-    /// The same, values to be changed.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut V)> {
         self.keys.iter().copied().zip(&mut self.values)
     }
 
-    /// Every value.
     pub(super) fn values(&self) -> impl Iterator<Item = &V> {
         self.values.iter()
     }
@@ -70,16 +65,16 @@ impl<K: Copy + Eq, V> Few<K, V> {
 
 #[cfg(test)]
 mod tests {
-    use super::Few;
+    use super::SmallMap;
 
     #[test]
     fn a_key_has_the_value_that_it_was_given_last() {
-        let mut few = Few::default();
-        *few.or_default(7) += 1;
-        *few.or_default(7) += 1;
-        few.insert(3, 10);
-        few.insert(7, 5);
-        assert_eq!((few.get(7), few.get(3), few.get(4)), (Some(&5), Some(&10), None));
-        assert_eq!(few.iter().collect::<Vec<_>>(), [(7, &5), (3, &10)]);
+        let mut map = SmallMap::default();
+        *map.or_default(7) += 1;
+        *map.or_default(7) += 1;
+        map.insert(3, 10);
+        map.insert(7, 5);
+        assert_eq!((map.get(7), map.get(3), map.get(4)), (Some(&5), Some(&10), None));
+        assert_eq!(map.iter().collect::<Vec<_>>(), [(7, &5), (3, &10)]);
     }
 }

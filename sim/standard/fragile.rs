@@ -1,5 +1,5 @@
-//! An application that does what none of the shipped ones does: it panics, has a second schema, and emits more side effects in vain
-//! than a group keeps of those.
+//! A test application that exercises rare paths: it panics on some events, migrates its state to a
+//! second schema, and creates more dead letters than a group retains.
 
 use bytes::Bytes;
 use chronon_core::codec;
@@ -14,19 +14,19 @@ use crate::env::sink::REFUSES;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 
-/// The kind of its groups.
+/// The group kind of this application.
 pub(super) const KIND: &str = "fragile";
-/// From which workers pull.
+/// The queue from which workers claim its side effects.
 pub(super) const QUEUE: &str = "glazier";
-/// The latest schema that it knows.
+/// The latest schema that it supports.
 pub(super) const SCHEMA: Schema = Schema(2);
 
-/// Its state: a count of events.
+/// The state of the `fragile` test application: a weighted count of events.
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Fragile {
     pub(super) count: u64,
-    /// What an event counts from the second schema on.
+    /// The amount that each event adds, from schema 2 on.
     weight: Option<u64>,
     pub(super) alarm: Option<Timestamp>,
 }
@@ -37,19 +37,20 @@ enum Command {
     Count,
     Panic,
     SetAlarm,
-    /// One side effect that a sink takes.
+    /// Emits one side effect for a sink.
     Send,
-    /// One that a worker pulls.
+    /// Emits one side effect for a worker.
     Offer,
-    /// Many that are refused.
+    /// Emits many side effects that the sink refuses.
     Flood,
 }
 
 impl Fragile {
-    /// Counts the event; the count, and the schema that it was counted under.
+    /// Counts the event. Returns the encoded count, weight and schema.
     ///
     /// # Panics
-    /// Over some events of every kind, once it has counted them: whoever goes on with that state differs from who skips them.
+    /// On some events of every kind, after counting them. A replica that kept that state would
+    /// differ from one that skipped the event.
     pub(super) fn apply(&mut self, event: Event<'_>, ctx: &mut ApplyContext<'_>) -> Bytes {
         self.count += self.weight.unwrap_or(1);
         let is_unlucky = ctx.op().get().is_multiple_of(UNLUCKY_OPS);
@@ -84,30 +85,34 @@ fn emit(target: &str, ctx: &mut ApplyContext<'_>) {
     ctx.emit(SideEffect::new(target.to_owned(), Blob::default(), retry).expect("it is short"));
 }
 
-/// Whether the state was migrated once if the second schema is in force, and else not at all.
+/// Checks that the state was migrated exactly once under schema 2, and not at all under schema 1.
 pub(super) fn judge(answer: &[u8]) -> Result<(), String> {
-    let (_, weight, schema): (u64, Option<u64>, Schema) =
-        codec::decode(answer).map_err(|error| format!("a fragile answer: {error}"))?;
+    let (_, weight, schema): (u64, Option<u64>, Schema) = codec::decode(answer).map_err(|error| {
+        format!("expected a valid reply from the fragile application, but it does not decode: {error}")
+    })?;
     if weight == (schema == SCHEMA).then_some(WEIGHT) {
         return Ok(());
     }
-    Err(format!("schema {schema} is in force, and an event weighs {weight:?}"))
+    Err(format!(
+        "expected one migration under schema 2 and none before, but the weight is {weight:?} under \
+         schema {schema}"
+    ))
 }
 
-/// What its clients and its operator do in one run.
+/// The behaviour of the clients and the operator of a `fragile` group in one run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handling {
     pub(super) skips_after_ns: u64,
     pub(super) activates_at_ns: u64,
     panic_ppm: u32,
-    /// Those that are still to be asked for.
+    /// Number of flood commands still to send.
     floods: u32,
 }
 
 impl Handling {
     pub(super) fn of(config: &WorldConfig) -> Self {
         let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[]);
-        // Elsewhere a flood would not have run off when the healed world is looked at.
+        // With other settings, a flood would not drain before the convergence deadline.
         let drains = config.limits.side_effects_max >= 64 && config.sinks.delay_ns <= MILLISECOND;
         Self {
             skips_after_ns: draw.between(50 * MILLISECOND, 1500 * MILLISECOND),
@@ -132,6 +137,7 @@ impl Handling {
 
 const UNLUCKY_OPS: u64 = 47;
 const WEIGHT: u64 = 10;
-/// Side effects of one flood: all of a run are more than [`chronon_core::kernel::DEAD_MAX`].
+/// Number of side effects per flood. All floods of a run together exceed
+/// [`chronon_core::kernel::DEAD_MAX`].
 const FLOOD: u32 = 250;
 const FLOODS: u32 = 46;

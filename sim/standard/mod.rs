@@ -1,4 +1,5 @@
-//! What `chronon-sim` itself simulates: the applications that the binary ships, and now and then a fragile one beside them.
+//! The application and workload that `chronon-sim` simulates: the built-in applications, plus a
+//! `fragile` test application in some seeds.
 
 mod fragile;
 
@@ -16,21 +17,21 @@ use crate::run::Simulation;
 use crate::workload::{Asking, BuiltinWorkload, Workload};
 use fragile::{Fragile, Handling};
 
-/// The simulation of seeds, scenarios and the corpus.
+/// Returns the simulation that runs seeds, scenarios and the regression corpus.
 pub fn simulation() -> Simulation<Standard, StandardWorkload> {
     Simulation::new(Standard, StandardWorkload::default())
 }
 
-/// [`Builtin`], and groups of the kind `fragile`.
+/// An application that adds groups of kind `fragile` to [`Builtin`].
 #[derive(Clone, Copy, Debug)]
 pub struct Standard;
 
 /// The state of a group.
 #[derive(Clone, Debug)]
 pub enum StandardState {
-    /// Of a kind that is shipped.
+    /// The state of a built-in application.
     Builtin(BuiltinState),
-    /// Of the other one.
+    /// The state of a `fragile` group.
     Fragile(Fragile),
 }
 
@@ -139,7 +140,8 @@ impl StandardState {
     }
 }
 
-/// What is asked of them. A panic is skipped in a fragile group, and a failure in any other.
+/// The workload for [`Standard`]. An operator skips a panic in a `fragile` group; a panic in any
+/// other group fails the run.
 #[derive(Clone, Debug, Default)]
 pub struct StandardWorkload {
     builtin: BuiltinWorkload,

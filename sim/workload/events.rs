@@ -1,4 +1,5 @@
-//! What clients ask of partitions of the event database: each publishes, and consumes what it is granted.
+//! The workload for event partitions: each client publishes events, consumes deliveries, and
+//! sometimes sends admin commands.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,27 +15,29 @@ use super::Asking;
 use super::member::{Known, is_chosen};
 use crate::config::EventsModel;
 use crate::random::Draw;
+use crate::workload::variant_name;
 
-/// What the clients of all groups know.
+/// The shared knowledge of the clients of all partitions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct EventClients {
     model: EventsModel,
     members: BTreeMap<(GroupId, MemberId), Known>,
-    /// By group: publishes so far, so that names are new more often than not.
+    /// Number of events generated per group, so that most message ids are new.
     published: BTreeMap<GroupId, u64>,
-    /// By group: the latest time, in milliseconds, at which an event was said to be due without waiting.
+    /// The latest due time of an immediate event in each group, in milliseconds. It estimates the
+    /// group's time.
     heard_ms: BTreeMap<GroupId, i64>,
-    /// Of the recurring schedule of a topic: its revision, and up to when it is planned.
+    /// The revision of each topic's recurring schedule, and the end of its plan.
     recurring: BTreeMap<(GroupId, String), (Op, i64)>,
-    /// Of topics, as far as is known: the number, the revision, and whether it pauses. One that was closed has no revision.
+    /// The last known id, revision and pause state of each topic. A deleted topic has revision 0.
     topics: BTreeMap<(GroupId, String), (u32, u64, bool)>,
-    /// Consumer groups that pause, as far as is known.
+    /// The consumer groups known to be paused.
     paused: BTreeSet<(GroupId, String, String)>,
-    /// Of who forwards events of a topic: how far they were when they last heard.
+    /// The last reported progress of each topic's forwarding group.
     in_hand: BTreeMap<(GroupId, String), GrantId>,
-    /// By topic: when the latest events were due that were accepted, and their offsets.
+    /// The due times and offsets of each topic's latest accepted events.
     accepted: BTreeMap<(GroupId, String), VecDeque<(i64, u64)>>,
-    /// By consumer group: what it has given up, by place in the ready sequence.
+    /// The ready sequence positions of each consumer group's dead letters.
     dead: BTreeMap<(GroupId, String, String), BTreeSet<u64>>,
 }
 
@@ -125,15 +128,15 @@ impl EventClients {
         }
     }
 
-    /// What it does from here on.
+    /// Sets the mix of commands for the run.
     pub(super) fn begin(&mut self, model: EventsModel) {
         self.model = model;
     }
 
-    /// Hears an answer.
+    /// Handles a reply.
     ///
     /// # Errors
-    /// When it does not answer the question.
+    /// If the reply does not match the command.
     pub(super) fn answered(
         &mut self,
         group: GroupId,
@@ -164,7 +167,11 @@ impl EventClients {
                     self.in_hand.insert((group, topic.clone()), in_hand);
                 }
                 if settlements.len() != results.len() {
-                    return Err(format!("{} settlements have {} results", settlements.len(), results.len()));
+                    return Err(format!(
+                        "expected one result per settlement, {}, but got {}",
+                        settlements.len(),
+                        results.len()
+                    ));
                 }
                 let known = self.members.entry((group, member)).or_default();
                 for (settlement, result) in settlements.iter().zip(&results) {
@@ -193,7 +200,7 @@ impl EventClients {
             (EventsCommand::Forward { events, .. }, EventsAnswer::Forwarded(results))
                 if events.len() == results.len() =>
             {
-                // The one that forwards them, if it is still there.
+                // Tell the forwarding members, if they still exist.
                 let is_theirs = |(of, member): &(GroupId, MemberId)| *of == group && forwards(*member);
                 let came = events.iter().zip(&results);
                 let came = came.filter(|(_, result)| !matches!(result, Some(Published::Refused(_))));
@@ -289,11 +296,15 @@ impl EventClients {
             | (EventsCommand::Reschedule { .. }, EventsAnswer::Rescheduled { .. })
             | (EventsCommand::Redrive { .. } | EventsCommand::Discard { .. }, EventsAnswer::Revived(_))
             | (EventsCommand::Retain { .. }, EventsAnswer::Retained { .. }) => Ok(()),
-            (command, answer) => Err(format!("{command:?} was answered with {answer:?}")),
+            (command, answer) => Err(format!(
+                "expected a matching reply to {}, but got {}",
+                variant_name(&command),
+                variant_name(&answer)
+            )),
         }
     }
 
-    /// A command was refused: who is no member any more is to attach again.
+    /// Handles a rejection. A member whose settle or detach was rejected must attach again.
     pub(super) fn refused(&mut self, group: GroupId, command: &EventsCommand) {
         if let EventsCommand::Settle { member, .. } | EventsCommand::Detach { member, .. } = command {
             self.members.remove(&(group, *member));
@@ -306,7 +317,7 @@ impl EventClients {
         }
         let count = draw.between(1, u64::from(self.model.batch));
         let mut events: Vec<NewEvent> = (0..count).map(|_| self.new_event(group, draw)).collect();
-        // A command has room for one that is long.
+        // A command has room for one long payload.
         if draw.below(4) == 0 {
             let mut payload = events[0].payload.as_slice().to_vec();
             payload.resize(draw.between(8, PAYLOAD_BYTES_MAX + 10) as usize, 0x5a);
@@ -320,7 +331,7 @@ impl EventClients {
         EventsCommand::Restore { topic, events }
     }
 
-    /// Names of a backup: of events that somebody may publish soon, and of some that are here.
+    /// Restores message ids from a backup: some that exist, and some that may be published soon.
     fn remember(&self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
         let published = self.published.get(&group).copied().unwrap_or_default();
         let count = draw.between(1, 4);
@@ -367,7 +378,7 @@ impl EventClients {
         }
     }
 
-    /// At the next of the times at which events are due together, as far as it is known what time it is.
+    /// Returns the next instant at which many events are due together, by the estimated time.
     fn together(&self, group: GroupId) -> Due {
         let apart = i64::try_from(self.model.together_ns / NANOS_PER_MS).unwrap_or(i64::MAX).max(1);
         let heard = self.heard_ms.get(&group).copied().unwrap_or_default();
@@ -385,7 +396,7 @@ impl EventClients {
         }
     }
 
-    /// A time of the last half minute, as far as is known.
+    /// Draws a time within about the last 30 seconds.
     fn some_time(&self, group: GroupId, draw: &mut Draw) -> Timestamp {
         let heard = self.heard_ms.get(&group).copied().unwrap_or_default();
         let ms = u64::try_from(heard).unwrap_or_default().saturating_sub(draw.below(30_000));
@@ -394,11 +405,11 @@ impl EventClients {
 
     fn some_event(&self, group: GroupId, draw: &mut Draw) -> EventName {
         let published = self.published.get(&group).copied().unwrap_or_default();
-        // The latest are those that may still wait.
+        // The latest events are the most likely to be still scheduled.
         name(published.saturating_sub(draw.below(20)))
     }
 
-    /// A recurring schedule is made, planned on, paused or forgotten.
+    /// Creates, extends, pauses or deletes a recurring schedule.
     fn recur(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
         let (schedule, known) = (RECURRING.to_owned(), self.recurring.get(&(group, topic.clone())).copied());
         let Some((revision, after_ms)) = known.filter(|_| draw.below(10) > 0) else {
@@ -430,24 +441,26 @@ impl EventClients {
         }
     }
 
-    /// A topic is opened that was closed; another one is to pause, or to go on.
+    /// Recreates a deleted topic, or pauses or resumes an existing one.
     fn open(&self, group: GroupId, topic: String, is_paused: bool, draw: &mut Draw) -> EventsCommand {
         let known = self.topics.get(&(group, topic.clone())).copied();
         let (id, revision, _) = known.unwrap_or((1, 0, false));
-        // Now and then whoever opens it has not heard that it was deleted.
+        // Sometimes use the id of the deleted topic, like a client that has not heard of the
+        // deletion.
         let id = if draw.below(4) == 0 { id.max(2) - 1 } else { id };
         let config = TopicConfig { revision: revision + 1, is_paused, ..config(&topic) };
         EventsCommand::Open { topic, config, id }
     }
 
-    /// A topic that is not there, or pauses for long enough.
+    /// Sometimes returns a deleted or paused topic, so that it is reopened.
     fn wants_opening(&self, group: GroupId, draw: &mut Draw) -> Option<String> {
         let mut known = self.topics.iter().filter(|((of, _), _)| *of == group);
         let ((_, topic), _) = known.find(|(_, (_, revision, pauses))| *revision == 0 || *pauses)?;
         (draw.below(4) == 0).then(|| topic.clone())
     }
 
-    /// A consumer group pauses, goes on, begins anew, behaves otherwise or is deleted. What pauses does not for long.
+    /// Pauses, resumes, seeks, alters or deletes a consumer group, or pauses or deletes a topic.
+    /// Pauses are kept short.
     fn administer(&self, group: GroupId, draw: &mut Draw) -> EventsCommand {
         let paused = self.paused.iter().find(|(of, ..)| *of == group).filter(|_| draw.below(3) > 0);
         if let Some((_, topic, consumers)) = paused {
@@ -487,8 +500,8 @@ impl EventClients {
         }
     }
 
-    /// Events are written to the log once more: some that wait or are ready, if they still do, and a schedule. Some that have ended are
-    /// let go.
+    /// Builds a compaction command. It relocates some scheduled or ready events and a schedule, and
+    /// frees a finished event.
     fn carry(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
         let place = (group, topic.clone());
         let accepted = self.accepted.get(&place).into_iter().flatten().filter(|_| draw.coin());
@@ -507,7 +520,7 @@ impl EventClients {
         EventsCommand::Carry { topic, id, events, ended: vec![draw.below(60)] }
     }
 
-    /// Dead letters are redriven, or discarded; now and then some that are none.
+    /// Redrives or discards some dead letters, plus one position that may not be a dead letter.
     fn revive(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
         let consumers = (*draw.pick(&GROUPS)).to_owned();
         let dead = self.dead.entry((group, topic.clone(), consumers.clone())).or_default();
@@ -542,8 +555,8 @@ impl EventClients {
         EventsCommand::Settle { topic, group: consumers, member, settlements, after }
     }
 
-    /// What is granted goes to the other topic, and is settled when it is known to be there. An answer that does not come has it go
-    /// again, under another name: nothing but where it comes from tells that it is there.
+    /// Forwards a member's deliveries to the second topic, and settles those known to have arrived.
+    /// A retry uses a new message id, so only its source identifies it as a duplicate.
     fn forward(&mut self, group: GroupId, member: MemberId, draw: &mut Draw) -> EventsCommand {
         let topic = topic_of(member);
         let known = self.members.entry((group, member)).or_default();
@@ -570,14 +583,15 @@ impl EventClients {
         EventsCommand::Forward { topic: TOPICS[1].to_owned(), source, settled, events }
     }
 
-    /// Who begins again under another name is another member. Some forward what they are granted of the first topic.
+    /// Returns a session's member id, which changes with each client id. Some members of the first
+    /// topic are forwarders.
     fn member_of(&self, asking: Asking) -> MemberId {
         let member = MemberId(u128::from(asking.client) << 32 | u128::from(asking.life));
         let is_chosen = is_chosen(u64::from(asking.client), self.model.forward_ppm);
         if is_chosen && topic_of(member) == TOPICS[0] { MemberId(member.0 | FORWARDS) } else { member }
     }
 
-    /// Who wants nothing more for a while stays a member.
+    /// Attaches a member. With zero credits it stays a member but gets no deliveries.
     fn attach(&self, (member, credits): (MemberId, u32), draw: &mut Draw) -> EventsCommand {
         let (group, options) = (group_of(member), self.options(member, draw));
         let lease = Nanos::from_millis(draw.between(1000, 5000));
@@ -605,7 +619,7 @@ impl EventClients {
     }
 }
 
-/// Which consumer groups were done with an event when it was backed up.
+/// Draws the consumer groups that had finished an event before its backup.
 fn endings(draw: &mut Draw) -> Vec<Ending> {
     let mut ending = |group: &&str| {
         let letter =
@@ -620,18 +634,18 @@ fn falls(ppm: u32, draw: &mut Draw) -> bool {
     draw.below(1_000_000) < u64::from(ppm)
 }
 
-/// Any time that is over.
+/// Draws a time in the past.
 fn over(draw: &mut Draw) -> Due {
     Due::At(draw.below(1 << 40) as i64 - (1 << 40))
 }
 
-/// One topic keeps everything that is not settled; the other lets it go when it is old, or too much.
+/// The first topic retains every unsettled event. The second deletes them by age and size.
 fn config(topic: &str) -> TopicConfig {
-    let lets_go = topic == TOPICS[1];
+    let expires = topic == TOPICS[1];
     TopicConfig {
-        retain_age: lets_go.then_some(RETAIN_AGE),
-        retain_bytes: lets_go.then_some(RETAIN_BYTES),
-        expires_unsettled: lets_go,
+        retain_age: expires.then_some(RETAIN_AGE),
+        retain_bytes: expires.then_some(RETAIN_BYTES),
+        expires_unsettled: expires,
         revision: 1,
         payload_bytes_max: PAYLOAD_BYTES_MAX as u32,
         dedup_window: Nanos::from_secs(5),
@@ -645,7 +659,7 @@ fn forwards(member: MemberId) -> bool {
     member.0 & FORWARDS > 0
 }
 
-/// Some ask for each of their deliveries; the others have them come.
+/// Returns true if the client claims its deliveries instead of using credits.
 fn pulls(asking: Asking) -> bool {
     (u64::from(asking.client) / 4 + u64::from(asking.life)).is_multiple_of(3)
 }
@@ -665,31 +679,31 @@ fn name(number: u64) -> EventName {
 
 const TOPICS: [&str; 2] = ["orders", "mails"];
 const GROUPS: [&str; 2] = ["shared", "ordered"];
-/// Those who forward events of the first topic to the second one.
+/// The consumer group that forwards events from the first topic to the second.
 const ONWARD: &str = "onward";
 const FORWARDS: u128 = 1 << 100;
-/// Of publishes one brings events of a backup.
+/// One publish in this many restores events from a backup.
 const RESTORES_ONE_IN: u64 = 16;
-/// Of publishes one brings names of a backup, and no events.
+/// One publish in this many restores message ids without their events.
 const REMEMBERS_ONE_IN: u64 = 16;
-/// Of requests of who is a member already.
+/// The share of an attached member's requests that attach again.
 const ATTACH_PPM: u32 = 30_000;
-/// Of requests of who asks for its deliveries.
+/// The share of a claiming member's requests that are claims.
 const CLAIM_PPM: u32 = 250_000;
 const REVIVE_PPM: u32 = 30_000;
 const RETAIN_PPM: u32 = 5_000;
 const CARRY_PPM: u32 = 10_000;
-/// Events of a topic that are remembered for it.
+/// Number of accepted events per topic that are remembered for compaction.
 const ACCEPTED_KNOWN: usize = 8;
 const RECUR_PPM: u32 = 40_000;
 const RECURRING: &str = "every-half-second";
 const RECURRING_MS: u64 = 500;
-/// Dead letters of one order.
+/// Number of known dead letters per redrive or discard.
 const LETTERS: usize = 4;
 const ATTEMPTS_MAX: u32 = 4;
 const NANOS_PER_MS: u64 = 1_000_000;
 const PAYLOAD_BYTES_MAX: u64 = 600;
 const RETAIN_AGE: Nanos = Nanos::from_secs(20);
 const RETAIN_BYTES: u64 = 20_000;
-/// Of each member.
+/// The credits of each member.
 pub(super) const CREDITS: u32 = 3;

@@ -1,4 +1,4 @@
-//! Turns some of the event clients' commands into their schema 2 forms, and back again.
+//! Converts event commands between their schema 1 and schema 2 forms.
 
 use chronon_core::events::{
     Disposition, EventStatus, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand, PastEnd,
@@ -8,8 +8,8 @@ use chronon_core::types::Op;
 
 use crate::random::Draw;
 
-/// The schema 2 form of a command, for about half of those that have one. `offsets` are the offsets
-/// of events that were accepted recently.
+/// Returns the schema 2 form of about half of the commands that have one. `offsets` holds the
+/// offsets of recently accepted events.
 pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) -> Option<ExtendedCommand> {
     if draw.coin() {
         return None;
@@ -54,7 +54,8 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
     })
 }
 
-/// The schema 1 commands and answers that have the same effect on offsets, grants and due times.
+/// Returns the schema 1 commands and replies that have the same effect on offsets, grants and due
+/// times.
 pub(crate) fn as_base(
     command: ExtendedCommand,
     answer: ExtendedAnswer,
@@ -84,7 +85,7 @@ pub(crate) fn as_base(
     }
 }
 
-/// The schema 1 command of the same name.
+/// Returns the schema 1 command of the same name.
 pub(super) fn base_command(command: ExtendedCommand) -> Option<EventsCommand> {
     fn firsts<A, B>(pairs: Vec<(A, B)>) -> Vec<A> {
         pairs.into_iter().map(|(first, _)| first).collect()

@@ -1,4 +1,5 @@
-//! Event clients that use schema 2 once an operator has activated it.
+//! Extends the event workload with schema 2 commands and status queries, in runs that activate that
+//! schema.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -72,12 +73,13 @@ impl FateClients {
         }
     }
 
-    /// Takes an answer.
+    /// Handles a reply.
     ///
     /// # Errors
-    /// If it does not belong to the command.
+    /// If the reply does not decode or does not match the command.
     pub(super) fn answered(&mut self, group: GroupId, body: &[u8], answer: &[u8]) -> Result<(), String> {
-        let unreadable = |error| format!("a command of its own, or a partition's answer: {error}");
+        let unreadable =
+            |error| format!("expected an event command and its reply to decode, but one does not: {error}");
         let pairs = match ExtendedCommand::read(body) {
             Some(command) => {
                 self.active.insert(group);

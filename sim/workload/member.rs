@@ -1,4 +1,4 @@
-//! What a member of a consumer group knows of its deliveries, and how it answers them.
+//! A simulated consumer group member: tracks its deliveries and decides how to settle them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,20 +7,21 @@ use chronon_core::types::Nanos;
 
 use crate::random::Draw;
 
-/// What a member knows of its deliveries.
+/// A member's view of its deliveries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
-    /// By grant: the event's offset, and the attempt.
+    /// The offset and attempt number of each open delivery.
     pub(super) open: BTreeMap<GrantId, (u64, u32)>,
-    /// Of these, what is known to be where it was forwarded to.
+    /// The open deliveries that are known to have reached the topic that they are forwarded to.
     pub(super) arrived: BTreeSet<GrantId>,
-    /// What was open and is over: some answer it nevertheless, late or once more.
+    /// Finished deliveries. The member sometimes settles one anyway, late or twice.
     over: BTreeMap<GrantId, u32>,
     pub(super) is_attached: bool,
 }
 
 impl Known {
-    /// How it answers what is open with it, some of which is poison, and now and then what is over.
+    /// Draws settlements for the open deliveries, and occasionally for finished ones. Always nacks
+    /// the `poison_ppm` share of events.
     pub(super) fn answers(&self, poison_ppm: u32, draw: &mut Draw) -> Vec<Settlement> {
         let late = self.over.iter().filter(|_| draw.below(20) == 0);
         let mut settlements: Vec<Settlement> = late
@@ -56,13 +57,13 @@ impl Known {
         settlements
     }
 
-    /// How far it had come with what is open, if it goes now.
+    /// Draws the last delivery that the member has started, for a detach.
     pub(super) fn begun(&self, draw: &mut Draw) -> Option<GrantId> {
         let place = draw.below(4) as usize;
         self.open.keys().nth(place).or(self.open.keys().last()).copied()
     }
 
-    /// Hears what it was granted.
+    /// Records new deliveries.
     pub(super) fn hear(&mut self, granted: &Deliveries) {
         for delivery in &granted.deliveries {
             self.over.remove(&delivery.grant);
@@ -70,7 +71,7 @@ impl Known {
         }
     }
 
-    /// A delivery is over.
+    /// Marks a delivery as finished.
     pub(super) fn end(&mut self, grant: GrantId) {
         if let Some((_, attempt)) = self.open.remove(&grant) {
             self.over.insert(grant, attempt);
@@ -81,10 +82,10 @@ impl Known {
     }
 }
 
-/// Whether a number is among this share of all: the same for everybody, whenever it is asked.
+/// Returns true for a fixed share `ppm` of all numbers. The result depends only on the arguments.
 pub(super) fn is_chosen(number: u64, ppm: u32) -> bool {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 44 < u64::from(ppm)
 }
 
-/// Of what is over a member remembers the latest.
+/// Number of finished deliveries that a member remembers.
 const OVER_MAX: usize = 16;

@@ -1,7 +1,7 @@
-//! Workloads: what clients ask of an application, and what its answers must be like.
+//! Workloads: the commands that simulated clients send, and the checks on the replies.
 //!
-//! A user's own application is attacked by giving it one of these; [`crate::run::Simulation`] runs the two together
-//! under the whole fault model:
+//! To test your own application, implement [`Workload`] for it. [`crate::run::Simulation`] runs the
+//! two together under the full fault model:
 //!
 //! ```
 //! use bytes::Bytes;
@@ -57,45 +57,48 @@ use crate::env::sink::REFUSES;
 use crate::random::Draw;
 use fates::FateClients;
 
-/// What clients ask of the application `A`.
+/// The commands that simulated clients send to the application `A`, and the checks on its replies.
 pub trait Workload<A: ChrApplication>: Clone {
-    /// The kinds of groups it knows how to use.
+    /// Returns the group kinds that the workload supports.
     fn kinds(&self) -> &[&'static str];
 
-    /// One more kind, of which one seed in [`crate::config::RARE_KIND_EVERY`] has one group.
+    /// Returns an extra kind, of which one seed in [`crate::config::RARE_KIND_EVERY`] has one
+    /// group.
     fn rare_kind(&self) -> Option<&'static str> {
         None
     }
 
-    /// Hears what the run is made of, before it begins.
+    /// Receives the run's configuration before the run begins.
     fn begin(&mut self, config: &WorldConfig) {
         let _ = config;
     }
 
-    /// The body of the next command of a session: its `number`-th, of `client` (from 1), to `group`. Two calls never
-    /// have the same client, group, life and number; `unique` is different in each.
+    /// Returns the body of a session's next command to `group`.
+    ///
+    /// No two calls for a group have the same client, life and number, so [`Asking::unique`]
+    /// differs in each.
     fn command(&mut self, group: &GroupInit, asking: Asking, draw: &mut Draw) -> Bytes;
 
-    /// A question about the state, as [`ChrApplication::query`] takes it, encoded; `None` of an application that is not asked
-    /// any.
+    /// Returns an encoded query for [`ChrApplication::query`], or `None` to send no query.
     fn question(&self, group: &GroupInit, draw: &mut Draw) -> Option<Blob> {
         let _ = (group, draw);
         None
     }
 
-    /// Judges an answer.
+    /// Checks the outcome of a command.
     ///
     /// # Errors
-    /// What is wrong with it, in a sentence.
+    /// A sentence that says what is wrong.
     fn answered(&mut self, group: &GroupInit, body: &[u8], outcome: &Outcome) -> Result<(), String> {
         let _ = (group, body, outcome);
         Ok(())
     }
 
-    /// Judges a side effect of the group that has taken effect, which it does once under one id: two that are alike were emitted twice.
+    /// Checks a side effect that has taken effect. This is called once per id, so two equal side
+    /// effects were emitted twice.
     ///
     /// # Errors
-    /// What is wrong with it, in a sentence.
+    /// A sentence that says what is wrong.
     fn took_effect(
         &mut self,
         group: &GroupInit,
@@ -106,64 +109,66 @@ pub trait Workload<A: ChrApplication>: Clone {
         Ok(())
     }
 
-    /// So many nanoseconds after the group stood still over a panic of the application, an operator has the event skipped. `None`
-    /// of an application that panics over nothing: a panic is a failure then.
+    /// Returns the delay in nanoseconds after which an operator skips an event that made the
+    /// application panic. With `None`, any panic fails the run.
     fn skips_after(&self, group: &GroupInit) -> Option<u64> {
         let _ = group;
         None
     }
 
-    /// So many nanoseconds after the run began, and again until it is in force in the group, an operator activates the latest schema
-    /// that the application knows. `None` leaves it at the first one.
+    /// Returns the time in nanoseconds at which an operator activates the application's latest
+    /// schema. The operator retries at the same interval until it is active. With `None`, the group
+    /// stays at the first schema.
     fn activates_at(&self, group: &GroupInit) -> Option<u64> {
         let _ = group;
         None
     }
 
-    /// The queues of a group from which workers pull side effects: those of the targets `worker:QUEUE`.
+    /// Returns the queues from which workers claim a group's side effects, which have targets of
+    /// the form `worker:QUEUE`.
     fn queues(&self, group: &GroupInit) -> &[&'static str] {
         let _ = group;
         &[]
     }
 
-    /// Judges the state of one replica once the healed world has converged.
+    /// Checks the state of one replica after the cluster has converged.
     ///
     /// # Errors
-    /// What is wrong with it, in a sentence.
+    /// A sentence that says what is wrong.
     fn converged(&self, group: &GroupInit, application: &A, state: &A::State) -> Result<(), String> {
         let _ = (group, application, state);
         Ok(())
     }
 }
 
-/// Who asks.
+/// The identity of a request within its group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Asking {
-    /// The client, from 1.
+    /// The client, counted from 1.
     pub client: u32,
-    /// How many times it has begun under a new name, from 1.
+    /// Number of client ids that this client has used, from 1.
     pub life: u32,
     /// The request's number in its session, from 1.
     pub number: u64,
 }
 
 impl Asking {
-    /// A number that no other command of the group has.
+    /// Returns a number that no other command of the group has.
     pub fn unique(self) -> u64 {
         u64::from(self.client) << 48 | u64::from(self.life) << 32 | self.number
     }
 }
 
-/// Money moves between a few accounts; events are published and consumed; letters are posted; a few registers are read, written
-/// and swapped.
+/// The workload for the built-in applications: bank transfers, catalog changes, events, letters,
+/// and register reads, writes and swaps.
 #[derive(Clone, Debug, Default)]
 pub struct BuiltinWorkload {
-    /// The value that each register was last heard to have, so that some swaps succeed.
+    /// The last value seen in each register, so that some swaps succeed.
     heard: BTreeMap<(GroupId, Blob), Option<Blob>>,
     /// Letters that were accepted.
     letters: BTreeMap<GroupId, Vec<SideEffectId>>,
     events: FateClients,
-    /// Whether commands may be so long that a journal does not copy them.
+    /// True if commands may be so long that the journal writes them without copying.
     has_long_values: bool,
 }
 
@@ -223,11 +228,11 @@ impl Workload<Builtin> for BuiltinWorkload {
             _ => return Ok(()),
         };
         match group.kind.as_str() {
-            "bank" => judge_bank(answer.as_slice()),
-            "catalog" => judge_catalog(body, answer.as_slice()),
+            "bank" => check_bank(answer.as_slice()),
+            "catalog" => check_catalog(body, answer.as_slice()),
             "events" => self.events.answered(group.group, body, answer.as_slice()),
-            "post" => self.hear_post(group.group, answer.as_slice()),
-            _ => self.hear_register(group.group, body, answer.as_slice()),
+            "post" => self.check_post(group.group, answer.as_slice()),
+            _ => self.check_register(group.group, body, answer.as_slice()),
         }
     }
 
@@ -262,7 +267,8 @@ impl BuiltinWorkload {
     fn register_command(&self, group: GroupId, asking: Asking, draw: &mut Draw) -> RegisterCommand {
         let key = register(draw);
         let choice = draw.below(10);
-        // A unique value tells which write a read saw; some are long, so that flushes differ in size.
+        // A unique value identifies the write that a read saw. Some values are long, so that
+        // flushes vary in size.
         let mut value = asking.unique().to_le_bytes().to_vec();
         if draw.below(8) == 0 {
             let most = if self.has_long_values { LONG_VALUE_BYTES_MAX } else { VALUE_BYTES_MAX };
@@ -279,11 +285,12 @@ impl BuiltinWorkload {
         }
     }
 
-    fn hear_register(&mut self, group: GroupId, body: &[u8], answer: &[u8]) -> Result<(), String> {
-        let command: RegisterCommand =
-            codec::decode(body).map_err(|error| format!("own command: {error}"))?;
-        let answer: RegisterAnswer =
-            codec::decode(answer).map_err(|error| format!("register answer: {error}"))?;
+    fn check_register(&mut self, group: GroupId, body: &[u8], answer: &[u8]) -> Result<(), String> {
+        let command: RegisterCommand = codec::decode(body).map_err(|error| {
+            format!("expected the workload's own command to decode, but it does not: {error}")
+        })?;
+        let answer: RegisterAnswer = codec::decode(answer)
+            .map_err(|error| format!("expected a register's reply to decode, but it does not: {error}"))?;
         let (key, value) = match (command, answer) {
             (RegisterCommand::Read { key }, RegisterAnswer::Value(found)) => (key, found),
             (RegisterCommand::Write { key, value }, RegisterAnswer::Written) => (key, Some(value)),
@@ -291,7 +298,13 @@ impl BuiltinWorkload {
                 (key, Some(value))
             }
             (RegisterCommand::CompareAndSet { key, .. }, RegisterAnswer::Mismatch { found }) => (key, found),
-            (command, answer) => return Err(format!("{command:?} was answered with {answer:?}")),
+            (command, answer) => {
+                return Err(format!(
+                    "expected a matching reply to {}, but got {}",
+                    variant_name(&command),
+                    variant_name(&answer)
+                ));
+            }
         };
         self.heard.insert((group, key), value);
         Ok(())
@@ -299,15 +312,16 @@ impl BuiltinWorkload {
 }
 
 impl BuiltinWorkload {
-    fn hear_post(&mut self, group: GroupId, answer: &[u8]) -> Result<(), String> {
-        let PostAnswer::Sent { letter } =
-            codec::decode(answer).map_err(|error| format!("post answer: {error}"))?;
+    fn check_post(&mut self, group: GroupId, answer: &[u8]) -> Result<(), String> {
+        let PostAnswer::Sent { letter } = codec::decode(answer)
+            .map_err(|error| format!("expected a post group's reply to decode, but it does not: {error}"))?;
         self.letters.entry(group).or_default().push(letter);
         Ok(())
     }
 }
 
-/// To one of a few sinks, or to workers; one of the sinks refuses everything, and some letters are soon given up.
+/// Draws a letter to one of a few sinks or worker queues. One sink refuses everything, and some
+/// letters have few attempts.
 fn letter(asking: Asking, draw: &mut Draw) -> PostCommand {
     let target = match draw.below(SINKS) {
         0 => REFUSES.to_owned(),
@@ -320,14 +334,19 @@ fn letter(asking: Asking, draw: &mut Draw) -> PostCommand {
         first: Nanos::from_millis(draw.between(1, 500)),
         most: Nanos::from_millis(draw.between(500, 4000)),
     };
-    // No two letters say the same: so it is known which of them took effect.
+    // Each body is unique, so the oracle can tell which letter took effect.
     PostCommand::Send { target, body: Blob::from(asking.unique().to_le_bytes().to_vec()), retry }
 }
 
 fn no_letter_is_under_way(state: &BuiltinState) -> Result<(), String> {
-    let BuiltinState::Post(post) = state else { return Err("a post office without letters".to_owned()) };
+    let BuiltinState::Post(post) = state else {
+        return Err("expected the state of a post group, but it is of another kind".to_owned());
+    };
     match post.letters().find(|(_, letter)| **letter == Letter::UnderWay) {
-        Some((id, _)) => Err(format!("letter {id:?} is still under way, and no side effect is")),
+        Some((id, _)) => Err(format!(
+            "expected letter {id:?} to have ended, because no side effect is pending, but it is still \
+             under way"
+        )),
         None => Ok(()),
     }
 }
@@ -366,10 +385,13 @@ fn topic(draw: &mut Draw) -> String {
     format!("topic-{}", draw.below(TOPICS))
 }
 
-/// A topic that was made, or altered, is as was asked.
-fn judge_catalog(body: &[u8], answer: &[u8]) -> Result<(), String> {
-    let command = codec::decode(body).map_err(|error| format!("own command: {error}"))?;
-    let topic: Topic = codec::decode(answer).map_err(|error| format!("a catalog's answer: {error}"))?;
+/// Checks that the topic in a catalog reply reflects the command.
+fn check_catalog(body: &[u8], answer: &[u8]) -> Result<(), String> {
+    let command = codec::decode(body).map_err(|error| {
+        format!("expected the workload's own command to decode, but it does not: {error}")
+    })?;
+    let topic: Topic = codec::decode(answer)
+        .map_err(|error| format!("expected the catalog's reply to decode, but it does not: {error}"))?;
     let is_as_asked = match &command {
         CatalogCommand::Create { partitions, .. } => topic.partitions == *partitions && !topic.is_going,
         CatalogCommand::Pause { pauses, .. } => topic.config.is_paused == *pauses,
@@ -381,7 +403,16 @@ fn judge_catalog(body: &[u8], answer: &[u8]) -> Result<(), String> {
             topic.endpoints.iter().all(|known| known.name != *endpoint)
         }
     };
-    if is_as_asked { Ok(()) } else { Err(format!("{command:?} was answered with {topic:?}")) }
+    if is_as_asked {
+        Ok(())
+    } else {
+        Err(format!(
+            "expected the topic in the reply to reflect the catalog command {}, but topic number {} does \
+             not",
+            variant_name(&command),
+            topic.number
+        ))
+    }
 }
 
 fn register(draw: &mut Draw) -> Blob {
@@ -398,8 +429,10 @@ fn bank_command(asking: Asking, draw: &mut Draw) -> BankCommand {
     }
 }
 
-fn judge_bank(answer: &[u8]) -> Result<(), String> {
-    match codec::decode(answer).map_err(|error| format!("bank answer: {error}"))? {
+fn check_bank(answer: &[u8]) -> Result<(), String> {
+    match codec::decode(answer)
+        .map_err(|error| format!("expected the bank's reply to decode, but it does not: {error}"))?
+    {
         BankAnswer::Audit { accounts, total } => books_balance(accounts, total),
         BankAnswer::Opened | BankAnswer::Transferred | BankAnswer::Balance(_) => Ok(()),
     }
@@ -410,13 +443,22 @@ fn books_balance(accounts: u64, total: u64) -> Result<(), String> {
     if total == paid_in {
         return Ok(());
     }
-    Err(format!("money was made or lost: {accounts} accounts hold {total}, and {paid_in} was paid in"))
+    Err(format!(
+        "expected the accounts to hold the {paid_in} that was paid in, but they hold {total}: money was \
+         made or lost"
+    ))
+}
+
+/// Returns the name of an enum value's variant, so that a message can name a command or reply
+/// without printing its contents.
+pub(crate) fn variant_name(value: &impl std::fmt::Debug) -> String {
+    format!("{value:?}").chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
 const SINKS: u64 = 8;
-/// Of the catalog.
+/// Number of topic names in the catalog.
 const TOPICS: u64 = 12;
-/// Of the workers.
+/// The worker queues.
 const QUEUES: [&str; 2] = ["printer", "scanner"];
 const ACCOUNTS: u64 = 6;
 const PAID_IN: u64 = 1000;
@@ -431,7 +473,7 @@ mod tests {
     use chronon_core::kernel::Outcome;
     use chronon_core::types::{Blob, ClusterId, GroupId, GroupInit, NodeId};
 
-    use super::{Asking, BuiltinWorkload, KINDS, Workload};
+    use super::{Asking, BankCommand, BuiltinWorkload, KINDS, Workload, variant_name};
     use crate::random::{Purpose, Randomness};
 
     fn group(kind: &str) -> GroupInit {
@@ -444,6 +486,13 @@ mod tests {
             sessions_max: 4,
             archive: None,
         }
+    }
+
+    #[test]
+    fn a_variant_name_leaves_out_the_fields() {
+        assert_eq!(variant_name(&BankCommand::Balance { account: 7 }), "Balance");
+        assert_eq!(variant_name(&BankAnswer::Balance(7)), "Balance");
+        assert_eq!(variant_name(&BankCommand::Audit), "Audit");
     }
 
     #[test]

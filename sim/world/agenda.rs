@@ -1,25 +1,28 @@
-//! What is going to happen, ordered by (time, sequence).
+//! The simulator's event queue, ordered by time and then by insertion order.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
 use crate::time::WorldTime;
 
-/// A queue of things to come. Two at the same moment happen in the order in which they were put.
+/// A queue of future events. Events with the same time happen in the order in which they were
+/// added.
 #[derive(Clone, Debug)]
 pub struct Agenda<T> {
-    /// When the last thing happened.
+    /// The time of the last event taken.
     now: WorldTime,
-    /// What is to happen at that moment too, and was put since it came: all else at that moment goes before.
+    /// Events for `now` that were added after time reached it. They follow the heap's events for
+    /// the same time.
     at_once: VecDeque<T>,
     heap: BinaryHeap<Reverse<Key>>,
-    /// The things, so that ordering the heap moves small keys only.
+    /// The events themselves, stored apart so that the heap moves only small keys.
     slots: Vec<Option<T>>,
     free: Vec<u32>,
     sequence: u64,
 }
 
-/// Time, sequence and slot in one number, so that one comparison orders two of them.
+/// Time, sequence number and slot packed into one integer, so that one comparison orders two
+/// events.
 type Key = u128;
 
 impl<T> Default for Agenda<T> {
@@ -36,7 +39,7 @@ impl<T> Default for Agenda<T> {
 }
 
 impl<T> Agenda<T> {
-    /// Puts `item` at `at`.
+    /// Schedules `item` for time `at`.
     pub fn put(&mut self, at: WorldTime, item: T) {
         if at == self.now {
             self.at_once.push_back(item);
@@ -51,12 +54,13 @@ impl<T> Agenda<T> {
         };
         self.slots[slot as usize] = Some(item);
         self.sequence += 1;
-        assert!(slot >> SLOT_BITS == 0, "{} things wait", self.slots.len());
+        assert!(slot >> SLOT_BITS == 0, "the event queue is full, with {} pending events", self.slots.len());
         let behind = self.sequence << SLOT_BITS | u64::from(slot);
         self.heap.push(Reverse(Key::from(at.as_nanos()) << 64 | Key::from(behind)));
     }
 
-    /// Takes those things off it that are not to stay, of all that were put after the first `put` for a later moment.
+    /// Removes the events for which `stays` returns false. Considers only those added after
+    /// [`Self::put_so_far`] returned `put`.
     pub fn retain(&mut self, put: u64, stays: impl Fn(&T) -> bool) {
         let (slots, free) = (&mut self.slots, &mut self.free);
         self.heap.retain(|Reverse(key)| {
@@ -71,29 +75,30 @@ impl<T> Agenda<T> {
         });
     }
 
-    /// How many things were put on it for a later moment.
+    /// Returns the number of events ever scheduled for a future time.
     pub fn put_so_far(&self) -> u64 {
         self.sequence
     }
 
-    /// Everything on it, in no order.
+    /// Returns all pending events, in no particular order.
     pub fn items(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().flatten().chain(&self.at_once)
     }
 
-    /// What is on it and was put after the first `put` for a later moment, in no order.
+    /// Returns the pending events that were scheduled for a future time after [`Self::put_so_far`]
+    /// returned `put`, in no particular order.
     pub fn items_since(&self, put: u64) -> impl Iterator<Item = &T> {
         let since = self.heap.iter().filter(move |Reverse(key)| key_sequence(*key) > put);
         since.filter_map(|Reverse(key)| self.slots[key_slot(*key) as usize].as_ref())
     }
 
-    /// When the next thing happens.
+    /// Returns the time of the next event.
     pub fn next_at(&self) -> Option<WorldTime> {
         let first = self.heap.peek().map(|Reverse(key)| time_of(*key));
         if self.at_once.is_empty() { first } else { Some(first.map_or(self.now, |at| at.min(self.now))) }
     }
 
-    /// Takes the next thing.
+    /// Removes and returns the next event.
     pub fn pop(&mut self) -> Option<(WorldTime, T)> {
         if !self.at_once.is_empty() && self.heap.peek().is_none_or(|Reverse(key)| time_of(*key) > self.now) {
             return Some((self.now, self.at_once.pop_front()?));
@@ -119,7 +124,7 @@ fn key_slot(key: Key) -> u32 {
     key as u32 & SLOT_MASK
 }
 
-/// Sixteen million things may wait, and 2^40 be put.
+/// Allows 2^24 pending events, and 2^40 events in total.
 const SLOT_BITS: u32 = 24;
 const SLOT_MASK: u32 = (1 << SLOT_BITS) - 1;
 

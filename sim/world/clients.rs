@@ -1,4 +1,5 @@
-//! The clients' side of the world: requests, answers, and what the oracles hear of them.
+//! Drives the simulated clients: carries their requests and replies, and reports their operations
+//! to the oracles.
 
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Answer, Input, Reply, Request, Route};
@@ -40,7 +41,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let outgoing = session.wake(self.now, &self.config.clients, init, operations, body, &mut self.notes);
         let route = session.route();
         let client = Endpoint::Client(session.asks.client);
-        self.tell_notes(index);
+        self.report_notes(index);
         let Some((node, request)) = outgoing else { return };
         self.tally.requests += 1;
         let to = self.machine_of(node);
@@ -56,13 +57,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// A node answers on a route.
+    /// Sends a node's reply to the client on `route`.
     pub(super) fn reply(&mut self, from: usize, route: Route, reply: Reply) {
         let asks = Session::asks_on(route);
         let node = self.nodes[from];
         let Ok(index) = self.sessions.binary_search_by_key(&asks, |session| session.asks) else {
-            let what = format!("an answer goes to route {}, which no client has", route.0);
-            self.judges.report(Violation::new("Addressed", what).at(node));
+            let what = format!(
+                "expected a reply to go to a client, but the node sent one to unknown route {}",
+                route.0
+            );
+            self.oracles.report(Violation::new("Addressed", what).at(node));
             return;
         };
         let client = Endpoint::Client(asks.client);
@@ -81,11 +85,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let numbers = [u64::from(group.get()), reply.number.get()];
         self.trace.note(self.now, Entity::Client(client), "heard", numbers, &reply);
         session.hear(self.now, &self.config.clients, node, reply, &mut self.notes);
-        self.tell_notes(index);
+        self.report_notes(index);
         self.schedule_session(index);
     }
 
-    fn tell_notes(&mut self, index: usize) {
+    fn report_notes(&mut self, index: usize) {
         let session = &self.sessions[index];
         let (process, init) = (session.process(), &self.config.groups[session.group]);
         let group = init.group;
@@ -99,7 +103,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     if let Answer::Committed { outcome, .. } = answer
                         && let Err(what) = self.workload.answered(init, command.body.as_slice(), outcome)
                     {
-                        self.judges.report(Violation::new("Workload", what).of(group));
+                        self.oracles.report(Violation::new("Workload", what).of(group));
                     }
                     Observed::Return { operation: *operation, process, group, command, answer }
                 }
@@ -112,7 +116,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     Observed::Abandoned { operation: *operation, process }
                 }
             };
-            self.judges.see(self.now, &seen);
+            self.oracles.see(self.now, &seen);
         }
     }
 }

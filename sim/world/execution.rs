@@ -1,18 +1,21 @@
-//! ApplyPure (61), ErrorKeepsState, RestoreKeepsState, WakeupMovesOn, PanicHalts: the world executes each group's committed log
-//! itself, beside the replicas, and every event twice. What operators are told is held against it as well (ReplyOnlyCommitted).
+//! A reference execution of each group's committed log, which checks the application's contract.
 //!
-//! ```text
-//! whoever has applied an op first gives the entry -> one state and another, equal so far, through one application
-//!                                                    |-> answers, side effects, states: equal again
-//!                                                    |-> refused: the state is as the other one, which has not heard of it yet
-//! now and then a third state, of the first one's snapshot, -> answers, side effects, wake-ups: as those of the first one
-//! which then executes what follows as well
-//! every replica that shows this op                ---'-> the same digest
-//! ```
+//! It checks `ApplyPure` (61), `ErrorKeepsState`, `RestoreKeepsState`, `WakeupMovesOn` and
+//! `PanicHalts`, and `ReplyOnlyCommitted` for replies to admin requests. The first replica to apply
+//! an op supplies the entry. Then:
 //!
-//! One instance of the application executes both: what it keeps to itself is not the same the second time. A state is compared by
-//! its snapshot, and a large one less often, so that no event costs more than a little. What a snapshot forgets may be missed only
-//! later, when a timer is due or a side effect ends: so the state that was restored goes on until the next one is.
+//! * Each event is applied to two equal states. The replies, side effects and new states must be
+//!   equal. One application instance applies both, so any data that it hides outside the state
+//!   shows up as a difference.
+//! * If the event is rejected, the first state must equal the second, which has not seen the event
+//!   yet.
+//! * Now and then a third state is restored from a snapshot of the first. It applies the same
+//!   events until the next restore and must give the same replies, side effects and wake-ups. A
+//!   field missing from a snapshot may matter only later, when a timer fires or a side effect ends.
+//! * Every replica must report the same digest as the reference execution at the same op.
+//!
+//! States are compared by their snapshots. Large states are compared less often, to bound the cost
+//! per event.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +23,7 @@ use bytes::Bytes;
 use chronon_core::codec::{self, wire};
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, EventPlace, Executor, Halt, QueryContext, Schema,
+    SideEffect,
 };
 use chronon_core::node::GroupStatus;
 use chronon_core::types::{
@@ -29,33 +33,34 @@ use chronon_core::types::{
 use crate::oracle::{Counts, Violation};
 use crate::panics::GUARD;
 
-/// One group, executed beside its replicas.
+/// The reference execution of one group.
 #[derive(Clone)]
 pub(super) struct Execution<A: ChrApplication> {
-    executor: Executor<Twice<A>>,
-    /// By op, from the genesis.
+    executor: Executor<DoubleApply<A>>,
+    /// Indexed by op, starting at the genesis.
     digests: Vec<Hash>,
-    /// What the log skips is known up to here.
+    /// The last op that was scanned for skip entries.
     looked_to: Op,
-    /// Entries that operators had put into the log.
+    /// The ops of entries that admin requests created.
     ordered: BTreeSet<Op>,
-    /// The memberships that the log makes.
+    /// The memberships that the log creates.
     memberships: Vec<Membership>,
-    /// What operators were told, as often as it was held against these.
+    /// Number of admin replies checked.
     told: u64,
-    /// Where replicas stood still, and rightly so.
+    /// The events at which a replica halted and the reference execution halts too.
     halts: BTreeSet<EventPlace>,
-    /// Replicas that were seen to stand still.
+    /// Number of halted replica statuses checked.
     halted: u64,
-    /// Digests that replicas showed were compared with these.
+    /// Number of replica digests checked.
     shown: u64,
-    /// Wake-ups in the log, and the last of them.
+    /// The number of wake-up entries in the log, and the op of the last.
     wakeups: Option<(u64, Op)>,
 }
 
-/// An application that does everything twice, to two states, and once more to one that was restored.
+/// A wrapper that applies each event to two states, and to a third that was restored from a
+/// snapshot.
 #[derive(Clone)]
-struct Twice<A>(A);
+struct DoubleApply<A>(A);
 
 #[derive(Clone)]
 struct Both<S> {
@@ -65,40 +70,41 @@ struct Both<S> {
     found: Found,
 }
 
-/// What a snapshot of the first state gave, and what has happened since.
+/// A state restored from a snapshot of the first state at op `at`, with all later events applied.
 #[derive(Clone)]
 struct Restored<S> {
     state: S,
     at: Op,
 }
 
-/// What came of comparing.
+/// The results of the comparisons.
 #[derive(Clone, Default)]
 struct Found {
-    /// The first invariant that broke, and how.
+    /// The first violated invariant and its message.
     broken: Option<(&'static str, String)>,
     pure: u64,
     kept: u64,
     woken: u64,
     restored: u64,
-    /// Events until the states are compared again.
+    /// Number of events until the states are compared again.
     rests: usize,
-    /// Events until a state is restored again.
+    /// Number of events until the next restore.
     restores_in: usize,
-    /// Set while a state that was restored at this op executes an event: a panic leaves it.
+    /// The op of the restored state while the application runs on it. Stays set after a panic.
     tries_restored: Option<Op>,
 }
 
-/// A state that is so long, in bytes, is compared at every event; one that is `n` times so long at every `n`-th.
+/// States smaller than this many bytes are compared after every event. A state `n` times this size
+/// is compared about every `n` events.
 const COMPARED_ALWAYS: usize = 2048;
-/// So many events lie between two states that are restored, and one more for each of so many bytes: restoring costs about as much
-/// as comparing then.
+/// The minimum number of events between two restores. Each `BYTES_AN_EVENT` bytes of state add one,
+/// so that restoring costs about as much as comparing.
 pub(crate) const RESTORED_EVERY: usize = 16;
 const BYTES_AN_EVENT: usize = 64;
 
 impl<A: ChrApplication> Execution<A> {
     pub(super) fn new(application: A, init: &GroupInit) -> Self {
-        let executor = Executor::new(Twice(application), init.clone()).guarded(GUARD);
+        let executor = Executor::new(DoubleApply(application), init.clone()).guarded(GUARD);
         let digests = vec![executor.digest()];
         let (ordered, halts) = (BTreeSet::new(), BTreeSet::new());
         let (looked_to, memberships) = (Op::GENESIS, Vec::new());
@@ -116,7 +122,9 @@ impl<A: ChrApplication> Execution<A> {
         }
     }
 
-    /// A replica shows what it has applied, and gives the committed entries that it still has; those that are new go to `applied`.
+    /// Advances the reference execution to a replica's applied op and checks the replica's status.
+    /// `entry` returns the committed entries that the replica still holds. Appends newly executed
+    /// entries to `applied`.
     pub(super) fn show(
         &mut self,
         node: NodeId,
@@ -130,7 +138,11 @@ impl<A: ChrApplication> Execution<A> {
         {
             if let Err(halt) = self.executor.apply(&entry, &mut Vec::new(), &mut NoMarks) {
                 let Halt { place, what, .. } = &halt;
-                let applied = format!("it applies event {} of op {}, and {what}", place.index, place.op);
+                let applied = format!(
+                    "expected the replica to halt at event {} of op {}, but it applied that event, which \
+                     fails in the reference execution: {what}",
+                    place.index, place.op
+                );
                 let broken = self.executor.state().found.panic_of_restored(&halt);
                 let (invariant, what) = broken.unwrap_or(("PanicHalts", applied));
                 return Some(Violation::new(invariant, what).at(node).of(status.group));
@@ -157,7 +169,7 @@ impl<A: ChrApplication> Execution<A> {
             }
         }
         if let Some(place) = status.halted
-            && let Err((invariant, what)) = self.judge_halt(place, status.applied, &entry)
+            && let Err((invariant, what)) = self.check_halt(place, status.applied, &entry)
         {
             return Some(Violation::new(invariant, what).at(node).of(status.group));
         }
@@ -166,14 +178,15 @@ impl<A: ChrApplication> Execution<A> {
         self.shown += 1;
         (*executed != status.applied_digest).then(|| {
             let what = format!(
-                "applied up to op {} with digest {:?}; the committed log, executed once more, gives {executed:?}",
+                "expected digest {executed:?} at op {}, as in the reference execution of the log, but \
+                 the replica has {:?}",
                 status.applied, status.applied_digest
             );
             Violation::new("ApplyPure", what).at(node).of(status.group)
         })
     }
 
-    /// Notes what the log skips, before it is executed.
+    /// Registers the committed skip entries before the events that they skip are executed.
     fn look_ahead(&mut self, commit: Op, entry: &impl Fn(Op) -> Option<Entry>) {
         while self.looked_to < commit
             && let Some(entry) = entry(self.looked_to.next())
@@ -187,8 +200,8 @@ impl<A: ChrApplication> Execution<A> {
         }
     }
 
-    /// A replica stands still at `place`: so must whoever executes that.
-    fn judge_halt(
+    /// Checks that the reference execution also halts at the event where a replica halted.
+    fn check_halt(
         &mut self,
         place: EventPlace,
         applied: Op,
@@ -199,7 +212,11 @@ impl<A: ChrApplication> Execution<A> {
             return Ok(());
         }
         if place.op != applied.next() {
-            let what = format!("it stands still at op {}, and has applied up to op {applied}", place.op);
+            let what = format!(
+                "expected the replica to halt at the op after its last applied op, {applied}, but it \
+                 halted at op {}",
+                place.op
+            );
             return Err(("PanicHalts", what));
         }
         let Some(entry) = entry(place.op).filter(|_| self.executor.applied() == applied) else {
@@ -215,57 +232,65 @@ impl<A: ChrApplication> Execution<A> {
             return Ok(());
         }
         let EventPlace { op, index } = place;
-        let what =
-            format!("it stands still at event {index} of op {op}, which executed once more gives {halt:?}");
+        let elsewhere = |halt: Halt| format!("halts at event {} of op {}", halt.place.index, halt.place.op);
+        let reference = halt.map_or_else(|| "does not halt".to_owned(), elsewhere);
+        let what = format!(
+            "expected the replica to halt only where the application panics, but it halted at event \
+             {index} of op {op} and the reference execution {reference}"
+        );
         Err(("PanicHalts", what))
     }
 
-    /// The last op that was executed, and the first op that the state needs then. Returns `None`
-    /// if the application keeps its history.
+    /// Returns the last executed op and the first op that the state still needs. Returns `None` if
+    /// the application keeps its history.
     pub(super) fn needs(&self) -> Option<(Op, Op)> {
-        let (Twice(application), state) = (self.executor.application(), &self.executor.state().one);
+        let (DoubleApply(application), state) = (self.executor.application(), &self.executor.state().one);
         let applied = self.executor.applied();
         let needed = || application.oldest_referenced_op(state).unwrap_or(applied.next());
         (!application.keeps_history(state)).then(|| (applied, needed()))
     }
 
-    /// Whose log it is.
     pub(super) fn group(&self) -> GroupId {
         self.executor.init().group
     }
 
-    /// How often the log wakes the application, and the last op that does.
+    /// Returns the number of wake-up entries in the log, and the op of the last.
     pub(super) fn wakeups(&self) -> Option<(u64, Op)> {
         self.wakeups
     }
 
-    /// The memberships that the log makes, in order.
+    /// Returns the memberships that the log creates, in order.
     pub(super) fn memberships(&self) -> &[Membership] {
         &self.memberships
     }
 
-    /// An operator is told that what it ordered is done by the entry at `op`.
+    /// Checks that the op in the reply to an admin request holds an admin entry.
     pub(super) fn told(&mut self, node: NodeId, op: Op) -> Option<Violation> {
         if op > self.executor.applied() {
             return None;
         }
         self.told += 1;
         (!self.ordered.contains(&op)).then(|| {
-            let what =
-                format!("an operator is told that op {op} does what it ordered, and it is no such entry");
+            let what = format!(
+                "expected the reply to an admin request to name an admin entry, but op {op} is not one"
+            );
             Violation::new("ReplyOnlyCommitted", what).at(node).of(self.executor.init().group)
         })
     }
 
-    /// The world has converged: a replica that has applied as much is in the state that the log gives.
+    /// Checks at the end of the run that a replica at the same op has the same state as the
+    /// reference execution.
     pub(super) fn end(&self, node: NodeId, applied: Op, state: &A::State) -> Option<Violation> {
         if applied != self.executor.applied() {
             return None;
         }
-        let Twice(application) = self.executor.application();
+        let DoubleApply(application) = self.executor.application();
         let is_same = saved(application, state) == saved(application, &self.executor.state().one);
         (!is_same).then(|| {
-            let what = format!("at op {applied} its state is not the one that the committed log gives");
+            let what = format!(
+                "expected the replica's state at op {applied} to equal the reference execution's, but it \
+                 differs"
+            );
             Violation::new("ApplyPure", what).at(node).of(self.executor.init().group)
         })
     }
@@ -284,22 +309,25 @@ impl<A: ChrApplication> Execution<A> {
 
 impl Found {
     fn note(&mut self, invariant: &'static str, index: u32, what: impl FnOnce() -> String) {
-        self.broken.get_or_insert_with(|| (invariant, format!("place {index}: {}", what())));
+        self.broken.get_or_insert_with(|| (invariant, format!("event {index}: {}", what())));
     }
 
-    /// What is wrong when the restored state alone panicked.
+    /// Returns the violation to report if the panic happened only in the restored state.
     fn panic_of_restored(&self, Halt { place, what, .. }: &Halt) -> Option<(&'static str, String)> {
         let at = self.tries_restored?;
         let EventPlace { op, index } = place;
-        let what =
-            format!("op {op}, place {index}: of a state restored from its snapshot at op {at}, {what}");
+        let what = format!(
+            "op {op}, event {index}: expected a state restored from its snapshot at op {at} to behave \
+             like the original, but only the restored state failed: {what}"
+        );
         Some(("RestoreKeepsState", what))
     }
 }
 
-impl<A: ChrApplication> Twice<A> {
-    /// A wake-up that changed nothing, although the next one is due already, comes again for ever. `before` has not heard of it yet.
-    fn judge_wakeup(&self, before: &A::State, after: &A::State, ctx: &ApplyContext<'_>, found: &mut Found) {
+impl<A: ChrApplication> DoubleApply<A> {
+    /// Checks for a wake-up that changes nothing while its timer stays due, which would repeat
+    /// forever. `before` is the state without the wake-up.
+    fn check_wakeup(&self, before: &A::State, after: &A::State, ctx: &ApplyContext<'_>, found: &mut Found) {
         let Self(application) = self;
         found.woken += 1;
         if let Some(next) = application.next_wakeup(after)
@@ -310,14 +338,15 @@ impl<A: ChrApplication> Twice<A> {
             found.note("WakeupMovesOn", ctx.index(), || {
                 let now = ctx.timestamp();
                 format!(
-                    "a wake-up at {now} changes nothing, and the next one is due at {next}: it comes for ever"
+                    "expected the wake-up at {now} to change the state or its timer, but nothing changed \
+                     and the next one is due at {next}, so it repeats forever"
                 )
             });
         }
     }
 
-    /// The event once more, to the state that was restored: it was answered with `answer`, and led to `state`, whose snapshot is there
-    /// when it is to be compared.
+    /// Applies an event to the restored state and compares the results with those of the original:
+    /// `answer`, `state`, and that state's snapshot if a comparison is due.
     fn follow(
         &self,
         restored: &mut Restored<A::State>,
@@ -333,22 +362,26 @@ impl<A: ChrApplication> Twice<A> {
         let slices = slices.map(|slices| (slices, saved(application, &restored.state)));
         found.tries_restored = None;
         let differs = if told != *answer {
-            format!("is answered {:02x?}, not {:02x?}", told.1, answer.1)
+            format!("gets a different reply: {}", reply_difference(answer, &told))
         } else if answer.0 && ctx.emitted() != again.emitted() {
-            format!("emits {:?}, not {:?}", again.emitted(), ctx.emitted())
+            format!("emits different side effects: {}", emitted_difference(ctx.emitted(), again.emitted()))
         } else if wakeups[0] != wakeups[1] {
-            format!("leads to a next wake-up at {:?}, not at {:?}", wakeups[1], wakeups[0])
+            format!("sets the next wake-up to {:?} instead of {:?}", wakeups[1], wakeups[0])
         } else if let Some((slices, restored)) = slices.filter(|(slices, restored)| slices != restored) {
-            format!("leads to another state, whose snapshot is {}", difference(&slices, &restored))
+            format!("leads to another state, whose snapshot has {}", difference(&slices, &restored))
         } else {
             return;
         };
         found.note("RestoreKeepsState", ctx.index(), || {
-            format!("{}, of a state restored from its snapshot at op {at}, {differs}", short(event))
+            format!(
+                "expected a state restored from its snapshot at op {at} to behave like the original, but \
+                 there {} {differs}",
+                short(event)
+            )
         });
     }
 
-    /// What the snapshot of a state gives, held against it.
+    /// Restores a state from a snapshot of `state` and compares the two.
     fn restore_of(
         &self,
         state: &A::State,
@@ -363,7 +396,10 @@ impl<A: ChrApplication> Twice<A> {
         let mut restored = application.genesis(ctx.group());
         let refused = slices.iter().find_map(|slice| {
             let error = application.restore(&mut restored, ctx.schema(), slice).err()?;
-            Some(format!("it refuses a slice of its own snapshot: {:02x?}", codec::encode(&error)))
+            Some(format!(
+                "the application rejected a slice of its own snapshot with the error {:02x?}",
+                codec::encode(&error)
+            ))
         });
         let again = saved(application, &restored);
         let wakeups = [state, &restored].map(|state| application.next_wakeup(state));
@@ -372,22 +408,24 @@ impl<A: ChrApplication> Twice<A> {
         let differs = if refused.is_some() {
             refused
         } else if slices != again {
-            Some(format!("restored from its snapshot, its snapshot is {}", difference(&slices, &again)))
+            Some(format!("the restored state's snapshot has {}", difference(&slices, &again)))
         } else if wakeups[0] != wakeups[1] {
             let [is, restored] = wakeups;
-            Some(format!("restored from its snapshot, its next wake-up is at {restored:?}, not at {is:?}"))
+            Some(format!("the restored state's next wake-up is {restored:?} instead of {is:?}"))
         } else if refers[0] != refers[1] {
             let [is, restored] = refers;
-            Some(format!("restored from its snapshot, it refers to the log from {restored:?} on, not {is:?}"))
+            Some(format!("the restored state's oldest referenced op is {restored:?} instead of {is:?}"))
         } else {
             return Some(Restored { state: restored, at: ctx.op() });
         };
-        found.note("RestoreKeepsState", ctx.index(), || differs.unwrap_or_default());
+        found.note("RestoreKeepsState", ctx.index(), || {
+            format!("expected a snapshot to restore the same state, but {}", differs.unwrap_or_default())
+        });
         None
     }
 }
 
-/// An answer in bytes, and whether it is none of a refusal.
+/// Encodes the result of an event. The flag is false for a rejection.
 fn told<E: wire::Encode>(answer: &Result<Bytes, E>) -> (bool, Bytes) {
     match answer {
         Ok(answer) => (true, answer.clone()),
@@ -395,7 +433,7 @@ fn told<E: wire::Encode>(answer: &Result<Bytes, E>) -> (bool, Bytes) {
     }
 }
 
-/// Where two snapshots differ first.
+/// Describes how the bytes of `other` differ from the expected bytes, `one`.
 fn difference(one: &[Chunk], other: &[Chunk]) -> String {
     let (one, other) = (one.concat(), other.concat());
     let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
@@ -404,7 +442,7 @@ fn difference(one: &[Chunk], other: &[Chunk]) -> String {
         format!("{:02x?}", &rest[..rest.len().min(SHOWN)])
     };
     format!(
-        "of {} bytes, not {}, and from byte {same} on {}, not {}",
+        "length {} (expected {}), and from byte {same} on {} instead of {}",
         other.len(),
         one.len(),
         from(&other),
@@ -412,10 +450,32 @@ fn difference(one: &[Chunk], other: &[Chunk]) -> String {
     )
 }
 
-/// Bytes of a difference that are shown.
+/// Describes how an encoded result differs from the expected one.
+fn reply_difference(expected: &(bool, Bytes), actual: &(bool, Bytes)) -> String {
+    match (expected.0, actual.0) {
+        (true, false) => "it is a rejection instead of a success".to_owned(),
+        (false, true) => "it is a success instead of a rejection".to_owned(),
+        _ => format!("it has {}", difference(&[expected.1.to_vec()], &[actual.1.to_vec()])),
+    }
+}
+
+/// Describes the first difference between the expected and the emitted side effects.
+fn emitted_difference(expected: &[SideEffect], actual: &[SideEffect]) -> String {
+    match expected.iter().zip(actual).enumerate().find(|(_, (one, other))| one != other) {
+        Some((index, (one, other))) if one.target() != other.target() => {
+            format!("side effect {index} has target {:?} instead of {:?}", other.target(), one.target())
+        }
+        Some((index, (one, _))) => {
+            format!("side effect {index}, for {:?}, has another body or retry policy", one.target())
+        }
+        None => format!("their number is {} instead of {}", actual.len(), expected.len()),
+    }
+}
+
+/// Number of bytes shown of a difference.
 const SHOWN: usize = 16;
 
-impl<A: ChrApplication> ChrApplication for Twice<A> {
+impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
     const SCHEMA: Schema = A::SCHEMA;
     type State = Both<A::State>;
     type QueryRequest = A::QueryRequest;
@@ -441,26 +501,38 @@ impl<A: ChrApplication> ChrApplication for Twice<A> {
             found.kept += 1;
             if saved(application, one) != saved(application, other) {
                 found.note("ErrorKeepsState", index, || {
-                    format!("{} is refused, and the state is not as it was", short(event))
+                    format!(
+                        "expected a rejection to leave the state unchanged, but {} was rejected and \
+                         changed it",
+                        short(event)
+                    )
                 });
             }
         }
         if compares && event == Event::Wakeup {
-            self.judge_wakeup(other, one, ctx, found);
+            self.check_wakeup(other, one, ctx, found);
         }
         let second = application.apply(other, event, &mut again);
         found.pure += 1;
         let answers = [&first, &second].map(told);
         if answers[0] != answers[1] {
-            let [(_, one), (_, other)] = &answers;
+            let differs = reply_difference(&answers[0], &answers[1]);
             found.note("ApplyPure", index, || {
-                format!("{}, executed twice, is answered {one:02x?}, then {other:02x?}", short(event))
+                format!(
+                    "expected {} to get the same reply on two equal states, but the second reply \
+                     differs: {differs}",
+                    short(event)
+                )
             });
         }
         if first.is_ok() && ctx.emitted() != again.emitted() {
-            let (one, other) = (ctx.emitted(), again.emitted());
+            let differs = emitted_difference(ctx.emitted(), again.emitted());
             found.note("ApplyPure", index, || {
-                format!("{}, executed twice, emits {one:?}, then {other:?}", short(event))
+                format!(
+                    "expected {} to emit the same side effects on two equal states, but the second \
+                     execution differs: {differs}",
+                    short(event)
+                )
             });
         }
         found.rests = found.rests.saturating_sub(1);
@@ -469,7 +541,11 @@ impl<A: ChrApplication> ChrApplication for Twice<A> {
             found.rests = slices.iter().map(Vec::len).sum::<usize>() / COMPARED_ALWAYS;
             if *slices != saved(application, other) {
                 found.note("ApplyPure", index, || {
-                    format!("{}, executed twice, leads to two different states", short(event))
+                    format!(
+                        "expected {} to change two equal states in the same way, but it leads to two \
+                         different states",
+                        short(event)
+                    )
                 });
             }
         }
@@ -523,7 +599,7 @@ impl<A: ChrApplication> ChrApplication for Twice<A> {
     }
 }
 
-/// A state as a snapshot holds it: equal ones give equal slices.
+/// Returns the snapshot of a state. Equal states give equal slices.
 fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
     let (mut slices, mut cursor) = (Vec::new(), Some(Cursor::START));
     while let Some(from) = cursor {
@@ -534,11 +610,11 @@ fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
     slices
 }
 
-/// What was applied, for people.
+/// Describes an event for a violation message.
 fn short(event: Event<'_>) -> String {
     match event {
-        Event::Command(body) => format!("a command of {} bytes", body.len()),
+        Event::Command(body) => format!("a {}-byte command", body.len()),
         Event::Wakeup => "a wake-up".to_owned(),
-        Event::SideEffect { id, .. } => format!("the end of side effect {id}"),
+        Event::SideEffect { id, .. } => format!("the result of side effect {id}"),
     }
 }

@@ -1,13 +1,14 @@
-//! Other futures of one moment.
+//! Forks a world: continues it from one moment with different randomness.
 //!
 //! ```text
-//!  seed, branch 0 ----------*---------------> as it was
-//!                           |- branch 1 ----> other delays, losses, torn writes, clients, and other faults
-//!                           '- branch 2 ----> again others
+//! seed, branch 0 ----------*---------------> the original run
+//!                          |- branch 1 ----> other delays, losses, torn writes, requests and faults
+//!                          '- branch 2 ----> others again
 //! ```
 //!
-//! What has happened stays: disks, logs, messages on their way, faults at work, and what nodes drew when they started.
-//! So does the fault budget: which copies of an entry may rot is the seed's, or two branches together could take them all.
+//! A fork keeps the past: disks, logs, messages in flight, active faults, and the entropy that
+//! nodes drew at boot. It also keeps the fault budget. The seed alone decides which copies of an
+//! entry may be corrupted, or two branches together could destroy them all.
 
 use std::sync::Arc;
 
@@ -21,15 +22,15 @@ use crate::record::trace::Entity;
 use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// Once this moment is over it goes on as another branch. The configuration says so from then on: whoever runs that from the
-    /// beginning comes the same way.
+    /// Continues as `branch` after the current moment. Records the fork in the configuration, so
+    /// that running that from the start reproduces it.
     pub fn fork(&mut self, branch: u64, ahead: Ahead) {
         let config = Arc::make_mut(&mut self.config);
         config.fork(Fork { at: self.now, branch }, ahead);
         self.forked = config.forks.len() - 1;
     }
 
-    /// Takes each fork whose moment is over.
+    /// Takes each fork whose moment has passed.
     pub(super) fn fork_when_due(&mut self) {
         while let Some(Fork { at, branch }) = self.config.forks.get(self.forked).copied()
             && self.agenda.next_at().is_some_and(|next| next > at)
@@ -42,7 +43,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// From now on every draw is that of `randomness`.
+    /// Makes every part of the world draw from `randomness`.
     fn draw_from(&mut self, randomness: Randomness) {
         self.randomness = randomness;
         self.net.branch(randomness);
@@ -51,7 +52,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.sessions.iter_mut().for_each(|session| session.branch(randomness));
     }
 
-    /// Faults that begin after the last fork, and not after the next one, are to come.
+    /// Schedules the faults that begin after the last fork and no later than the next one.
     pub(super) fn expect_faults(&mut self) {
         let config = Arc::clone(&self.config);
         let (before, from) = config.forks.split_at(self.forked);
@@ -80,7 +81,7 @@ mod tests {
             .expect("a cluster that can be")
     }
 
-    /// The world of a seed that has run for some seconds.
+    /// Returns the world of a seed after 20 seconds.
     fn moment(seed: u64) -> World<Standard, StandardWorkload> {
         let mut world = world(WorldConfig::of_seed(seed, &["bank", "register"]));
         world.run_until(WorldTime::from_nanos(20 * SECOND));
@@ -97,7 +98,7 @@ mod tests {
                 .map(|branch| {
                     let mut fork = moment.clone();
                     fork.fork(branch, ahead);
-                    // A future of a future, as well.
+                    // Fork the fork too.
                     fork.run_until(WorldTime::from_nanos(30 * SECOND));
                     fork.fork(branch + 2, ahead);
                     let mut whole = world(fork.config().clone());

@@ -1,4 +1,5 @@
-//! The links' side of the world: messages between nodes, and what the network does to whatever is sent.
+//! Carries messages between nodes over the simulated network, encoded for the protocol version that
+//! both ends support.
 
 use bytes::Bytes;
 use chronon_core::codec;
@@ -11,14 +12,19 @@ use chronon_core::types::NodeId;
 use super::{Item, Packet, World};
 use crate::env::net::{Endpoint, Fate, Subject};
 use crate::oracle::Violation;
+use crate::oracle::summary;
 use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// A node sends a message to another.
+    /// Sends a message from one node to another.
     pub(super) fn send(&mut self, from: usize, to: NodeId, message: Message) {
         let Some(to_index) = self.nodes.iter().position(|&node| node == to) else {
-            let what = format!("a message goes to node {to}, which does not exist");
-            self.judges.report(Violation::new("Addressed", what).at(self.nodes[from]));
+            let what = format!(
+                "expected messages to go to existing nodes, but the node sent {} to node {to}, which \
+                 does not exist",
+                summary::message(&message)
+            );
+            self.oracles.report(Violation::new("Addressed", what).at(self.nodes[from]));
             return;
         };
         let ends = (Endpoint::Node(self.nodes[from]), Endpoint::Node(to));
@@ -38,7 +44,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         });
     }
 
-    /// Leaves `item` to the network: it arrives once, twice, with something older, or not at all.
+    /// Passes `item` to the network, which may drop it, duplicate it, or replay an older message
+    /// with it.
     pub(super) fn carry(
         &mut self,
         (from, to): (Endpoint, Endpoint),
@@ -61,8 +68,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.agenda.put(first, item);
     }
 
-    /// A message reaches the end of its link, unless that was cut since. A build that does not speak its version was started later than
-    /// it was sent, and takes nothing from a link of the build before.
+    /// Delivers a message, unless its link was cut in the meantime. Also drops it if the receiver
+    /// has since been downgraded below the message's protocol version.
     pub(super) fn message_arrives(&mut self, from: usize, to: usize, packet: Packet) {
         let (from, receiver) = (self.nodes[from], self.nodes[to]);
         if self.net.is_cut(Endpoint::Node(from), Endpoint::Node(receiver)) {
@@ -80,8 +87,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Packet::Bytes(protocol, bytes) => match read_message(protocol, &bytes) {
                 Ok(message) => message,
                 Err(error) => {
-                    let what = format!("a message does not survive its own encoding: {error}");
-                    self.judges.report(Violation::new("Codec", what).at(from));
+                    let what = format!(
+                        "expected a message from node {from} to node {receiver} to decode, but it does \
+                         not: {error}"
+                    );
+                    self.oracles.report(Violation::new("Codec", what).at(from));
                     return;
                 }
             },

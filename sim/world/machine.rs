@@ -1,4 +1,4 @@
-//! A machine: a disk and clocks that outlive the processes that run on it.
+//! A simulated machine: a disk and clocks that persist across the restarts of its node process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,65 +21,67 @@ use crate::time::{SECOND, WorldTime};
 #[derive(Clone)]
 pub(super) struct Machine<A: ChrApplication> {
     pub(super) node: NodeId,
-    /// The process, while one runs.
+    /// The running process, if any.
     pub(super) process: Option<Process<A>>,
-    /// Counts its processes.
+    /// Number of boots so far.
     pub(super) boot: u64,
     pub(super) disk: SimDisk,
     pub(super) clock: SimClock,
-    /// Numbers of the flushes that have rotted.
+    /// The numbers of the corrupt flushes.
     pub(super) rotted: BTreeSet<u64>,
-    /// Of each segment's file that is used again, the disk as it was before: what a write that is lost leaves there.
+    /// The disk image from before each reused segment was reset. A lost write leaves these old
+    /// bytes in place.
     pub(super) before_reuse: BTreeMap<FileId, DiskImage>,
-    /// When the process wants its timeout, as it said after its last step.
+    /// The deadline that the process reported after its last step.
     due: Option<WorldTime>,
-    /// Its timeouts on the agenda, the earliest last. They outlive the process that asked for them.
+    /// The times of the machine's timeouts on the agenda, earliest last. They survive a crash.
     timeouts: Vec<WorldTime>,
-    /// The disk completes nothing before.
+    /// The disk completes no operation before this time.
     pub(super) stalled_until: WorldTime,
-    /// What was due since it stalled, in that order.
+    /// The operations that became due during the stall, in order.
     pub(super) stalled: Vec<DiskOpId>,
     paused: bool,
     held: Vec<Input>,
-    /// The latest protocol version that the build speaks which is installed.
+    /// The latest protocol version that the installed build supports.
     pub(super) speaks: ProtocolVersion,
-    /// Dies at a disk operation to come, and stays away so long.
+    /// A crash at a future disk operation, with the downtime in nanoseconds.
     dies_in: Option<Armed<u64>>,
-    /// The same of operations as they complete: one fails, and the node that stops over it stays away so long.
+    /// A failure of a future disk operation, with the downtime of the node that halts on it.
     fails_in: Option<Armed<u64>>,
-    /// The same of reads: one gives other bytes than lie there.
+    /// A future read that returns wrong data.
     misreads_in: Option<Armed<Misread>>,
-    /// The fault of the plan that the last disk operation brought about, by its place.
-    pub(super) brought_about: Option<usize>,
-    /// The process to which a read lied while it read its disk: it believes no single read, and two are beyond that.
-    lied_at_start: u64,
-    /// Copies of the manifest that are not what was written there last, from 0.
-    pub(super) rotted_copies: BTreeSet<u64>,
-    /// Snapshots that rotted: of which group, and up to where they went.
-    pub(super) rotted_snapshots: BTreeSet<(GroupId, Op)>,
-    /// Chunks of archives that rotted and were not written again.
-    pub(super) rotted_chunks: BTreeSet<(GroupId, u64)>,
-    /// An operation of this process has failed that was no read.
+    /// The index in the plan of the fault that the last disk operation triggered.
+    pub(super) triggered_fault: Option<usize>,
+    /// The last boot that got a wrong read during recovery. Recovery survives one wrong read, so a
+    /// boot never gets two.
+    misread_boot: u64,
+    /// The corrupt copies of the manifest, counted from 0.
+    pub(super) corrupt_copies: BTreeSet<u64>,
+    /// The group and last op of each corrupted snapshot.
+    pub(super) corrupt_snapshots: BTreeSet<(GroupId, Op)>,
+    /// The corrupt archive chunks that have not been rewritten.
+    pub(super) corrupt_chunks: BTreeSet<(GroupId, u64)>,
+    /// The downtime to apply, once a disk operation other than a read has failed for this process.
     failed: Option<u64>,
-    /// What its next crash leaves; a drawn part of what it can leave when nobody says what.
+    /// The disk image that the next crash leaves. If `None`, the crash draws one at random.
     pub(super) leaves: Option<DiskImage>,
-    /// Of the processes that died.
+    /// The coverage marks of earlier processes.
     marks: MarkCounts,
 }
 
-/// What happens at a disk operation to come.
+/// A fault that waits for a future disk operation.
 #[derive(Clone, Copy, Debug)]
 struct Armed<T> {
-    /// The place in the plan of the fault that it is; none of what is not planned.
+    /// The fault's index in the plan, or `None` if it is unplanned.
     fault: Option<usize>,
-    /// At this many more operations of this kind.
+    /// Number of matching operations until the fault triggers.
     left: u64,
     aim: Aim,
     what: T,
 }
 
 impl<T: Copy> Armed<T> {
-    /// Counts an operation; whether it is the one.
+    /// Counts `op` if it matches. Returns true if it triggers the fault.
     fn is_at(&mut self, op: &DiskOp) -> bool {
         if self.aim.takes(op) {
             self.left = self.left.saturating_sub(1);
@@ -89,14 +91,14 @@ impl<T: Copy> Armed<T> {
     }
 }
 
-/// A process.
+/// A running node and its last known status.
 #[derive(Clone)]
 pub(super) struct Process<A: ChrApplication> {
     pub(super) node: Node<A, MarkCounts>,
     pub(super) status: NodeStatus,
 }
 
-/// Messages that wait for a paused process at most; sockets hold no more.
+/// The most inputs held for a paused process, which models full socket buffers.
 const HELD_MAX: usize = 10_000;
 
 impl<A: ChrApplication> Machine<A> {
@@ -124,30 +126,30 @@ impl<A: ChrApplication> Machine<A> {
             dies_in: None,
             fails_in: None,
             misreads_in: None,
-            brought_about: None,
-            lied_at_start: 0,
-            rotted_copies: BTreeSet::new(),
-            rotted_snapshots: BTreeSet::new(),
-            rotted_chunks: BTreeSet::new(),
+            triggered_fault: None,
+            misread_boot: 0,
+            corrupt_copies: BTreeSet::new(),
+            corrupt_snapshots: BTreeSet::new(),
+            corrupt_chunks: BTreeSet::new(),
             failed: None,
             leaves: None,
             marks: MarkCounts::default(),
         }
     }
 
-    /// Asks the process when it wants its timeout.
+    /// Reads the process's next deadline.
     pub(super) fn ask_when_due(&mut self) {
         let deadline = self.process.as_ref().and_then(|process| process.node.deadline());
         self.due = deadline.map(|deadline| self.clock.when(deadline));
     }
 
-    /// The earliest timeout on the agenda has come; whether the process takes it.
+    /// Consumes the earliest scheduled timeout. Returns true if the process is due and not paused.
     pub(super) fn takes_timeout(&mut self, now: WorldTime) -> bool {
         self.timeouts.pop();
         !self.paused && self.due.is_some_and(|due| due <= now)
     }
 
-    /// When one more timeout must come, unless one on the agenda comes in time.
+    /// Returns the time for a new timeout, unless one that is already scheduled comes early enough.
     pub(super) fn wants_timeout(&mut self, now: WorldTime) -> Option<WorldTime> {
         let due = self.due.filter(|_| !self.paused)?.max(now);
         if self.timeouts.last().is_some_and(|at| *at <= due) {
@@ -165,20 +167,20 @@ impl<A: ChrApplication> Machine<A> {
         self.paused = true;
     }
 
-    /// The process runs again; what waited for it is for the caller to give to it.
+    /// Ends a pause. Returns the held inputs, which the caller must deliver.
     pub(super) fn resume(&mut self) -> Vec<Input> {
         self.paused = false;
         std::mem::take(&mut self.held)
     }
 
-    /// Keeps what reaches a paused process.
+    /// Holds an input for a paused process.
     pub(super) fn hold(&mut self, input: Input) {
         if self.held.len() < HELD_MAX || matches!(input, Input::Disk(_)) {
             self.held.push(input);
         }
     }
 
-    /// The process dies, and with it what its disk had not made durable.
+    /// Kills the process. Writes that are not durable may be lost.
     pub(super) fn die(&mut self) {
         if let Some(process) = self.process.take() {
             self.marks.merge(process.node.marks());
@@ -195,7 +197,7 @@ impl<A: ChrApplication> Machine<A> {
         }
     }
 
-    /// The marks that its processes passed.
+    /// Adds the coverage marks of all this machine's processes to `sum`.
     pub(super) fn add_marks(&self, sum: &mut MarkCounts) {
         sum.merge(&self.marks);
         if let Some(process) = &self.process {
@@ -203,38 +205,39 @@ impl<A: ChrApplication> Machine<A> {
         }
     }
 
-    /// Arms a crash at the `nth` disk operation from now of those that `aim` takes, which is this fault of the plan.
+    /// Arms a crash at the `nth` disk operation from now that matches `aim`. `fault` is its index
+    /// in the plan.
     pub(super) fn die_at_disk_op(&mut self, fault: usize, nth: u64, aim: Aim, down_ns: u64) {
         self.dies_in = Some(Armed { fault: Some(fault), left: nth, aim, what: down_ns });
     }
 
-    /// Arms a failure in the same way.
+    /// Arms a failure of the `nth` disk operation from now that matches `aim`.
     pub(super) fn fail_at_disk_op(&mut self, fault: usize, nth: u64, aim: Aim, down_ns: u64) {
         self.fails_in = Some(Armed { fault: Some(fault), left: nth, aim, what: down_ns });
     }
 
-    /// Arms a read that lies in the same way, planned or not.
+    /// Arms a wrong result for the `nth` read from now that matches `aim`.
     pub(super) fn misread(&mut self, fault: Option<usize>, nth: u64, aim: Aim, gives: Misread) {
         self.misreads_in = Some(Armed { fault, left: nth, aim, what: gives });
     }
 
-    /// Disarms all of these.
-    pub(super) fn live_on(&mut self) {
+    /// Disarms all faults that wait for a disk operation.
+    pub(super) fn disarm_faults(&mut self) {
         self.dies_in = None;
         self.fails_in = None;
         self.misreads_in = None;
     }
 
-    /// Completes a disk operation, or fails it when it is the one that fails.
+    /// Completes a disk operation, applying any fault that it triggers.
     pub(super) fn complete(&mut self, id: DiskOpId) -> Option<DiskDone> {
         let op = self.disk.operation(id)?;
         let is_read = matches!(op, DiskOp::Read { .. });
         if let Some(Armed { fault, what: down_ns, .. }) = self.fails_in.take_if(|armed| armed.is_at(op)) {
-            // What cannot be read is to be read again, or repaired: no node may stop over it.
+            // A node must retry or repair a failed read, never halt on it.
             if !is_read {
                 self.failed = Some(down_ns);
             }
-            self.brought_about = fault;
+            self.triggered_fault = fault;
             return self.disk.fail(id);
         }
         if let Some(Armed { fault, what: gives, .. }) =
@@ -242,29 +245,29 @@ impl<A: ChrApplication> Machine<A> {
         {
             let process = self.process.as_ref();
             let starts = process.is_some_and(|process| process.status.phase == Phase::Recovering);
-            if !(starts && self.lied_at_start == self.boot) {
-                self.lied_at_start = if starts { self.boot } else { self.lied_at_start };
-                self.brought_about = fault;
+            if !(starts && self.misread_boot == self.boot) {
+                self.misread_boot = if starts { self.boot } else { self.misread_boot };
+                self.triggered_fault = fault;
                 return self.disk.misread(id, gives);
             }
         }
         self.disk.complete(id)
     }
 
-    /// How long a node stays away that stopped over an operation that failed.
+    /// Returns the downtime of a node that halts because of an injected disk error.
     pub(super) fn stops_for(&self) -> Option<u64> {
         self.failed
     }
 
-    /// Counts a disk operation; how long the machine stays away when this is the one it dies at.
+    /// Counts a submitted disk operation. Returns the downtime if it triggers a crash.
     pub(super) fn dies_at_this_disk_op(&mut self, op: &DiskOp) -> Option<u64> {
         let Armed { fault, what: down_ns, .. } = self.dies_in.take_if(|armed| armed.is_at(op))?;
-        self.brought_about = fault;
+        self.triggered_fault = fault;
         Some(down_ns)
     }
 }
 
-/// The one group that `input` concerns, if it concerns but one.
+/// Returns the group that `input` concerns, if it concerns only one.
 pub(super) fn concerned(input: &Input) -> Option<GroupId> {
     match input {
         Input::Message { message: Message::Group { group, .. }, .. } => Some(*group),
@@ -284,7 +287,7 @@ impl<A: ChrApplication> Process<A> {
         Self { node, status: NodeStatus::default() }
     }
 
-    /// What replicas were, as they were shown last, that are in another epoch by now.
+    /// Returns the last known status of each replica that has since entered another epoch.
     pub(super) fn entered_epochs(&self, concerned: Option<GroupId>) -> Vec<GroupStatus> {
         let is_concerned = |known: &&GroupStatus| concerned.is_none_or(|group| group == known.group);
         let has_entered = |known: &&GroupStatus| {
@@ -294,8 +297,9 @@ impl<A: ChrApplication> Process<A> {
         self.status.groups.iter().filter(is_concerned).filter(has_entered).copied().collect()
     }
 
-    /// Takes the node's status anew after an input that concerned one group alone, or any of them, and appends the
-    /// replicas that changed. `found_no_space` says that the input was a failed allocation.
+    /// Updates the cached status after an input, and appends the replicas that changed to
+    /// `changed`. `concerned` is the only group that the input could affect, if known.
+    /// `found_no_space` is true if the input was a failed allocation.
     pub(super) fn refresh(
         &mut self,
         concerned: Option<GroupId>,
@@ -329,7 +333,8 @@ impl<A: ChrApplication> Process<A> {
         self.status = status;
     }
 
-    /// Takes the replicas of a running node anew in their places; false when the node may no longer run.
+    /// Updates the replica statuses of a running node in place. Returns false if the node may have
+    /// stopped running.
     fn refresh_replicas(&mut self, changed: &mut Vec<GroupStatus>) -> bool {
         for known in &mut self.status.groups {
             let Some(status) = self.node.group_status(known.group) else { return false };

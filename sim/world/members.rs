@@ -1,4 +1,5 @@
-//! Memberships: what the operator wants of them, and what replicas show (ConfigEqualsLog).
+//! Simulates an operator who requests membership changes and leadership transfers, and checks the
+//! memberships that replicas report (`ConfigEqualsLog`).
 
 use std::fmt;
 
@@ -13,12 +14,12 @@ use crate::time::MILLISECOND;
 use crate::workload::Workload;
 use chronon_core::kernel::ChrApplication;
 
-/// A change that an operator wanted, and of which nothing came.
+/// A planned change that had no effect.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct IdleChange {
-    /// What was wanted.
+    /// The planned change.
     pub change: Change,
-    /// Why it was not done, or did not have to be.
+    /// The reason why it was not completed, or was not needed.
     pub why: String,
 }
 
@@ -32,13 +33,13 @@ impl fmt::Display for IdleChange {
 /// The memberships of one group.
 #[derive(Clone, Debug)]
 pub(super) struct Memberships {
-    /// By epoch, as the first replica showed each.
+    /// The membership of each epoch, as first reported by a replica.
     shown: Vec<Membership>,
-    /// Changes that are done.
+    /// Number of completed changes.
     done: usize,
-    /// The change that was last asked for.
+    /// The index of the last change requested.
     asked: Option<usize>,
-    /// The voter that was last told to go on without the only other one.
+    /// The voter that was last told to continue alone by a forced reconfiguration.
     survivor: Option<NodeId>,
     pub(super) compared: u64,
 }
@@ -48,51 +49,62 @@ impl Memberships {
         Self { shown: vec![Membership::founding(init)], done: 0, asked: None, survivor: None, compared: 0 }
     }
 
-    /// The latest one.
     pub(super) fn latest(&self) -> &Membership {
         &self.shown[self.shown.len() - 1]
     }
 
-    /// Whether the view is the first of a later epoch than that of the founders.
+    /// Returns true if `view` is the first view of an epoch after the bootstrap epoch.
     pub(super) fn begins_with(&self, view: View) -> bool {
         self.shown[1..].iter().any(|membership| membership.first_view == view)
     }
 
-    /// Whether a node needs nobody's word: it is the only voter, or told to be one.
+    /// Returns true if `node` commits alone: it is the only voter, or the survivor of a forced
+    /// reconfiguration.
     fn is_alone(&self, node: NodeId) -> bool {
         let voters = &self.latest().voters;
         *voters == [node] || voters.len() == 2 && self.survivor == Some(node)
     }
 
-    /// Those that replicas have shown are those of the log, in its order.
+    /// Checks that the replicas reported the same memberships as the log creates, in the same
+    /// order.
     pub(super) fn end(&mut self, of_the_log: &[Membership]) -> Option<String> {
         self.compared += 1;
-        (self.shown[1..] != *of_the_log)
-            .then(|| format!("replicas were in {:?}, and the log makes {of_the_log:?}", &self.shown[1..]))
+        let list =
+            |memberships: &[Membership]| memberships.iter().map(describe).collect::<Vec<_>>().join("; ");
+        (self.shown[1..] != *of_the_log).then(|| {
+            format!(
+                "expected the replicas to go through the log's memberships [{}], but they went through \
+                 [{}]",
+                list(of_the_log),
+                list(&self.shown[1..])
+            )
+        })
     }
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// The members of a group, in the latest epoch that any replica has shown.
+    /// Returns the members of a group in the latest epoch that any replica has reported.
     pub(super) fn members(&self, init: &GroupInit) -> Vec<NodeId> {
         self.membership(init).members().collect()
     }
 
-    /// The latest membership of a group that any replica has shown.
+    /// Returns the latest membership of a group that any replica has reported.
     pub(super) fn membership(&self, init: &GroupInit) -> &Membership {
         let index = self.group_index(init.group).unwrap_or_default();
         self.memberships[index].latest()
     }
 
-    /// The membership of a group, if the operator wants no other one any more.
+    /// Returns a group's membership if no further membership change is planned.
     pub(super) fn lasting_membership(&self, group: GroupId) -> Option<&Membership> {
         let known = &self.memberships[self.group_index(group)?];
         let mut changes = self.config.changes_of(group).skip(known.done);
         changes.all(|change| matches!(change.what, Wanted::Lead(_))).then(|| known.latest())
     }
 
-    /// A step took a replica into an epoch: what it shows of that is what all others show, and the oracles hear of it before they
-    /// see what it does there. `before` is what the replica was, unless its process has only now read its disk.
+    /// Checks the membership of a replica that entered an epoch. Reports a new epoch to the oracles
+    /// before they see the step.
+    ///
+    /// `before` is the replica's previous status, or `None` if its process has just booted.
     pub(super) fn note_epoch(&mut self, index: usize, id: GroupId, before: Option<GroupStatus>) {
         let Some(group) = self.group_index(id) else { return };
         let machine = &self.machines[index];
@@ -104,27 +116,34 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if let Some(shown) = known.shown.get(epoch) {
             known.compared += 1;
             if *shown != membership {
-                let what = format!("it is in {membership:?}, and somebody was in {shown:?}");
-                self.judges.report(Violation::new("ConfigEqualsLog", what).at(node).of(id));
+                let what = format!(
+                    "expected one membership per epoch, but the replica reports {} after a report of {}",
+                    describe(&membership),
+                    describe(shown)
+                );
+                self.oracles.report(Violation::new("ConfigEqualsLog", what).at(node).of(id));
             }
             return;
         }
         if epoch != known.shown.len() {
-            let what = format!("it enters epoch {epoch} before anybody was in the one before it");
-            self.judges.report(Violation::new("ConfigEqualsLog", what).at(node).of(id));
+            let what = format!(
+                "expected epochs to be entered in order, but the replica entered epoch {epoch} before \
+                 any entered the previous one"
+            );
+            self.oracles.report(Violation::new("ConfigEqualsLog", what).at(node).of(id));
             return;
         }
         let is_alone = known.is_alone(node);
         known.shown.push(membership.clone());
         self.members_changed = self.now;
-        // The view of who is alone may have begun within the same step.
+        // A sole voter may have started its view in the same step.
         let led = before.filter(|before| before.role == Role::Primary || is_alone);
         let led: Option<View> = led.map(|before| before.view);
         let seen = Observed::Epoch { node, group: id, membership: &membership, led };
-        self.judges.see(self.now, &seen);
+        self.oracles.see(self.now, &seen);
     }
 
-    /// The operator wants the next change of a group, if it is due.
+    /// Requests a group's next change, if it is due.
     pub(super) fn change_members(&mut self, group: usize) {
         let init = &self.config.groups[group];
         let id = init.group;
@@ -153,7 +172,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Whether the operator says it to this node: that a voter is lost to the only other one, all else to whoever leads.
+    /// Returns true if the operator sends the request to this node. A forced reconfiguration goes
+    /// to the surviving voter, and all else to the primary.
     fn is_asked(&mut self, group: usize, index: usize, what: &Wanted) -> bool {
         let (machine, id) = (&self.machines[index], self.config.groups[group].group);
         let node = machine.node;
@@ -170,11 +190,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         is_other
     }
 
-    /// Whether what the operator wants of a group is so.
+    /// Returns true if the requested change is in effect.
     fn has_done(&self, group: usize, what: &Wanted) -> bool {
         match what {
             Wanted::Members(change) => is_done(change, self.memberships[group].latest()),
-            // A node that is of no use any more leads nothing.
+            // A halted node, or one that lost its disk, can never become primary.
             Wanted::Lead(node) => {
                 let gone = self.is_lost(*node) || self.has_halted(*node);
                 gone || self.leads(self.machine_of(*node), self.config.groups[group].group)
@@ -182,7 +202,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Why nothing came of a change that the operator wants no more; `None` of one that was asked for and is done.
+    /// Returns the reason why a finished change had no effect, or `None` if it was requested and
+    /// completed.
     fn why_idle(&self, group: usize, place: usize, what: &Wanted) -> Option<String> {
         if let Wanted::Lead(node) = what
             && (self.is_lost(*node) || self.has_halted(*node))
@@ -191,7 +212,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let was_asked = self.memberships[group].asked == Some(place);
         (!was_asked).then(|| match what {
-            // It may be the only one to believe so.
+            // It may be a stale primary.
             Wanted::Lead(node) => {
                 format!("not asked for, node {node} took itself for the primary at {}", self.now)
             }
@@ -199,7 +220,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         })
     }
 
-    /// The changes so far that were due and of which nothing came.
+    /// Returns the changes so far that were due and had no effect.
     pub fn idle_changes(&self) -> Vec<IdleChange> {
         let mut idle = self.idle_changes.clone();
         for (init, known) in self.config.groups.iter().zip(&self.memberships) {
@@ -211,14 +232,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         idle
     }
 
-    /// Whether the next thing that the operator wants of a group is that it goes on without `node`.
+    /// Returns true if a group's next change is a forced reconfiguration that removes `node`.
     pub(super) fn is_to_be_outlived(&self, init: &GroupInit, node: NodeId) -> bool {
         let next = self.next_change(init);
         let outlives = Wanted::Members(MembershipChange::Outlive { node });
         self.membership(init).voters.len() == 2 && next.is_some_and(|change| change.what == outlives)
     }
 
-    /// Whether the operator wants another node in the place of `node`, and the group goes on without it until then.
+    /// Returns true if a planned change replaces `node`, and the group keeps a quorum until then.
     pub(super) fn is_to_be_replaced(&self, init: &GroupInit, node: NodeId) -> bool {
         let Some(known) = self.group_index(init.group).map(|index| &self.memberships[index]) else {
             return false;
@@ -231,15 +252,17 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         has_quorum && self.config.changes_of(init.group).skip(known.done).any(replaces)
     }
 
-    /// What the operator still wants of a group, and can have.
+    /// Describes a group's next change, unless none is pending or it can never complete.
     pub(super) fn wanted_change(&self, init: &GroupInit) -> Option<String> {
-        let change = self.next_change(init).filter(|_| self.hopeless_change(init).is_none())?;
+        let change = self.next_change(init).filter(|_| self.blocked_change(init).is_none())?;
         Some(format!("change: {} is not done", change.what))
     }
 
-    /// Why a learner never comes to vote, beyond the fault budget: it has halted, or the only voter names what it has lost of the archive.
-    /// Not before repairs have had half of the time that the world has to heal.
-    pub(super) fn hopeless_change(&self, init: &GroupInit) -> Option<String> {
+    /// Explains why a learner can never be promoted in a run beyond the fault budget: it has
+    /// halted, or the only voter reports a corrupt archive.
+    ///
+    /// Returns `None` during the first half of the healing time, to give repairs a chance.
+    pub(super) fn blocked_change(&self, init: &GroupInit) -> Option<String> {
         let Change { at, what, .. } = self.next_change(init).filter(|_| self.config.beyond_budget)?;
         let Wanted::Members(MembershipChange::Promote { node }) = what else { return None };
         if self.now.as_nanos() < at.as_nanos().max(self.config.faults_ns) + self.config.heal_ns / 2 {
@@ -249,12 +272,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return Some(format!("change: {what} is not done, the node has halted"));
         }
         let rot = self.rot_of_only_voter(init)?;
-        Some(format!("change: {what} is not done, {rot} of the archive has rotted on the only voter"))
+        Some(format!("change: {what} is not done, {rot} of the archive is corrupt on the only voter"))
     }
 
-    /// The entry for want of which a change is hopeless: it must be whole on no disk.
+    /// Returns the missing entry that blocks a change. The oracles check that no disk holds it
+    /// intact.
     pub(super) fn stall_of_change(&self, init: &GroupInit) -> Option<Stall> {
-        match self.hopeless_change(init).and(self.rot_of_only_voter(init))? {
+        match self.blocked_change(init).and(self.rot_of_only_voter(init))? {
             ArchiveRot::Entry(op) => Some(Stall { group: init.group, op, wants_payload: true }),
             ArchiveRot::Chunk(_) => None,
         }
@@ -272,5 +296,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-/// How often the operator asks again.
+/// Describes a membership for a violation message.
+fn describe(membership: &Membership) -> String {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.get()).collect::<Vec<_>>();
+    let Membership { epoch, at, first_view, voters, learners, former, .. } = membership;
+    format!(
+        "epoch {} from op {at} and view {first_view} with voters {:?}, learners {:?} and former members \
+         {:?}",
+        epoch.get(),
+        ids(voters),
+        ids(learners),
+        ids(former)
+    )
+}
+
+/// The interval at which the operator repeats a request.
 const AGAIN_NS: u64 = 400 * MILLISECOND;

@@ -1,13 +1,15 @@
-//! The world: a cluster of real nodes, their disks, clocks and links, and the clients, in one thread.
+//! The simulated world: real nodes with simulated disks, clocks, network and clients, all in one
+//! thread.
 //!
 //! ```text
-//!  agenda -> World::step -> Node::step -> effects -> disk, net, clients -> agenda
-//!                 |              |
-//!               trace         oracles
+//! agenda -> World::step -> Node::step -> effects -> disk, net, clients -> agenda
+//!                              |              |
+//!                            trace         oracles
 //! ```
 //!
-//! One step takes one thing off the agenda. A world is cloned cheaply at any moment, and both copies go on alike. It
-//! runs in two phases: faults after the plan, then a healed world that must converge.
+//! Each step processes one event from the agenda. A world can be cloned cheaply at any moment, and
+//! both copies continue identically. A run has two phases: first the planned faults happen, then
+//! all faults end and the cluster must converge.
 
 mod agenda;
 mod clients;
@@ -45,17 +47,17 @@ pub use faults::skipped::Deviation;
 use machine::Machine;
 pub use members::IdleChange;
 use members::Memberships;
-use operator::Orders;
+use operator::AdminBatch;
 use readers::Readers;
 use settle::Stage;
-use sinks::{Coming, Going};
+use sinks::{InboundResult, OutboundAttempt};
 use workers::{WorkerStep, Workers};
 
 use crate::config::{Asks, WorldConfig};
 use crate::env::net::SimNet;
 use crate::env::sink::Sinks;
 use crate::faults::message_replay::Echoes;
-use crate::oracle::{Counts, Judges, Observed, Oracle, Violation};
+use crate::oracle::{Counts, Observed, Oracle, OracleSet, Violation};
 use crate::random::{Purpose, Randomness};
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
@@ -64,7 +66,7 @@ use crate::time::{MILLISECOND, WorldTime};
 use crate::workload::Workload;
 use crate::workload::client::{Note, Session};
 
-/// A whole run, at one moment of it.
+/// The complete state of a simulated run.
 #[derive(Clone)]
 pub struct World<A: ChrApplication, W> {
     config: Arc<WorldConfig>,
@@ -82,34 +84,35 @@ pub struct World<A: ChrApplication, W> {
     sessions: Vec<Session>,
     session_timers: Vec<Option<WorldTime>>,
     operations: u64,
-    judges: Judges,
-    /// One a group.
+    oracles: OracleSet,
+    /// One per group.
     executions: Vec<Execution<A>>,
-    /// One a group.
+    /// One per group.
     memberships: Vec<Memberships>,
-    /// When an epoch was entered last: who joins has a log to learn from then on.
+    /// The time of the last epoch change. A new member needs time from then on to catch up.
     members_changed: WorldTime,
-    /// Ops in the archives of those who are to join, and when they became as many.
+    /// The total number of ops that learners have archived, and the time of its last increase.
     copied: (u64, WorldTime),
-    /// Acknowledged operations when the healed world was looked at last, and when they became as many.
+    /// The number of acknowledged operations at the last convergence check, and the time of its
+    /// last increase.
     acknowledged: (u64, WorldTime),
-    /// Whether an operator sees to the group.
+    /// True for each group whose halt an operator is handling.
     operators: Vec<bool>,
     trace: Trace,
     tally: Tally,
     views: Vec<View>,
     stage: Stage,
     losses: Losses,
-    /// Faults that have begun and wait for something, by their places in the plan.
+    /// The plan indexes of the faults that are armed and wait for their trigger.
     awaited: BTreeSet<usize>,
     deviations: Vec<Deviation>,
-    /// Changes that are over, and of which nothing came.
+    /// Finished changes that had no effect.
     idle_changes: Vec<IdleChange>,
     stall: Option<String>,
     readers: Readers,
     sinks: Sinks,
     workers: Workers,
-    /// Forks of its configuration that it has come by.
+    /// Number of the configuration's forks that have been taken.
     forked: usize,
     failure: Option<Failure>,
     // Buffers that steps reuse.
@@ -118,101 +121,102 @@ pub struct World<A: ChrApplication, W> {
     notes: Vec<Note>,
 }
 
-/// What is going to happen. Small, for it is moved about; what is large lies in a box.
+/// An event on the agenda. Large payloads are boxed to keep it cheap to move.
 #[derive(Clone, Debug)]
 enum Item {
-    /// A node may be due.
+    /// A node's deadline may have come.
     Timeout { machine: usize },
-    /// A disk operation of a process is due.
+    /// A disk operation is due to complete.
     Disk { machine: usize, boot: u64, id: DiskOpId },
     /// A message between nodes arrives.
     Message { from: usize, to: usize, packet: Packet },
     /// A client's request arrives.
     Request { session: usize, to: usize, route: Route, request: Box<Request> },
-    /// An answer arrives at a client.
+    /// A reply arrives at a client.
     Reply { from: usize, session: usize, reply: Box<Reply> },
-    /// A client may be due.
+    /// A client's deadline may have come.
     Wake { session: usize },
-    /// A process starts.
+    /// A process boots.
     Start { machine: usize },
     /// A fault of the plan begins.
     Fault(usize),
-    /// It ends.
+    /// A fault of the plan ends.
     FaultEnd(usize),
-    /// A process that another build is to follow is told to leave once more, or ends.
+    /// A process that is being upgraded is told again to drain, or is stopped.
     Install { fault: usize, ends_by: WorldTime },
     /// An attempt at a side effect reaches its sink.
-    Attempt(Box<Going>),
-    /// Its end comes back.
-    AttemptEnded(Box<Coming>),
-    /// An operator sees to a group that stood still.
+    Attempt(Box<OutboundAttempt>),
+    /// The result of an attempt returns to its node.
+    AttemptEnded(Box<InboundResult>),
+    /// An operator checks a halted group.
     Operator { group: usize },
-    /// An operator activates what is not in force yet.
+    /// An operator activates the latest schema, if it is not active yet.
     Activation { group: usize },
-    /// An operator wants the next change of a group's members.
+    /// An operator requests a group's next membership change or leadership transfer.
     Change { group: usize },
-    /// An operator looks at the side effects of a group that were given up.
-    DeadLook { group: usize, look: u64 },
-    /// It has decided what becomes of them.
-    Orders(Box<Orders>),
-    /// Workers look for something to do.
-    WorkerLooks { group: usize, look: u64 },
-    /// A worker goes on.
+    /// An operator lists a group's dead-lettered side effects.
+    DeadLetterPoll { group: usize, look: u64 },
+    /// An operator redrives or discards dead letters.
+    AdminBatch(Box<AdminBatch>),
+    /// A worker polls for side effects.
+    WorkerPoll { group: usize, look: u64 },
+    /// A worker takes its next step.
     Worker(Box<WorkerStep>),
-    /// Somebody looks an entry up.
+    /// A reader looks up an entry.
     LookUp { machine: usize },
-    /// The first phase ends.
+    /// The fault phase ends.
     Heal,
-    /// Has the healed world converged?
+    /// The world checks whether it has converged.
     Check,
 }
 
-/// A message as it travels.
+/// A message in flight.
 #[derive(Clone, Debug)]
 enum Packet {
-    /// Of the latest protocol version.
+    /// An unencoded message of the latest protocol version.
     Value(Box<Message>),
     Bytes(ProtocolVersion, Bytes),
 }
 
-/// Why a run failed.
+/// The reason why a run failed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Failure {
-    /// An invariant broke.
+    /// An invariant was violated.
     Violation(Violation),
-    /// A node stopped by itself.
+    /// A node halted without a fault that justifies it.
     Halt {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// What it said.
+        /// The reason that the node gave.
         reason: String,
     },
-    /// A node takes step after step and world time stands still.
+    /// A node keeps taking steps without simulated time advancing.
     Spins {
-        /// Which.
+        /// The node.
         node: NodeId,
     },
-    /// The steps of the configuration are used up.
+    /// The run reached the configured step limit.
     OutOfSteps {
-        /// How many there were.
+        /// The number of steps taken.
         steps: u64,
     },
 }
 
-/// Whether there is more to come.
+/// The state of a run after a step.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Progress {
-    /// There is.
+    /// The run continues.
     GoesOn,
-    /// The run is over: it converged, or [`World::failure`] says what went wrong.
+    /// The run is over: it converged, or [`World::failure`] returns the cause of its failure.
     Over,
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// The world before its first step: formatted disks, processes about to start. `lines` asks for trace lines.
+    /// Creates a world with formatted disks and processes that are about to boot. `lines` enables
+    /// trace lines.
     ///
     /// # Errors
-    /// [`FormatError`] when the configuration names a cluster that cannot be.
+    /// [`FormatError`] if the configuration describes an invalid cluster.
     pub fn new(
         config: WorldConfig,
         application: A,
@@ -248,7 +252,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             sessions: Vec::new(),
             session_timers: Vec::new(),
             operations: 0,
-            judges: Judges::new(oracles),
+            oracles: OracleSet::new(oracles),
             executions,
             memberships,
             members_changed: WorldTime::ZERO,
@@ -277,7 +281,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         Ok(world)
     }
 
-    /// Takes one thing off the agenda.
+    /// Processes the next event on the agenda.
     pub fn step(&mut self) -> Progress {
         if self.failure.is_some() || self.stage == Stage::Over {
             return Progress::Over;
@@ -291,7 +295,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.steps_now = 0;
         }
         self.happen(item);
-        if let Some(violation) = self.judges.first_found() {
+        if let Some(violation) = self.oracles.first_found() {
             self.failure.get_or_insert(Failure::Violation(violation));
         }
         if self.steps >= self.config.steps_max {
@@ -305,80 +309,80 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         while self.step() == Progress::GoesOn {}
     }
 
-    /// Steps until the next thing happens at `end` or later, or the run is over.
+    /// Steps until the next event is at `end` or later, or the run is over.
     pub fn run_until(&mut self, end: WorldTime) {
         while self.agenda.next_at().is_some_and(|at| at < end) && self.step() == Progress::GoesOn {}
     }
 
-    /// Whether all that happens at this moment has happened.
+    /// Returns true if no more events are scheduled for the current time.
     pub fn is_between_moments(&self) -> bool {
         self.agenda.next_at().is_none_or(|next| next > self.now)
     }
 
-    /// World time.
+    /// Returns the simulated time.
     pub fn now(&self) -> WorldTime {
         self.now
     }
 
-    /// Steps of nodes so far.
+    /// Returns the number of steps that nodes have taken.
     pub fn steps(&self) -> u64 {
         self.steps
     }
 
-    /// What went wrong.
+    /// Returns the cause of the run's failure, if it has failed.
     pub fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
     }
 
-    /// What stood still to the end, of a run beyond its fault budget.
+    /// Describes what never recovered, in a run that exceeded its fault budget.
     pub fn stall(&self) -> Option<&str> {
         self.stall.as_deref()
     }
 
-    /// What the run was made of.
+    /// Returns the run's configuration.
     pub fn config(&self) -> &WorldConfig {
         &self.config
     }
 
-    /// The hash of everything that happened.
+    /// Returns the hash of everything that has happened.
     pub fn trace_hash(&self) -> Hash {
         self.trace.hash()
     }
 
-    /// The hash of what happened to each node and each client, and of what happened to the world as a whole.
+    /// Returns separate trace hashes for each node, each client and the world itself.
     pub fn trace_parts(&self) -> Vec<(Entity, Hash)> {
         self.trace.parts()
     }
 
-    /// Keeps trace lines from now on.
+    /// Records trace lines from now on.
     pub fn keep_lines(&mut self) {
         self.trace.keep_lines();
     }
 
-    /// The trace lines since the last call.
+    /// Returns the trace lines recorded since the last call.
     pub fn take_lines(&mut self) -> Vec<String> {
         self.trace.take_lines()
     }
 
-    /// What there was of everything.
+    /// Returns the run's statistics.
     pub fn tally(&self) -> Tally {
         let (lost, duplicated) = self.net.losses_and_duplicates();
         let mut tally = Tally { lost, duplicated, echoed: self.echoes.count(), ..self.tally.clone() };
-        self.judges.tally(&mut tally);
+        self.oracles.tally(&mut tally);
         tally
     }
 
-    /// How much the oracles compared.
+    /// Returns the number of checks made for each invariant.
     pub fn counts(&self) -> Counts {
         let mut counts = Counts::default();
-        self.judges.count(&mut counts);
+        self.oracles.count(&mut counts);
         self.executions.iter().for_each(|execution| execution.count(&mut counts));
         counts.add("ConfigEqualsLog", self.memberships.iter().map(|known| known.compared).sum());
         counts.add("Heals", u64::from(self.stage == Stage::Over));
         counts
     }
 
-    /// The marks that its nodes passed.
+    /// Returns the coverage marks that the nodes have reached.
     pub fn marks(&self) -> MarkCounts {
         let mut sum = MarkCounts::default();
         self.machines.iter().for_each(|machine| machine.add_marks(&mut sum));
@@ -393,7 +397,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             limits: &config.limits,
             timeouts: &config.timeouts,
         };
-        self.judges.see(self.now, &begin);
+        self.oracles.see(self.now, &begin);
         for (group, init) in config.groups.iter().enumerate() {
             if let Some(at) = self.workload.activates_at(init) {
                 self.agenda.put(WorldTime::from_nanos(at), Item::Activation { group });
@@ -401,12 +405,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             if let Some(change) = config.changes_of(init.group).next() {
                 self.agenda.put(change.at, Item::Change { group });
             }
-            self.agenda.put(WorldTime::ZERO, Item::WorkerLooks { group, look: 0 });
+            self.agenda.put(WorldTime::ZERO, Item::WorkerPoll { group, look: 0 });
         }
         if config.operator.every_ns > 0 {
             let first = WorldTime::from_nanos(config.operator.every_ns);
             (0..config.groups.len())
-                .for_each(|group| self.agenda.put(first, Item::DeadLook { group, look: 0 }));
+                .for_each(|group| self.agenda.put(first, Item::DeadLetterPoll { group, look: 0 }));
         }
         for node in config.nodes.iter().copied() {
             let own = config.hosted_by(node).count();
@@ -421,7 +425,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for asks in &config.asking {
             let Asks { client, group } = *asks;
             let Some(group) = self.group_index(group) else {
-                panic!("client {client} asks group {group}, which does not exist")
+                panic!("client {client} is configured for group {group}, which does not exist")
             };
             let init = &config.groups[group];
             let hosts = config.hosts(init);
@@ -434,19 +438,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         Ok(())
     }
 
-    /// Makes an empty disk the data directory of its node.
+    /// Formats an empty disk as its node's data directory.
     fn format(&mut self, index: usize) -> Result<(), FormatError> {
         let config = Arc::clone(&self.config);
         let node = self.machines[index].node;
         let groups: Vec<GroupInit> = config.hosted_by(node).cloned().collect();
         let identity = Identity { cluster: config.groups[0].cluster, node, groups };
         for op in format(&identity)? {
-            self.judges.see(self.now, &Observed::DiskSubmitted { node, op: &op });
+            self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
             let id = op.id();
             let disk = &mut self.machines[index].disk;
             disk.submit(self.now, op);
             if let Some(done) = disk.complete(id) {
-                self.judges.see(self.now, &Observed::DiskCompleted { node, done: &done });
+                self.oracles.see(self.now, &Observed::DiskCompleted { node, done: &done });
             }
         }
         Ok(())
@@ -468,20 +472,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Item::Install { fault, ends_by } => self.install(fault, ends_by),
             Item::Attempt(going) => self.attempt_arrives(*going),
             Item::AttemptEnded(coming) => self.attempt_ended(*coming),
-            Item::Operator { group } => self.see_to_group(group),
+            Item::Operator { group } => self.handle_halted_group(group),
             Item::Activation { group } => self.activate(group),
             Item::Change { group } => self.change_members(group),
-            Item::DeadLook { group, look } => self.look_at_the_dead(group, look),
-            Item::Orders(orders) => self.order(&orders),
-            Item::WorkerLooks { group, look } => self.worker_looks(group, look),
+            Item::DeadLetterPoll { group, look } => self.poll_dead_letters(group, look),
+            Item::AdminBatch(orders) => self.order(&orders),
+            Item::WorkerPoll { group, look } => self.poll_for_work(group, look),
             Item::Worker(step) => self.worker_steps(*step),
-            Item::LookUp { machine } => self.look_up_now_and_then(machine),
+            Item::LookUp { machine } => self.periodic_lookup(machine),
             Item::Heal => self.heal(),
             Item::Check => self.check(),
         }
     }
 
-    /// The machine of a node of the configuration.
+    /// Returns the index of a node's machine.
     fn machine_of(&self, node: NodeId) -> usize {
         self.nodes.binary_search(&node).unwrap_or_else(|_| panic!("node {node} does not exist"))
     }

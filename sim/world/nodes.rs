@@ -1,4 +1,4 @@
-//! The nodes' side of the world: what they are given, and what becomes of their effects.
+//! Runs the nodes: feeds them inputs, shows each step to the oracles, and carries out its effects.
 
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::consensus::VsrMessage;
@@ -9,7 +9,7 @@ use chronon_core::node::{
 };
 use chronon_core::types::{EntryKind, NodeId};
 
-use super::faults::skipped::Carried;
+use super::faults::skipped::Injection;
 use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
 use super::{Failure, Item, World};
@@ -20,7 +20,7 @@ use crate::record::trace::Entity;
 use crate::workload::Workload;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// A new process on the machine's disk, unless one runs.
+    /// Boots a process on the machine, unless one is running.
     pub(super) fn start(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         if machine.process.is_some() {
@@ -34,7 +34,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.tally.starts += 1;
         let line = format_args!("node {node} boot {boot}");
         self.trace.note(self.now, Entity::Node(node), "start", [node.get(), boot], line);
-        self.judges.see(self.now, &Observed::Start { node, boot });
+        self.oracles.see(self.now, &Observed::Start { node, boot });
         self.schedule_timeout(index);
     }
 
@@ -59,22 +59,22 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let may_grow = matches!(op, Some(DiskOp::Allocate { .. } | DiskOp::Put { .. }));
         let chunk = op.and_then(archive_corruption::chunk_put);
         let Some(done) = machine.complete(id) else { return };
-        let (node, brought_about) = (machine.node, machine.brought_about.take());
+        let (node, triggered_fault) = (machine.node, machine.triggered_fault.take());
         if let Some(chunk) = chunk.filter(|_| done.outcome == DiskOutcome::Done) {
-            machine.rotted_chunks.remove(&chunk);
+            machine.corrupt_chunks.remove(&chunk);
         }
         if may_grow {
             self.tally.disk_bytes_max = self.tally.disk_bytes_max.max(machine.disk.durable().bytes());
         }
-        if let Some(fault) = brought_about {
-            self.note_fault(fault, Carried::Out);
+        if let Some(fault) = triggered_fault {
+            self.note_fault(fault, Injection::Done);
         }
-        self.judges.see(self.now, &Observed::DiskCompleted { node, done: &done });
+        self.oracles.see(self.now, &Observed::DiskCompleted { node, done: &done });
         self.step_node(index, Input::Disk(done));
     }
 
-    /// A stall of the disk is over, unless another one goes on: everything that was due goes on in that order, so that a barrier
-    /// stays behind its writes.
+    /// Ends a disk stall, unless a longer one is active. Completes the held operations in order, so
+    /// that a barrier still follows its writes.
     pub(super) fn release_disk(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         if machine.stalled_until > self.now {
@@ -86,7 +86,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Gives `input` to the process, if one runs; one that is paused takes it later.
+    /// Delivers `input` to the running process, if any. A paused process receives it when it
+    /// resumes.
     pub(super) fn step_node(&mut self, index: usize, input: Input) {
         let machine = &mut self.machines[index];
         let (node, boot, paused) = (machine.node, machine.boot, machine.is_paused());
@@ -98,7 +99,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let now = machine.clock.now(self.now);
         let starts = process.status.phase == Phase::Recovering;
         self.trace.input(self.now, index, &input);
-        self.judges.see(self.now, &Observed::Input { node, boot, now, input: &input });
+        self.oracles.see(self.now, &Observed::Input { node, boot, now, input: &input });
         let concerned = machine::concerned(&input);
         let found_no_space = matches!(&input, Input::Disk(done) if done.outcome == DiskOutcome::Full);
         let mut effects = std::mem::take(&mut self.effects);
@@ -113,22 +114,22 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         process.refresh(concerned, found_no_space, &mut self.changed);
         entered.into_iter().for_each(|before| self.note_epoch(index, before.group, Some(before)));
         if starts {
-            // Its disk may tell of an epoch that nobody has shown.
+            // The disk may hold an epoch that no replica has reported.
             let found: Vec<_> = self.changed.iter().map(|found| found.group).collect();
             found.into_iter().for_each(|group| self.note_epoch(index, group, None));
         }
         self.trace.effects(index, &effects);
-        let found = self.judge_execution(index);
+        let found = self.check_execution(index);
         let Some(process) = &self.machines[index].process else { return };
         let (status, changed) = (&process.status, self.changed.as_slice());
         let seen = Observed::Step { node, effects: &effects, status, changed };
-        self.judges.see(self.now, &seen);
-        found.into_iter().for_each(|violation| self.judges.report(violation));
-        self.judge_schemas(index);
+        self.oracles.see(self.now, &seen);
+        found.into_iter().for_each(|violation| self.oracles.report(violation));
+        self.check_schemas(index);
         self.note_views();
         for effect in effects.drain(..) {
             if self.machines[index].process.is_none() {
-                // It died right after one of its disk operations.
+                // The process crashed right after submitting a disk operation.
                 break;
             }
             self.carry_out(index, effect);
@@ -151,7 +152,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Disk(op) => {
                 let machine = &mut self.machines[index];
                 let (node, boot, id) = (machine.node, machine.boot, op.id());
-                self.judges.see(self.now, &Observed::DiskSubmitted { node, op: &op });
+                self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
                 machine.note_overwritten(&op);
                 let dies = machine.dies_at_this_disk_op(&op);
                 let due = machine.disk.submit(self.now, op);
@@ -159,18 +160,18 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.tally.disk_ops += 1;
                 if let Some(down_ns) = dies {
                     self.crash(index, down_ns);
-                    if let Some(fault) = self.machines[index].brought_about.take() {
-                        self.note_fault(fault, Carried::Out);
+                    if let Some(fault) = self.machines[index].triggered_fault.take() {
+                        self.note_fault(fault, Injection::Done);
                     }
                 }
             }
-            Effect::Reply { route: OPERATOR, reply } => self.tell_operator(index, &reply),
+            Effect::Reply { route: OPERATOR, reply } => self.check_admin_reply(index, &reply),
             Effect::Reply { route, reply } => self.reply(index, route, reply),
             Effect::Answer { route, answer, .. } => self.told(self.machines[index].node, route, answer),
             Effect::Execute { group, attempt } => self.execute(index, group, attempt),
             Effect::Worked { number, answer, .. } => self.worked(index, number, answer),
             Effect::Found { route, found } => self.found(self.machines[index].node, route, &found),
-            // Its links lead everywhere.
+            // The simulated network needs no addresses.
             Effect::Meet { .. } => {}
             Effect::Halt(reason) if let Some(down_ns) = self.machines[index].stops_for() => {
                 let (node, line) = (self.machines[index].node, format_args!("{reason}"));
@@ -189,26 +190,29 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Whether the node may stop over what its disk holds: more rotted than the design survives, and `what` it says names that.
+    /// Returns true if a halt is justified: the run exceeds the fault budget, and the reason `what`
+    /// names corrupted data.
     fn may_halt(&self, index: usize, what: &str) -> bool {
         self.config.beyond_budget && self.machines[index].has_lost(what)
     }
 
-    /// The process has started, or taken a step: when does it want its timeout now?
+    /// Reads the process's deadline after a boot or a step, and schedules its timeout.
     fn schedule_timeout(&mut self, index: usize) {
         self.machines[index].ask_when_due();
         self.put_timeout(index);
     }
 
-    /// Puts a timeout on the agenda if one is missing. A later deadline waits for the one that is there already.
+    /// Schedules a timeout if one is needed. A later deadline waits until the pending timeout
+    /// fires.
     pub(super) fn put_timeout(&mut self, index: usize) {
         if let Some(due) = self.machines[index].wants_timeout(self.now) {
             self.agenda.put(due, Item::Timeout { machine: index });
         }
     }
 
-    /// Shows what the node's replicas have applied first, and holds what they have against what the world makes of the same log.
-    fn judge_execution(&mut self, index: usize) -> Vec<Violation> {
+    /// Checks the node's changed replicas against the reference execution, and shows newly applied
+    /// entries to the oracles.
+    fn check_execution(&mut self, index: usize) -> Vec<Violation> {
         let machine = &self.machines[index];
         let (node, Some(process), mut found) = (machine.node, &machine.process, Vec::new()) else {
             return Vec::new();
@@ -222,12 +226,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let mut applied = Vec::new();
             found.extend(self.executions[group].show(node, status, entry, &mut applied));
             for entry in &applied {
-                self.judges.see(self.now, &Observed::Applied { group: status.group, entry });
+                self.oracles.see(self.now, &Observed::Applied { group: status.group, entry });
             }
             if !applied.is_empty()
                 && let Some((op, needed)) = self.executions[group].needs()
             {
-                self.judges.see_references(status.group, op, needed);
+                self.oracles.see_references(status.group, op, needed);
             }
             let Some(halt) = process.node.halted(status.group) else { continue };
             match self.workload.skips_after(&self.config.groups[group]) {
@@ -238,7 +242,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 Some(_) => {}
                 None => {
                     let Halt { place, what, .. } = halt;
-                    let what = format!("op {}, event {}: {what}", place.op, place.index);
+                    let what = format!(
+                        "op {}, event {}: expected the application never to panic, but it failed: {what}",
+                        place.op, place.index
+                    );
                     found.push(Violation::new("NeverPanics", what).at(node).of(status.group));
                 }
             }
@@ -246,18 +253,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         found
     }
 
-    /// Operators look at what becomes of the group; what they are told is judged.
-    fn tell_operator(&mut self, index: usize, reply: &Reply) {
+    /// Checks the reply to an admin request. The operator ignores it otherwise and watches the
+    /// group instead.
+    fn check_admin_reply(&mut self, index: usize, reply: &Reply) {
         let (node, group) = (self.machines[index].node, self.group_index(reply.group));
         if let (Answer::Committed { op, .. }, Some(group)) = (&reply.answer, group)
             && let Some(violation) = self.executions[group].told(node, *op)
         {
-            self.judges.report(violation);
+            self.oracles.report(violation);
         }
     }
 
-    /// An operator looks at a group that stood still, and has the event skipped where it still does.
-    pub(super) fn see_to_group(&mut self, group: usize) {
+    /// Acts as the operator of a halted group: asks a halted primary to skip the event that
+    /// panicked.
+    pub(super) fn handle_halted_group(&mut self, group: usize) {
         let id = self.config.groups[group].group;
         let running = |index: &usize| !self.is_lost(self.machines[*index].node);
         let standing = |index: usize| {
@@ -278,12 +287,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// An operator activates the latest schema where it is not in force yet.
+    /// Acts as the operator: activates the latest schema if it is not active yet.
     pub(super) fn activate(&mut self, group: usize) {
         let init = &self.config.groups[group];
         let (id, Some(again_ns)) = (init.group, self.workload.activates_at(init)) else { return };
         self.agenda.put(self.now.after(again_ns), Item::Activation { group });
-        // The primary sees to the builds of members. Of who is to join only the operator knows.
+        // The primary checks the builds of the members. Only the operator knows the builds of nodes
+        // that have yet to join.
         let is_old = |node: NodeId| self.machine(node).speaks == ProtocolVersion::V1;
         if self
             .config
@@ -303,17 +313,23 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// A build of protocol version 1 knows the first schema alone, for all that others have heard of it.
-    fn judge_schemas(&mut self, index: usize) {
+    /// Checks that a build of protocol version 1 runs only the first schema, the only one that its
+    /// peers can assume it supports.
+    fn check_schemas(&mut self, index: usize) {
         let machine = &self.machines[index];
         let later = self.changed.iter().find(|status| status.schema > Schema::FIRST);
         if let Some(status) = later.filter(|_| machine.speaks == ProtocolVersion::V1) {
-            let what = format!("schema {} is in force at a build that may not know it", status.schema);
-            self.judges.report(Violation::new("SchemaKnown", what).at(machine.node).of(status.group));
+            let what = format!(
+                "expected schema {} to wait until every build supports it, but it is active on a build \
+                 of protocol version 1",
+                status.schema
+            );
+            self.oracles.report(Violation::new("SchemaKnown", what).at(machine.node).of(status.group));
         }
     }
 
-    /// Counts the views that were led for the first time. With the first one of an epoch other members have come, and no view was changed.
+    /// Counts view changes. The first view of an epoch comes from a membership change and does not
+    /// count.
     fn note_views(&mut self) {
         for status in self.changed.iter().filter(|status| status.role == Role::Primary) {
             let Some(group) = self.group_index(status.group) else { continue };
@@ -327,7 +343,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-/// The route of operators, which is none of a client or a reader.
+/// The route of admin requests, distinct from those of clients and readers.
 pub(super) const OPERATOR: Route = Route(1 << 62);
-/// A node that takes so many steps at one moment loops.
+/// A node that takes more steps than this at one instant is considered to be in a loop.
 const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;

@@ -1,5 +1,7 @@
-//! An operator who looks after side effects that were given up: asks any replica for them, and has some of them tried again and some
-//! forgotten. What it is told may be old, and what it wants may have been done meanwhile.
+//! Simulates an operator who handles dead-lettered side effects.
+//!
+//! The operator lists them on a random replica, then redrives some and discards others. The list
+//! may be stale, so a request may arrive after its dead letter is gone.
 
 use chronon_core::codec;
 use chronon_core::kernel::{ChrApplication, DeadPage, DeadView};
@@ -15,16 +17,16 @@ use crate::random::Purpose;
 use crate::time::MILLISECOND;
 use crate::workload::Workload;
 
-/// What an operator has decided about a group.
+/// The admin requests that an operator is about to send to a group.
 #[derive(Clone, Debug)]
-pub(super) struct Orders {
+pub(super) struct AdminBatch {
     group: GroupId,
     deeds: Vec<AdminOp>,
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// A look at one replica of a group.
-    pub(super) fn look_at_the_dead(&mut self, group: usize, look: u64) {
+    /// Lists the dead letters on one random replica of a group.
+    pub(super) fn poll_dead_letters(&mut self, group: usize, look: u64) {
         if self.stage != Stage::Faults {
             return;
         }
@@ -34,26 +36,29 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let node = *draw.pick(&self.members(init));
         let freshness = if draw.coin() { Freshness::Stale } else { Freshness::Linearizable };
         if !self.is_lost(node) {
-            self.ask_for_the_dead((node, None), id, freshness);
+            self.query_dead_letters((node, None), id, freshness);
         }
         let next = self.now.after(self.config.operator.every_ns);
-        self.agenda.put(next, Item::DeadLook { group, look: look + 1 });
+        self.agenda.put(next, Item::DeadLetterPoll { group, look: look + 1 });
     }
 
-    /// A replica has shown what was given up.
-    pub(super) fn told_of_the_dead(&mut self, node: NodeId, group: GroupId, op: Op, body: &Blob) {
+    /// Handles a replica's list of dead letters.
+    pub(super) fn handle_dead_letters(&mut self, node: NodeId, group: GroupId, op: Op, body: &Blob) {
         let Ok(DeadView::List(page)) = codec::decode(body.as_slice()) else {
-            let what = format!("a question for dead side effects is answered with {body:?}");
-            self.judges.report(Violation::new("DeadKept", what).at(node).of(group));
+            let what = format!(
+                "expected a list of dead letters, but the reply of length {} is not one",
+                body.as_slice().len()
+            );
+            self.oracles.report(Violation::new("DeadKept", what).at(node).of(group));
             return;
         };
-        self.judges.see(self.now, &Observed::ToldOfTheDead { node, group, op, page: &page });
+        self.oracles.see(self.now, &Observed::ToldOfTheDead { node, group, op, page: &page });
         if self.stage == Stage::Faults {
             self.decide(group, &page);
         }
     }
 
-    /// What becomes of those of the page; some of it is asked for twice.
+    /// Chooses the dead letters to redrive or discard. Sends some requests twice.
     fn decide(&mut self, group: GroupId, page: &DeadPage) {
         let operator = self.config.operator;
         let key = self.randomness.key(Purpose::Operator, u64::from(group.get())).and(self.now.as_nanos());
@@ -71,20 +76,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         if !deeds.is_empty() {
             let soon = self.now.after(MILLISECOND);
-            self.agenda.put(soon, Item::Orders(Box::new(Orders { group, deeds })));
+            self.agenda.put(soon, Item::AdminBatch(Box::new(AdminBatch { group, deeds })));
         }
     }
 
-    /// Whether a machine leads the group, as it believes.
+    /// Returns true if the machine's node considers itself the group's primary.
     pub(super) fn leads(&self, index: usize, group: GroupId) -> bool {
         let Machine { process, node, .. } = &self.machines[index];
         let status = process.as_ref().and_then(|process| process.node.group_status(group));
         status.is_some_and(|own| own.role == Role::Primary) && !self.is_lost(*node)
     }
 
-    /// Whoever leads the group is told what to do.
-    pub(super) fn order(&mut self, orders: &Orders) {
-        let Orders { group, ref deeds } = *orders;
+    /// Sends the requests to every node that considers itself the primary.
+    pub(super) fn order(&mut self, orders: &AdminBatch) {
+        let AdminBatch { group, ref deeds } = *orders;
         for deed in deeds {
             for index in 0..self.machines.len() {
                 if self.leads(index, group) {

@@ -1,5 +1,6 @@
-//! Readers: they look up entries of the log and ask for the state, now and then while faults go on, and in the end on every
-//! node until it answers.
+//! Simulates readers, which look up log entries and query the application's state.
+//!
+//! Readers poll periodically during the run. At the end they query every replica until it answers.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +16,29 @@ use crate::random::{Draw, Purpose};
 use crate::time::{MILLISECOND, WorldTime};
 use crate::workload::Workload;
 
-/// What is looked up and not answered.
+/// The pending requests of all readers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readers {
     asked: BTreeMap<NodeId, u64>,
-    /// Questions for the state, or for what was given up, that are open.
+    /// Pending queries for the state or for dead letters.
     open: BTreeMap<(NodeId, Route), (GroupId, About)>,
-    /// What must be answered before the run is over.
+    /// The final reads, which must all be answered before the run ends.
     last: BTreeMap<(NodeId, Route), (GroupId, Reading)>,
 }
 
-/// What a reader wants.
+/// The subject of a read.
 #[derive(Clone, Debug)]
 enum Reading {
     /// An entry of the log.
     Entry(At),
-    /// The state, as of now.
+    /// The current state, by an encoded query.
     State(Blob),
-    /// Side effects that were given up, as of now.
+    /// The current dead letters.
     Dead,
 }
 
 impl Readers {
-    /// Routes of readers are none of clients.
+    /// Returns a new route, distinct from those of clients.
     fn route(&mut self, node: NodeId) -> Route {
         let asked = self.asked.entry(node).or_default();
         *asked += 1;
@@ -48,7 +49,7 @@ impl Readers {
         self.last.is_empty()
     }
 
-    /// Who waits, for people.
+    /// Describes the first final read that is still unanswered.
     pub(super) fn waits_for(&self) -> Option<String> {
         let ((node, _), (group, reading)) = self.last.first_key_value()?;
         Some(match reading {
@@ -59,8 +60,8 @@ impl Readers {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// One look, at any entry of any group.
-    pub(super) fn look_up_now_and_then(&mut self, index: usize) {
+    /// Looks up a random entry of a random group, and sends a few queries.
+    pub(super) fn periodic_lookup(&mut self, index: usize) {
         let node = self.machines[index].node;
         let route = self.readers.route(node);
         let key = self.randomness.key(Purpose::Reader, node.get()).and(route.0);
@@ -70,7 +71,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let applied = self.applied(node, group);
             let mut draw = key.draw(&[]);
             let at = self.place(index, applied.get() + 2, &mut draw);
-            let room = if draw.coin() { 0 } else { draw.below(ROOM) as u32 };
+            let room = if draw.coin() { 0 } else { draw.below(LOOKUP_BYTES_MAX) as u32 };
             self.step_node(index, Input::LookUp { route, group, sought: LogLookup { at, room } });
             let questions = draw.below(QUESTIONS);
             for _ in 0..questions {
@@ -78,7 +79,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let freshness = *draw.pick(&[
                     Freshness::Linearizable,
                     Freshness::Stale,
-                    Freshness::Awaited { patience: PATIENCE },
+                    Freshness::Awaited { patience: LONG_POLL_TIMEOUT },
                 ]);
                 if let Some(question) = self.question(group, &mut draw) {
                     self.ask_state((node, route), group, question, freshness);
@@ -89,7 +90,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.agenda.put(self.now.after(pause), Item::LookUp { machine: index });
     }
 
-    /// An op below `end`, or a time so far.
+    /// Draws an op below `end`, or a past time.
     fn place(&self, index: usize, end: u64, draw: &mut Draw) -> At {
         if draw.coin() {
             At::Op(Op::new(draw.below(end)))
@@ -104,7 +105,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.workload.question(init, draw)
     }
 
-    /// Asks for the state of a replica that may be down.
+    /// Queries the state of a replica, unless its node is down.
     fn ask_state(
         &mut self,
         (node, route): (NodeId, Route),
@@ -118,13 +119,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let number = read_of(node, route);
         self.readers.open.insert((node, route), (group, About::State));
-        self.judges.see(self.now, &Observed::Asked { node, read: number, group, body: &body, freshness });
+        self.oracles.see(self.now, &Observed::Asked { node, read: number, group, body: &body, freshness });
         let query = Query { number, group, about: About::State, body, freshness };
         self.step_node(index, Input::Query { route, query });
     }
 
-    /// Asks a replica, which may be down, for the side effects that were given up; on a route of its own, or the one of the last look.
-    pub(super) fn ask_for_the_dead(
+    /// Queries the dead letters of a replica, unless its node is down. Uses the given route, or a
+    /// new one.
+    pub(super) fn query_dead_letters(
         &mut self,
         at: (NodeId, Option<Route>),
         group: GroupId,
@@ -142,11 +144,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.step_node(index, Input::Query { route, query });
     }
 
-    /// A question for the state was answered.
+    /// Handles the result of a query.
     pub(super) fn told(&mut self, node: NodeId, route: Route, answer: QueryAnswer) {
         let Some((group, about)) = self.readers.open.remove(&(node, route)) else {
-            let what = format!("a question's answer goes to route {}, where nobody waits for one", route.0);
-            self.judges.report(Violation::new("Addressed", what).at(node));
+            let what = format!(
+                "expected a query result to go to a waiting reader, but the node sent one to route {}, \
+                 where none waits",
+                route.0
+            );
+            self.oracles.report(Violation::new("Addressed", what).at(node));
             return;
         };
         let QueryAnswer::State { op, body } = answer else { return };
@@ -154,9 +160,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         match about {
             About::State => {
                 let told = Observed::Told { node, read: read_of(node, route), group, op, body: &body };
-                self.judges.see(self.now, &told);
+                self.oracles.see(self.now, &told);
             }
-            About::Dead => self.told_of_the_dead(node, group, op, &body),
+            About::Dead => self.handle_dead_letters(node, group, op, &body),
         }
     }
 
@@ -166,7 +172,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         status.map_or(Op::GENESIS, |status| status.applied)
     }
 
-    /// From here on every replica has to find a few entries.
+    /// Starts the final reads: every replica must answer a few lookups and queries.
     pub(super) fn read_on_every_node(&mut self) {
         let config = std::sync::Arc::clone(&self.config);
         for init in &config.groups {
@@ -193,7 +199,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.read_again();
     }
 
-    /// Asks again for what was not found.
+    /// Retries the final reads that are still unanswered.
     pub(super) fn read_again(&mut self) {
         for ((node, route), (group, reading)) in self.readers.last.clone() {
             let index = self.machine_of(node);
@@ -206,7 +212,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     self.step_node(index, Input::LookUp { route, group, sought: at.into() });
                 }
                 Reading::State(_) | Reading::Dead if self.readers.open.contains_key(&(node, route)) => {}
-                Reading::Dead => self.ask_for_the_dead((node, Some(route)), group, Freshness::Linearizable),
+                Reading::Dead => self.query_dead_letters((node, Some(route)), group, Freshness::Linearizable),
                 Reading::State(question) => {
                     self.ask_state((node, route), group, question, Freshness::Linearizable);
                 }
@@ -214,12 +220,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// The process of a node has died, and its questions with it.
+    /// Drops the pending queries of a node that crashed.
     pub(super) fn stop_waiting_for(&mut self, node: NodeId) {
         self.readers.open.retain(|(asked, _), _| *asked != node);
     }
 
-    /// What is not readable yet is asked for again, unless nobody may have it any more.
+    /// Handles the result of a lookup. An unreadable entry is retried, unless the run exceeds the
+    /// fault budget and the entry may be lost.
     pub(super) fn found(&mut self, node: NodeId, route: Route, found: &LookupResult) {
         let is_over = match found {
             LookupResult::Unreadable => self.config.beyond_budget,
@@ -232,21 +239,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-/// The number of a read, of all those of the run.
+/// Returns a read's number, which is unique within the run.
 fn read_of(node: NodeId, route: Route) -> u64 {
     node.get() << 40 | route.0 & !READERS
 }
 
-/// A reader waits so long for news.
-const PATIENCE: Nanos = Nanos::from_millis(300);
+/// The timeout of a long poll.
+const LONG_POLL_TIMEOUT: Nanos = Nanos::from_millis(300);
 const READERS: u64 = 1 << 63;
-/// Bytes that may come along with an entry: fewer than so many.
-const ROOM: u64 = 64 << 10;
-/// For the state, each time that a reader looks: fewer than so many.
+/// Exclusive upper bound on the extra bytes that a lookup requests.
+const LOOKUP_BYTES_MAX: u64 = 64 << 10;
+/// Exclusive upper bound on the queries that accompany a lookup.
 const QUESTIONS: u64 = 3;
-/// Between two looks while faults go on.
+/// The minimum interval between two lookups on a node.
 const LOOK_UP_NS: u64 = 700 * MILLISECOND;
-/// Looks at each replica while faults go on, at most: a simulated day is to be about more than readers.
+/// The most lookups per node in the fault phase, so that readers do not dominate a long run.
 const LOOKS_MAX: u64 = 10_000;
-/// Looks at the end, for each replica.
+/// Number of final lookups per replica.
 const LOOKS_LAST: usize = 4;

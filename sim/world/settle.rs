@@ -1,9 +1,9 @@
-//! The second phase: no faults any more, and the world must converge within a bound.
+//! The healing phase of a run: all faults end, and the cluster must converge within a time limit.
 //!
-//! ```text
-//! heal -> clients go on until enough is acknowledged -> they finish, and ask for their last answer once more
-//!      -> a fresh request a group -> replicas are equal
-//! ```
+//! 1. Clients continue until enough operations are acknowledged.
+//! 2. Clients finish their pending requests and repeat their last one.
+//! 3. Each group serves one new request.
+//! 4. The replicas become equal and answer the final reads.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -21,22 +21,22 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::units::in_words;
 use crate::workload::Workload;
 
-/// How far a run is.
+/// The stage of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Stage {
-    /// The plan is being carried out.
+    /// The planned faults are being injected.
     Faults,
-    /// All faults are over, and clients go on.
+    /// All faults have ended, and clients continue.
     GoingOn,
-    /// Clients finish what is open.
+    /// Clients finish their pending requests.
     WindingDown,
-    /// Each group is asked something fresh.
+    /// Each group gets one new request.
     Probing,
-    /// Replicas become equal.
+    /// The replicas are converging.
     Converging,
-    /// They are, and find what is looked up; in the end they are equal again.
+    /// The replicas have converged and answer the final reads. They must be equal again afterwards.
     Reading,
-    /// They have, and are.
+    /// The run has ended.
     Over,
 }
 
@@ -48,7 +48,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.sinks.heal();
         for index in 0..self.machines.len() {
             let machine = &mut self.machines[index];
-            machine.live_on();
+            machine.disarm_faults();
             machine.stalled_until = WorldTime::ZERO;
             machine.disk.fill(None);
             machine.clock.set_right(self.now);
@@ -60,9 +60,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.release_disk(index);
             self.resume(index);
         }
-        self.spare_what_is_disarmed();
-        self.note_what_is_cut_short();
-        self.judges.see(self.now, &Observed::Healed);
+        self.skip_disarmed_faults();
+        self.note_faults_cut_short();
+        self.oracles.see(self.now, &Observed::Healed);
         self.stage = Stage::GoingOn;
         self.check();
     }
@@ -74,15 +74,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Stage::WindingDown if idle => self.probe(),
             Stage::Probing if idle => self.stage = Stage::Converging,
             Stage::Converging if self.has_converged() => {
-                let is_hopeless = |init| self.hopeless_change(init).is_some();
-                if self.has_halted_nodes() || self.config.groups.iter().any(is_hopeless) {
+                let is_blocked = |init| self.blocked_change(init).is_some();
+                if self.has_halted_nodes() || self.config.groups.iter().any(is_blocked) {
                     self.finish_stalled(&[]);
                     return;
                 }
                 self.stage = Stage::Reading;
                 self.read_on_every_node();
             }
-            // Reading takes time, in which a timer of the application may have fired: the end is judged of replicas that are equal.
+            // An application timer may have fired during the reads, and the final checks need equal
+            // replicas.
             Stage::Reading if self.readers.are_done() && self.has_converged() => {
                 self.finish();
                 return;
@@ -96,20 +97,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let wanted_at = self.config.changes.last().map(|change| change.at).unwrap_or_default();
         let changed_at = self.members_changed.max(wanted_at).as_nanos().max(self.config.faults_ns);
-        // Copying is progress, but it does not hold a change up for ever that hangs by something else.
+        // Copying counts as progress, but only for a limited time, in case the change is stuck for
+        // another reason.
         let copied_at = self.copied.1.as_nanos().min(changed_at + self.config.heal_ns);
         let quiet_since = changed_at.max(copied_at);
         if self.now.as_nanos() > quiet_since + self.config.heal_ns {
-            if let Some(stalls) = self.excuses() {
+            if let Some(stalls) = self.justified_stalls() {
                 self.finish_stalled(&stalls);
                 return;
             }
-            self.judges.report(Violation::new("Heals", self.unhealed()));
+            self.oracles.report(Violation::new("Heals", self.unhealed()));
         }
         self.agenda.put(self.now.after(CHECK_NS), Item::Check);
     }
 
-    /// Who is to join copies the archive first, chunk by chunk: where the disk is slow that takes long, and is progress.
+    /// Records the progress of learners that copy the archive, which can take long on a slow disk.
     fn note_copied(&mut self) {
         if self.config.groups.iter().all(|init| self.wanted_change(init).is_none()) {
             return;
@@ -131,7 +133,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// The first client of each group begins again under a new name.
+    /// Has the first client of each group send one request under a new client id.
     fn probe(&mut self) {
         self.stage = Stage::Probing;
         for group in 0..self.config.groups.len() {
@@ -162,47 +164,49 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let differs = known.end(execution.memberships());
             found.extend(differs.map(|what| Violation::new("ConfigEqualsLog", what).of(group)));
         }
-        found.into_iter().for_each(|violation| self.judges.report(violation));
-        self.spare_the_rest();
+        found.into_iter().for_each(|violation| self.oracles.report(violation));
+        self.skip_pending_faults();
         self.trace.note(self.now, Entity::World, "end", [self.steps, self.operations], "converged");
-        self.judges.see(self.now, &Observed::End);
+        self.oracles.see(self.now, &Observed::End);
         self.stage = Stage::Over;
     }
 
-    /// More was lost than the design survives, and the run ends where it is.
+    /// Ends a run that cannot recover because it lost more than the fault budget allows.
     fn finish_stalled(&mut self, stalls: &[Stall]) {
         let of_changes = self.config.groups.iter().filter_map(|init| self.stall_of_change(init));
         let stalls = &stalls.iter().copied().chain(of_changes).collect::<Vec<_>>();
         self.tally.stalled += 1;
-        self.stall = Some(self.standstill());
-        self.spare_the_rest();
+        self.stall = Some(self.describe_stall());
+        self.skip_pending_faults();
         let line = format_args!("{stalls:?}");
         self.trace.note(self.now, Entity::World, "stalled", [self.steps, stalls.len() as u64], line);
         let is_absent = |node: &NodeId| self.has_halted(*node) || self.is_lost(*node);
         let absent: Vec<NodeId> = self.nodes.iter().copied().filter(is_absent).collect();
-        self.judges.see(self.now, &Observed::Stalled { stalls, absent: &absent });
+        self.oracles.see(self.now, &Observed::Stalled { stalls, absent: &absent });
         self.stage = Stage::Over;
     }
 
-    /// What stands still, for people.
-    fn standstill(&self) -> String {
-        let what = |init: &GroupInit| self.difference(init).or_else(|| self.hopeless_change(init));
+    /// Describes the groups and nodes that did not recover.
+    fn describe_stall(&self) -> String {
+        let what = |init: &GroupInit| self.difference(init).or_else(|| self.blocked_change(init));
         let of_group = |init: &GroupInit| {
-            let lacks = self.missing(init).map(|op| format!(", and op {op} is lacking")).unwrap_or_default();
+            let lacks = self.missing(init).map(|op| format!(", and op {op} is missing")).unwrap_or_default();
             what(init).map(|what| format!("group {}: {what}{lacks}", init.group))
         };
         let groups = self.config.groups.iter().filter_map(of_group);
         let halted = self.nodes.iter().filter(|node| self.has_halted(**node));
-        let halted = halted.map(|node| format!("node {node} has halted over what its disk lost"));
+        let halted = halted.map(|node| format!("node {node} halted because its disk is corrupt"));
         groups.chain(halted).collect::<Vec<_>>().join("; ")
     }
 
-    /// Why a run beyond its fault budget may stand still: each group that does names an entry or a snapshot that it lacks,
-    /// or has lost its quorum to nodes that halted. `None` when something has no such excuse.
-    fn excuses(&self) -> Option<Vec<Stall>> {
+    /// Returns the stalls of a run beyond its fault budget, or `None` if some group has no valid
+    /// reason to be stuck.
+    ///
+    /// A stuck group must name a missing entry or snapshot, or have lost its quorum.
+    fn justified_stalls(&self) -> Option<Vec<Stall>> {
         let mut stalls = Vec::new();
         for init in self.config.groups.iter().filter(|init| self.difference(init).is_some()) {
-            // Without a quorum nothing goes on, whatever is missing beside it.
+            // Without a quorum no progress is possible, whatever else is missing.
             if self.has_lost_quorum(init) || self.has_lost_state(init) {
                 continue;
             }
@@ -212,26 +216,27 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.config.beyond_budget.then_some(stalls)
     }
 
-    /// The first entry that a member says it lacks.
+    /// Returns the lowest op that any member reports as missing.
     fn missing(&self, init: &GroupInit) -> Option<Op> {
         let statuses = self.members(init).into_iter().filter_map(|member| self.replica(init, member).ok());
         statuses.filter_map(|status| status.missing).min()
     }
 
-    /// Whether a member says that it lacks its snapshot, which has rotted, and no other one has a state that goes as far.
+    /// Returns true if a member's snapshot is corrupt and no other member has a state that is as
+    /// new.
     fn has_lost_state(&self, init: &GroupInit) -> bool {
         let members = self.members(init);
         let states = members.iter().filter_map(|member| self.replica(init, *member).ok());
         let furthest = states.filter(|status| status.halted.is_none()).map(|status| status.applied).max();
         members.iter().any(|member| {
-            let has_rotted = |op: &Op| self.machine(*member).rotted_snapshots.contains(&(init.group, *op));
+            let is_corrupt = |op: &Op| self.machine(*member).corrupt_snapshots.contains(&(init.group, *op));
             let of_standstill = || self.replica(init, *member).ok()?.lost_snapshot;
             let lost = self.awaited_snapshot(init, *member).or_else(of_standstill);
-            lost.filter(has_rotted).is_some_and(|op| Some(op) > furthest)
+            lost.filter(is_corrupt).is_some_and(|op| Some(op) > furthest)
         })
     }
 
-    /// How far the snapshot went for want of which `node` takes no part in a group.
+    /// Returns the op of the snapshot that `node` must fetch before it can rejoin a group.
     fn awaited_snapshot(&self, init: &GroupInit, node: NodeId) -> Option<Op> {
         let waiting = &self.machine(node).process.as_ref()?.status.waiting;
         waiting.iter().find(|(group, _)| *group == init.group).map(|(_, op)| *op)
@@ -256,24 +261,24 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.config.groups.iter().all(|init| self.difference(init).is_none())
     }
 
-    /// What keeps the replicas of a group from being equal.
+    /// Describes why a group has not converged, or returns `None` if it has.
     fn difference(&self, init: &GroupInit) -> Option<String> {
         let mut first: Option<(NodeId, GroupStatus)> = None;
         let mut primaries = 0;
         if self.has_lost_quorum(init) {
             return Some("quorum: too many of its nodes have halted or lost their disks".to_owned());
         }
-        // Within the budget a halt ends the run: beyond it the others go on.
+        // Within the fault budget a halt fails the run. Beyond it, the other nodes continue.
         if let Some(wanted) = self.wanted_change(init) {
             return Some(wanted);
         }
         let members = self.members(init);
         for voter in members.iter().filter(|member| !self.has_halted(**member)) {
             if self.is_lost(*voter) {
-                if self.is_mute(*voter) {
+                if self.has_detected_rollback(*voter) {
                     continue;
                 }
-                return Some(format!("node {voter} has not learned that its disk is not what it was"));
+                return Some(format!("node {voter} has not detected that its disk was wiped or rolled back"));
             }
             let status = match self.replica(init, *voter) {
                 Ok(status) => status,
@@ -287,15 +292,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 ));
             }
             if let Some(op) = status.lost_snapshot {
-                return Some(format!("snapshot: node {voter} stands still, and has lost that of op {op}"));
+                return Some(format!(
+                    "snapshot: node {voter} has halted the group and lost its snapshot of op {op}"
+                ));
             }
             if let Some(EventPlace { op, index }) = status.halted {
-                return Some(format!("skip: node {voter} stands still at event {index} of op {op}"));
+                return Some(format!(
+                    "skip: node {voter} is halted at event {index} of op {op}, which no operator has \
+                     skipped"
+                ));
             }
             if status.side_effects > 0 {
                 let count = status.side_effects;
                 let at = short(&status);
-                return Some(format!("sink: {count} side effects have not ended on node {voter}, at {at}"));
+                return Some(format!("sink: node {voter} still has pending side effects ({count}), at {at}"));
             }
             let Some(first) = first else {
                 first = Some((*voter, status));
@@ -319,7 +329,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 ));
             }
         }
-        (primaries != 1).then(|| format!("quorum: {primaries} nodes lead"))
+        (primaries != 1).then(|| format!("quorum: there are {primaries} primaries instead of one"))
     }
 
     fn replica(&self, init: &GroupInit, node: NodeId) -> Result<GroupStatus, String> {
@@ -332,33 +342,34 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Phase::Halted => return Err(format!("quorum: node {node} has halted")),
         }
         if let Some(op) = self.awaited_snapshot(init, node) {
-            return Err(format!("snapshot: node {node} waits for one that goes up to op {op}"));
+            return Err(format!("snapshot: node {node} is waiting for a snapshot of op {op}"));
         }
         let found = process.status.groups.iter().find(|status| status.group == init.group);
-        found.copied().ok_or_else(|| format!("quorum: node {node} does not show the group"))
+        found.copied().ok_or_else(|| format!("quorum: node {node} has no replica of the group"))
     }
 
-    /// How the healed world is not what it must be by now.
+    /// Returns the violation message for a world that did not converge in time.
     fn unhealed(&self) -> String {
         let after = format!("{} s after all faults and changes ended", self.config.heal_ns / SECOND);
-        // Clients that go on are no standstill: there are too few of them, or they have too little time, or all is slow.
+        // Clients that still get replies are not stuck: there are too few of them, the time is too
+        // short, or everything is slow.
         if self.stage == Stage::GoingOn && self.now.since(self.acknowledged.1) < self.config.heal_ns / 10 {
             let (committed, wanted) = (self.tally.committed, self.config.operations_min);
             return format!(
-                "too few operations {after}, and more go on: {committed} are acknowledged, and operations_min is \
-                 {wanted}"
+                "too few operations {after}, although the cluster still makes progress: {committed} are \
+                 acknowledged, and operations_min is {wanted}"
             );
         }
-        format!("no progress {after}: {}", self.cause())
+        format!("expected the cluster to recover, but there is no progress {after}: {}", self.cause())
     }
 
-    /// What is missing, for people.
+    /// Describes everything that the run is still waiting for.
     fn cause(&self) -> String {
         let mut cause = String::new();
         for (init, execution) in self.config.groups.iter().zip(&self.executions) {
             if let Some(what) = self.difference(init) {
                 let _ = write!(cause, "group {}: {what}; ", init.group);
-                // One that wakes for ever is never found at rest.
+                // An application that keeps waking up never lets its replicas converge.
                 if let Some((wakeups, last)) = execution.wakeups() {
                     let _ = write!(
                         cause,
@@ -373,11 +384,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 status.is_some_and(|status| status.lacks_clock)
             };
             if let Some(node) = self.membership(init).voters.iter().find(lacks_clock) {
-                let _ = write!(
-                    cause,
-                    "group {}: node {node} knows of no majority of clocks that agree; ",
-                    init.group
-                );
+                let _ =
+                    write!(cause, "group {}: node {node} has no majority of clocks that agree; ", init.group);
             }
         }
         for session in &self.sessions {
@@ -385,7 +393,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let Asks { client, group } = session.asks;
                 let _ = write!(
                     cause,
-                    "client {client} waits for request {number} in group {group}, sent {attempts} times; "
+                    "client {client} waits for request {number} in group {group} (attempt {attempts});"
                 );
             }
         }
@@ -407,5 +415,5 @@ fn short(status: &GroupStatus) -> String {
     format!("view {view} log view {log_view} commit {commit} head {head} applied {applied}")
 }
 
-/// Between two looks at the healed world.
+/// The interval between two convergence checks.
 const CHECK_NS: u64 = 20 * MILLISECOND;

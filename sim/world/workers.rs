@@ -1,8 +1,10 @@
-//! The world's workers: they pull side effects, execute them at the sinks, and say how that ended; some die with what they have, some
-//! are slower than their leases, and some renew them.
+//! Simulates workers, which claim side effects from a node, execute them at the sinks and report
+//! the results.
+//!
+//! Some workers crash while they hold a claim, some outlast their lease, and some renew it.
 //!
 //! ```text
-//! looks -> a node grants -> the sink -> the worker says how it ended -> recorded, or a lease that is none any more
+//! poll -> a node grants -> the sink executes -> the worker reports -> recorded, or a stale lease
 //! ```
 
 use std::collections::BTreeMap;
@@ -17,8 +19,9 @@ use crate::oracle::{Observed, Violation};
 use crate::random::{Draw, Purpose};
 use crate::time::{MILLISECOND, SECOND};
 use crate::workload::Workload;
+use crate::workload::variant_name;
 
-/// What workers have asked and not heard of.
+/// The pending requests of all workers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workers {
     asked: BTreeMap<GroupId, u64>,
@@ -27,18 +30,18 @@ pub(super) struct Workers {
 
 #[derive(Clone, Debug)]
 enum Asked {
-    /// For something to do.
+    /// A claim for side effects.
     Claim,
-    /// For more time.
+    /// A lease renewal.
     Renewal,
-    /// To note how this attempt ended.
+    /// A report of this attempt's result.
     End(Box<(Attempt, AttemptResult)>),
 }
 
-/// A side effect that a worker has.
+/// A side effect that a worker has claimed.
 #[derive(Clone, Debug)]
 pub(super) struct Working {
-    /// Who granted it.
+    /// The machine that granted it.
     machine: usize,
     group: GroupId,
     attempt: Attempt,
@@ -49,17 +52,17 @@ pub(super) struct Working {
 /// A step of a worker.
 #[derive(Clone, Debug)]
 pub(super) enum WorkerStep {
-    /// It reaches the sink.
+    /// The attempt reaches the sink.
     Executes(Working),
-    /// It is in the middle of it.
+    /// The worker renews its lease.
     Renews(Working),
-    /// It is done.
+    /// The worker reports the result.
     Ends(Working, AttemptResult),
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// Somebody asks any node of the group for something to do.
-    pub(super) fn worker_looks(&mut self, group: usize, look: u64) {
+    /// Has a worker claim side effects from a node of the group.
+    pub(super) fn poll_for_work(&mut self, group: usize, look: u64) {
         let init = &self.config.groups[group];
         let id = init.group;
         let mut draw = self.randomness.draw(Purpose::Worker, u64::from(id.get()), &[look]);
@@ -71,12 +74,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let queue = (*draw.pick(queues)).to_owned();
         let wish =
             WorkerRequest::Claim { queue, most: draw.between(1, 16) as u32, lease: lease_of(&mut draw) };
-        // Whoever is told that another leads goes there at once, and so it is as if it had known.
+        // A redirected worker would go to the primary at once, so most claims go there directly.
         let led = (0..self.machines.len()).find(|index| self.leads(*index, id));
         let machine = led.filter(|_| draw.below(8) > 0).unwrap_or_else(|| self.machine_of(node));
         self.ask_for_work(machine, id, wish, Asked::Claim);
         let next = self.now.after(draw.between(LOOK_NS / 2, LOOK_NS));
-        self.agenda.put(next, Item::WorkerLooks { group, look: look + 1 });
+        self.agenda.put(next, Item::WorkerPoll { group, look: look + 1 });
     }
 
     fn ask_for_work(&mut self, machine: usize, group: GroupId, wish: WorkerRequest, asked: Asked) {
@@ -85,19 +88,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let asked_so_far = self.workers.asked.entry(group).or_default();
         *asked_so_far += 1;
-        // Counted by group, so that what happens in one leaves the others as they are.
+        // Count per group, so that one group's requests do not affect another's trace.
         let number = u64::from(group.get()) << GROUP_BITS | *asked_so_far;
         self.workers.open.insert(number, (group, asked));
         let work = Work { number, group, wish };
         self.step_node(machine, Input::Work { route: Route(WORKERS | number), work });
     }
 
-    /// A worker is answered.
+    /// Handles a node's reply to a worker.
     pub(super) fn worked(&mut self, machine: usize, number: u64, answer: WorkAnswer) {
         let node = self.machines[machine].node;
         let Some((group, asked)) = self.workers.open.remove(&number) else {
-            let what = format!("request {number} of a worker is answered, and nobody waits for that");
-            self.judges.report(Violation::new("Addressed", what).at(node));
+            let what = format!(
+                "expected a reply only to a pending worker request, but request {number} is not pending"
+            );
+            self.oracles.report(Violation::new("Addressed", what).at(node));
             return;
         };
         match (asked, answer) {
@@ -108,7 +113,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             (Asked::End(ended), WorkAnswer::Recorded) => {
                 let (attempt, result, op) = (&ended.0, &ended.1, self.applied(node, group));
-                self.judges.see(self.now, &Observed::Recorded { node, group, op, attempt, result });
+                self.oracles.see(self.now, &Observed::Recorded { node, group, op, attempt, result });
             }
             (Asked::Renewal, WorkAnswer::Renewed)
             | (Asked::Renewal | Asked::End(_), WorkAnswer::Stale { .. })
@@ -121,8 +126,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 | WorkAnswer::Halted(_),
             ) => {}
             (asked, answer) => {
-                let what = format!("a worker that asked {asked:?} is answered with {answer}");
-                self.judges.report(Violation::new("Addressed", what).at(node).of(group));
+                let (asked, answer) = (variant_name(&asked), variant_name(&answer));
+                let what = format!(
+                    "expected a matching reply to a worker's {asked} request, but the node sent \
+                     {answer}"
+                );
+                self.oracles.report(Violation::new("Addressed", what).at(node).of(group));
             }
         }
     }
@@ -163,8 +172,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (verdict, result) = self.sinks.take(self.now, group, attempt, fate);
         self.took_effect(group, attempt, verdict);
         let node = self.machines[machine].node;
-        self.judges.see(self.now, &Observed::Executed { node, group, attempt, verdict });
-        // Some workers die with what they have.
+        self.oracles.see(self.now, &Observed::Executed { node, group, attempt, verdict });
+        // Some workers crash before they report.
         if let Some(returns_ns) = fate.returns_ns {
             let at = self.now.after(returns_ns);
             self.agenda.put(at, Item::Worker(Box::new(WorkerStep::Ends(working, result))));
@@ -186,11 +195,11 @@ fn lease_of(draw: &mut Draw) -> Nanos {
     Nanos::from_nanos(draw.between(LEASES_NS.0, LEASES_NS.1))
 }
 
-/// Routes of workers are none of others.
+/// The bit that distinguishes the routes of workers from all others.
 const WORKERS: u64 = 1 << 61;
-/// No group's workers ask more than this many bits count.
+/// The low bits of a request number, which count the requests within a group.
 const GROUP_BITS: u32 = 40;
-/// Between two looks of the workers of a group, at most.
+/// The longest interval between two claims in a group.
 const LOOK_NS: u64 = 200 * MILLISECOND;
-/// Leases, from the shortest to the longest.
+/// The shortest and the longest lease.
 const LEASES_NS: (u64, u64) = (150 * MILLISECOND, 3 * SECOND);

@@ -1,5 +1,7 @@
-//! Zeroed buffers for reads, used again and again. A start reads whole segments, most of which are zeros: with fresh
-//! memory each time, clearing it and faulting it in took a quarter of a swarm's time.
+//! A pool of zeroed buffers for disk reads.
+//!
+//! A boot reads entire segments, which are mostly zeros. Clearing and faulting in fresh memory for
+//! each read would take a quarter of a swarm's time.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -9,20 +11,20 @@ use bytes::Bytes;
 /// A buffer to be filled for one read.
 #[derive(Debug)]
 pub(super) struct ReadBuffer {
-    /// Zeros, except within what was written.
+    /// All zeros, except in the `written` ranges.
     memory: Vec<u8>,
     written: Vec<Range<usize>>,
 }
 
 impl ReadBuffer {
-    /// A buffer of `bytes` zeros.
+    /// Returns a buffer of `bytes` zeros.
     pub(super) fn zeroed(bytes: usize) -> Self {
         let fits = |memory: &Vec<u8>| memory.len() == bytes;
         let kept = FREE.with_borrow_mut(|free| free.iter().rposition(fits).map(|index| free.remove(index)));
         Self { memory: kept.unwrap_or_else(|| vec![0; bytes]), written: Vec::new() }
     }
 
-    /// Puts `data` at `at`.
+    /// Copies `data` to offset `at`.
     pub(super) fn write(&mut self, at: usize, data: &[u8]) {
         let range = at..at + data.len();
         self.memory[range.clone()].copy_from_slice(data);
@@ -32,7 +34,7 @@ impl ReadBuffer {
         }
     }
 
-    /// What was filled. The memory is free again when the last slice of it is gone.
+    /// Returns the contents. The memory goes back to the pool when the last slice is dropped.
     pub(super) fn finish(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -53,11 +55,11 @@ impl Drop for ReadBuffer {
             self.memory[range].fill(0);
         }
         let memory = std::mem::take(&mut self.memory);
-        // While a thread ends its list may be gone: the memory goes the usual way then.
+        // The pool may already be destroyed during thread exit. The memory is then freed normally.
         let _gone = FREE.try_with(|free| {
             let mut free = free.borrow_mut();
             if free.len() >= FREE_MAX {
-                // Sizes are a run's own: the oldest is the least likely to be asked for again.
+                // Sizes differ between runs, so the oldest buffer is the least likely to be reused.
                 free.remove(0);
             }
             free.push(memory);
@@ -66,14 +68,14 @@ impl Drop for ReadBuffer {
 }
 
 thread_local! {
-    /// Nothing but zeros, so that no run can tell where its memory comes from.
+    /// Free buffers. They hold only zeros, so reuse cannot affect a run.
     static FREE: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Shorter ones are not worth keeping.
+/// Smaller buffers are not worth pooling.
 const KEPT_BYTES_MIN: usize = 64 << 10;
 
-/// Buffers that a thread keeps at most.
+/// The most buffers that a thread pools.
 const FREE_MAX: usize = 32;
 
 #[cfg(test)]

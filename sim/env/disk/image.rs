@@ -1,11 +1,12 @@
-//! The bytes of a disk: files of 4 KiB blocks, cheap to clone.
+//! A copy-on-write image of a disk: files of 4 KiB blocks.
 //!
 //! ```text
 //! image -> Arc<file> -> Arc<chunk of 64 blocks> -> Arc<block>
 //! ```
 //!
-//! A clone copies one pointer a file; a write to a clone copies one file table, one chunk table and the blocks written.
-//! A block is kept without the zeros at its end, and one that is all zeros takes no memory: most flushes are short.
+//! A clone copies one pointer per file. A write to a clone copies one file table, one chunk table
+//! and the written blocks. Most flushes are short, so blocks are stored without their trailing
+//! zeros, and an all-zero block takes no memory.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,13 +17,13 @@ use chronon_core::engine::{BLOCK_BYTES, FileId};
 
 use super::buffers::ReadBuffer;
 
-/// A block, without the zeros at its end.
+/// A block without its trailing zeros.
 type Block = Arc<[u8]>;
 
-/// Blocks under one second-level pointer.
+/// Number of blocks per chunk.
 const CHUNK_BLOCKS: usize = 64;
 
-/// What a disk holds.
+/// The contents of a disk. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct DiskImage {
     files: BTreeMap<FileId, Arc<File>>,
@@ -38,27 +39,28 @@ struct File {
 struct Chunk([Option<Block>; CHUNK_BLOCKS]);
 
 impl DiskImage {
-    /// The files, ascending, and their lengths.
+    /// Returns the files in ascending order, with their lengths.
     pub fn files(&self) -> impl Iterator<Item = (FileId, u64)> + '_ {
         self.files.iter().map(|(id, file)| (*id, file.bytes))
     }
 
-    /// Lengths of all files together.
+    /// Returns the total length of all files.
     pub fn bytes(&self) -> u64 {
         self.files.values().map(|file| file.bytes).sum()
     }
 
-    /// Length of `file`; `None` when it does not exist.
+    /// Returns the length of `file`, or `None` if it does not exist.
     pub fn length(&self, file: FileId) -> Option<u64> {
         self.files.get(&file).map(|file| file.bytes)
     }
 
-    /// A number that is the same for disks that hold the same.
+    /// Returns a hash that is equal for disks with equal contents.
     pub fn fingerprint(&self) -> u128 {
         self.fingerprint_beside(&Self::default(), 0)
     }
 
-    /// The same, told from that of another disk: only files that they do not share are read.
+    /// Computes the fingerprint from `others`, the fingerprint of `other`. Reads only the files
+    /// that the two images do not share.
     pub fn fingerprint_beside(&self, other: &Self, others: u128) -> u128 {
         let of_file = |(id, file): (&FileId, &Arc<File>)| {
             let own = fingerprint_of(*id, u64::MAX, &file.bytes.to_le_bytes());
@@ -74,12 +76,13 @@ impl DiskImage {
         others.wrapping_sub(alone(other, self)).wrapping_add(alone(self, other))
     }
 
-    /// `bytes` bytes of `file` from `offset`; `None` when the file does not exist or ends before that.
+    /// Reads `bytes` bytes of `file` at `offset`. Returns `None` if the file does not exist or is
+    /// too short.
     pub fn read(&self, file: FileId, offset: u64, bytes: usize) -> Option<Bytes> {
         self.read_into_buffer(file, offset, bytes).map(ReadBuffer::finish)
     }
 
-    /// The same, for what is written over it.
+    /// Reads like [`Self::read`], into a buffer that the caller can still modify.
     pub(super) fn read_into_buffer(&self, file: FileId, offset: u64, bytes: usize) -> Option<ReadBuffer> {
         let file = self.files.get(&file)?;
         let end = offset.checked_add(bytes as u64)?;
@@ -102,30 +105,32 @@ impl DiskImage {
         Some(out)
     }
 
-    /// Makes `file` exist with `bytes` zeros; what it held before is gone.
+    /// Creates `file` with `bytes` zeros, replacing any previous contents.
     pub fn allocate(&mut self, file: FileId, bytes: u64) {
         let chunks = (bytes as usize).div_ceil(BLOCK_BYTES * CHUNK_BLOCKS);
         self.files.insert(file, Arc::new(File { bytes, chunks: vec![None; chunks] }));
     }
 
-    /// Makes `file` not exist.
+    /// Deletes `file`.
     pub fn remove(&mut self, file: FileId) {
         self.files.remove(&file);
     }
 
-    /// Makes none of `files` exist.
+    /// Deletes all files in the range.
     pub(super) fn remove_all(&mut self, files: RangeInclusive<FileId>) {
         self.files.extract_if(files, |_, _| true).for_each(drop);
     }
 
-    /// Whether `bytes` bytes can be put into `file` at `offset`: whole blocks, on multiples of the block, within it.
+    /// Returns true if a write of `bytes` bytes at `offset` is block-aligned and lies within
+    /// `file`.
     pub(super) fn takes(&self, file: FileId, offset: u64, bytes: usize) -> bool {
         let whole = bytes.is_multiple_of(BLOCK_BYTES) && offset.is_multiple_of(BLOCK_BYTES as u64);
         let end = offset.checked_add(bytes as u64);
         whole && self.length(file).zip(end).is_some_and(|(length, end)| end <= length)
     }
 
-    /// Puts `data` into `file` from `offset`. False, and nothing done, when the file does not take it.
+    /// Writes `data` to `file` at `offset`. Returns false and does nothing if the write is
+    /// unaligned or out of range.
     pub(crate) fn put(&mut self, file: FileId, offset: u64, data: &[u8]) -> bool {
         if !self.takes(file, offset, data.len()) {
             return false;
@@ -138,8 +143,8 @@ impl DiskImage {
         true
     }
 
-    /// Writes `data` into `file` at `offset`, which may be any part of one block. False, and nothing done, when the
-    /// file does not exist, or ends before that.
+    /// Writes `data` to any part of one block. Returns false and does nothing if the file does not
+    /// exist, is too short, or the data crosses a block boundary.
     pub(super) fn write_within_block(&mut self, file: FileId, offset: u64, data: &[u8]) -> bool {
         let Some(file) = self.files.get_mut(&file) else { return false };
         let within = (offset % BLOCK_BYTES as u64) as usize;
@@ -158,7 +163,8 @@ impl DiskImage {
     }
 }
 
-/// Of one block of a file. Those of a disk are added up, so the order does not matter.
+/// Hashes one block of a file. A disk's fingerprint is the sum of these, so their order does not
+/// matter.
 fn fingerprint_of(file: FileId, block: u64, data: &[u8]) -> u128 {
     let mut hasher = blake3::Hasher::new();
     let [kind, of] = file_words(file);
@@ -168,7 +174,7 @@ fn fingerprint_of(file: FileId, block: u64, data: &[u8]) -> u128 {
     u128::from_le_bytes(std::array::from_fn(|at| hash[at]))
 }
 
-/// Which file it is, in numbers.
+/// Encodes a file id as two numbers.
 pub(super) fn file_words(file: FileId) -> [u64; 2] {
     match file {
         FileId::Manifest => [0, 0],
@@ -183,9 +189,9 @@ fn trimmed(block: &[u8]) -> Block {
     Arc::from(without_zeros(block))
 }
 
-/// `bytes` without the zeros at its end.
+/// Returns `bytes` without its trailing zeros.
 pub(crate) fn without_zeros(bytes: &[u8]) -> &[u8] {
-    // Long pieces first: most of a block is zeros.
+    // Strip long runs first, because most of a block is zeros.
     let within = without_pieces::<1024>(bytes);
     let within = without_pieces::<256>(within);
     let within = without_pieces::<64>(within);
@@ -193,7 +199,7 @@ pub(crate) fn without_zeros(bytes: &[u8]) -> &[u8] {
     without_pieces::<1>(within)
 }
 
-/// Cuts pieces of `N` zeros off the end.
+/// Strips trailing runs of `N` zeros.
 fn without_pieces<const N: usize>(mut bytes: &[u8]) -> &[u8] {
     while let Some(before) = bytes.strip_suffix(const { &[0; N] }) {
         bytes = before;
@@ -207,7 +213,7 @@ impl File {
         chunk.0[block % CHUNK_BLOCKS].as_deref()
     }
 
-    /// Those that are not all zeros, and their places.
+    /// Returns the blocks that are not all zeros, with their indexes.
     fn blocks(&self) -> impl Iterator<Item = (u64, &[u8])> {
         let chunks = self.chunks.iter().enumerate();
         let blocks = chunks.flat_map(|(at, chunk)| {
@@ -242,7 +248,7 @@ mod tests {
     fn blocks_are_read_back_across_chunks() {
         let mut image = image(130);
         let mut data: Vec<u8> = (0..BLOCK_BYTES * 3).map(|i| (i % 251) as u8).collect();
-        // The second block ends in zeros, the third is zeros.
+        // The second block ends in zeros, and the third is all zeros.
         data[BLOCK_BYTES + 1001..].fill(0);
         let offset = (BLOCK_BYTES * 63) as u64;
         assert!(image.put(FILE, offset, &data));

@@ -1,8 +1,8 @@
-//! Everything that a crash at one moment can leave of a disk.
+//! Enumerates every disk image that a crash at one moment can leave.
 //!
-//! A cache writes back what it likes, in any order. So each block holds what was durable, or what any one of the writes that no
-//! barrier covers puts there, whatever becomes of the others. An allocation cut short leaves the file away, as it was, or
-//! zeroed; a file that is put there is there, or is not.
+//! A cache writes back any of its data in any order. So each block independently holds either its
+//! durable contents or those of any write that no barrier covers. An interrupted allocation leaves
+//! the file missing, unchanged or zeroed. A `Put` happens entirely or not at all.
 
 use bytes::Bytes;
 use chronon_core::engine::{BLOCK_BYTES, DiskOp, FileId};
@@ -10,14 +10,15 @@ use chronon_core::engine::{BLOCK_BYTES, DiskOp, FileId};
 use super::SimDisk;
 use super::image::DiskImage;
 
-/// All disks that a crash can leave, by number.
+/// All disk images that a crash can leave, indexed by number.
 #[derive(Clone, Debug)]
 pub struct Leftovers {
     durable: DiskImage,
     choices: Vec<Choice>,
 }
 
-/// What becomes of one part, whatever becomes of the others. The first possibility is always that it stays as it was.
+/// The possible outcomes for one independent part of the disk. Outcome 0 always leaves it
+/// unchanged.
 #[derive(Clone, Debug)]
 enum Choice {
     Block { file: FileId, offset: u64, contents: Vec<Bytes> },
@@ -51,17 +52,17 @@ impl Choice {
 }
 
 impl Leftovers {
-    /// What is left whatever happens.
+    /// Returns the durable contents, on which every image is based.
     pub fn durable(&self) -> &DiskImage {
         &self.durable
     }
 
-    /// How many there are. Two of them may be the same disk.
+    /// Returns the number of images. Some of them may be equal.
     pub fn count(&self) -> u64 {
         self.choices.iter().fold(1, |count: u64, choice| count.saturating_mul(choice.ways()))
     }
 
-    /// One of them, from 0: that is the disk without anything that no barrier covers.
+    /// Returns the image with this number, counted from 0. Image 0 holds only the durable contents.
     pub fn disk(&self, number: u64) -> DiskImage {
         let (mut image, mut rest) = (self.durable.clone(), number);
         for choice in &self.choices {
@@ -73,13 +74,13 @@ impl Leftovers {
 }
 
 impl SimDisk {
-    /// Everything that a crash can leave now.
+    /// Returns every disk image that a crash now can leave.
     pub fn leftovers(&self) -> Leftovers {
         let mut left = Leftovers { durable: self.durable.clone(), choices: Vec::new() };
         for write in &self.unbarriered {
             left.may_write(write.file, write.offset, &write.data.0);
         }
-        for op in self.flying.iter().map(|flying| &flying.op) {
+        for op in self.pending.iter().map(|pending| &pending.op) {
             match op {
                 DiskOp::Write { file, offset, data, .. } => left.may_write(*file, *offset, &data.joined()),
                 DiskOp::Allocate { file, bytes, .. } => {
@@ -96,7 +97,7 @@ impl SimDisk {
 }
 
 impl Leftovers {
-    /// Each block of the write may be there, unless that makes no difference.
+    /// Adds each block of a write as a possible outcome, unless it would change nothing.
     fn may_write(&mut self, file: FileId, offset: u64, data: &Bytes) {
         for (at, index) in (offset..).step_by(BLOCK_BYTES).zip(0..data.len() / BLOCK_BYTES) {
             let block = data.slice(index * BLOCK_BYTES..(index + 1) * BLOCK_BYTES);
@@ -136,7 +137,8 @@ mod tests {
         DiskOp::Write { id: DiskOpId(id), file: FILE, offset: block * BLOCK_BYTES as u64, data: data.into() }
     }
 
-    /// A disk with a file of three blocks, on which these were written and not covered; the last one is in flight.
+    /// Returns a disk with a three-block file and four writes without a barrier. The last write is
+    /// in flight.
     fn disk(randomness: Randomness) -> SimDisk {
         let mut disk = SimDisk::new(1, DiskModel::default(), randomness);
         let bytes = 3 * BLOCK_BYTES as u64;

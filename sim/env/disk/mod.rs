@@ -1,14 +1,16 @@
-//! The simulated disk: blocks under a volatile cache.
+//! The simulated disk: durable blocks under a volatile cache.
 //!
-//! * A write lands in the volatile layer when it completes, and in the durable one when a barrier that was submitted
-//!   after it completes. Reads see the volatile layer.
-//! * At a crash each write that no barrier covered keeps any subset of its atomic units, whether it had completed or
-//!   not, and in any order: the disk may have written any of its cache back, or none.
-//! * Operations complete in any order, except that a barrier completes after every write submitted before it.
-//! * A file that is put there is durable when that completes; a crash before leaves what was there, or all of the new file.
+//! * A write reaches the cache when it completes. It becomes durable when a barrier that was
+//!   submitted after it completes. Reads see the cache.
+//! * In a crash, each write that no barrier covers keeps any subset of its atomic units, in any
+//!   order, whether or not it had completed.
+//! * Operations complete in any order, except that a barrier completes after every write submitted
+//!   before it.
+//! * A `Put` is durable when it completes. An earlier crash leaves either the old file or the
+//!   entire new one.
 //!
-//! The disk knows no agenda: [`SimDisk::submit`] says when the operation will be due, and whoever keeps the time calls
-//! [`SimDisk::complete`] then, or later when the disk stalls.
+//! The disk has no clock. [`SimDisk::submit`] returns the time at which an operation is due, and
+//! the caller calls [`SimDisk::complete`] then, or later if the disk stalls.
 
 mod buffers;
 mod image;
@@ -30,38 +32,38 @@ pub use leftovers::Leftovers;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, WorldTime};
 
-/// How a disk behaves.
+/// The latencies and the atomicity of a disk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DiskModel {
-    /// Bytes that a crash keeps or loses together: 512 or 4096.
+    /// The number of bytes that a crash keeps or loses as a unit: 512 or 4096.
     pub atomic_unit: usize,
-    /// A typical write, in nanoseconds. The tail reaches 64 times this.
+    /// Typical write latency in nanoseconds. The tail reaches 64 times this.
     pub write_ns: u64,
-    /// A typical read, in nanoseconds.
+    /// Typical read latency in nanoseconds.
     pub read_ns: u64,
-    /// A typical flush of the cache once its writes have completed, in nanoseconds.
+    /// Typical barrier latency after its writes have completed, in nanoseconds.
     pub barrier_ns: u64,
-    /// A typical allocation, in nanoseconds, beside the transfer of its zeros.
+    /// Typical allocation latency in nanoseconds, excluding the transfer of its zeros.
     pub allocate_ns: u64,
 }
 
-/// What a read gives that lies.
+/// The way in which a read returns wrong data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Misread {
-    /// One bit is another one.
+    /// One bit is flipped.
     Bit,
-    /// The bytes are those of another place in the file, which is drawn.
+    /// The data comes from a random offset in the file.
     Stray,
-    /// The bytes are those that lie a block further on.
+    /// The data comes from one block further on.
     Next,
 }
 
 impl Misread {
-    /// Every one and its word.
+    /// Every variant with its name in scenarios.
     pub const WORDS: [(Self, &'static str); 3] =
         [(Self::Bit, "bit"), (Self::Stray, "stray"), (Self::Next, "next")];
 
-    /// The word for it.
+    /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(misread, _)| *misread == self);
         known.expect("every one has a word").1
@@ -87,20 +89,20 @@ pub struct SimDisk {
     model: DiskModel,
     randomness: Randomness,
     durable: DiskImage,
-    /// Counts submissions since the disk was made; keys every draw about an operation.
+    /// Number of operations submitted so far. Keys every random draw about an operation.
     serial: u64,
-    flying: Vec<Flying>,
-    /// The volatile layer: writes that no barrier covers yet, in the order in which they completed.
+    pending: Vec<InFlight>,
+    /// The cache: writes that no barrier covers yet, in order of completion.
     unbarriered: Vec<Write>,
     /// Blocks that cannot be read.
     unreadable: BTreeSet<(FileId, u64)>,
-    /// Bytes that all files may have together.
+    /// The limit on the total size of all files, in bytes.
     capacity: Option<u64>,
 }
 
 /// An operation that has not completed.
 #[derive(Clone, Debug)]
-struct Flying {
+struct InFlight {
     serial: u64,
     due: WorldTime,
     op: DiskOp,
@@ -115,7 +117,7 @@ struct Write {
 }
 
 impl SimDisk {
-    /// An empty disk. `entity` keys its draws.
+    /// Creates an empty disk. `entity` keys its random draws.
     pub fn new(entity: u64, model: DiskModel, randomness: Randomness) -> Self {
         Self {
             entity,
@@ -123,25 +125,25 @@ impl SimDisk {
             randomness,
             durable: DiskImage::default(),
             serial: 0,
-            flying: Vec::new(),
+            pending: Vec::new(),
             unbarriered: Vec::new(),
             unreadable: BTreeSet::new(),
             capacity: None,
         }
     }
 
-    /// From now on draws are those of `randomness`.
+    /// Takes all further draws from `randomness`.
     pub fn branch(&mut self, randomness: Randomness) {
         self.randomness = randomness;
     }
 
-    /// From now on only so many bytes more can be allocated; any number again when there is no bound.
+    /// Limits further allocations to `room` bytes, or lifts the limit if `room` is `None`.
     pub fn fill(&mut self, room: Option<u64>) {
         self.capacity = room.map(|room| self.durable.bytes() + room);
     }
 
-    /// Whether there is space for `file` of this length. For the first segment there is: a node that has nothing to lose
-    /// yet is refused without it, and nothing else can be told of it.
+    /// Returns true if `file` fits at this length. There is always space until the first segment
+    /// exists: without one a new node only refuses to start, which tests nothing.
     fn has_space(&self, file: FileId, bytes: u64) -> bool {
         if !self.durable.files().any(|(file, _)| matches!(file, FileId::Segment(_))) {
             return true;
@@ -150,33 +152,33 @@ impl SimDisk {
         bytes <= has || self.has_space_beside(bytes - has)
     }
 
-    /// Whether there is space for so much more.
+    /// Returns true if `bytes` more bytes fit.
     fn has_space_beside(&self, bytes: u64) -> bool {
         self.capacity.is_none_or(|capacity| self.durable.bytes() + bytes <= capacity)
     }
 
-    /// Operations that have not completed.
+    /// Returns the number of operations in flight.
     pub fn in_flight(&self) -> usize {
-        self.flying.len()
+        self.pending.len()
     }
 
-    /// Operations ever submitted.
+    /// Returns the number of operations submitted so far.
     pub fn submitted(&self) -> u64 {
         self.serial
     }
 
-    /// What a crash is sure to leave.
+    /// Returns the contents that are certain to survive a crash.
     pub fn durable(&self) -> &DiskImage {
         &self.durable
     }
 
-    /// Adds what is not durable yet: where it goes, and what it says if `contents` count.
+    /// Hashes the cached and in-flight operations. Includes their data only if `contents` is true.
     pub fn hash_volatile(&self, contents: bool, hasher: &mut impl Hasher) {
         let data = |data: &Blob| contents.then(|| without_zeros(data.as_slice()).to_vec());
         for write in &self.unbarriered {
             (0, file_words(write.file), write.offset, data(&write.data)).hash(hasher);
         }
-        for Flying { op, .. } in &self.flying {
+        for InFlight { op, .. } in &self.pending {
             match op {
                 DiskOp::Write { file, offset, data: written, .. } => {
                     (1, file_words(*file), offset, data(&Blob(written.joined()))).hash(hasher);
@@ -191,7 +193,7 @@ impl SimDisk {
         }
     }
 
-    /// Takes an operation, and says when it is due unless the disk stalls.
+    /// Submits an operation. Returns the time at which it is due, unless the disk stalls.
     pub fn submit(&mut self, now: WorldTime, op: DiskOp) -> WorldTime {
         self.serial += 1;
         let mut draw = self.randomness.draw(Purpose::DiskLatency, self.entity, &[self.serial]);
@@ -210,30 +212,33 @@ impl SimDisk {
                 ready.after(draw.tailed(self.model.allocate_ns) + draw.tailed(self.model.barrier_ns))
             }
             DiskOp::Barrier { .. } => {
-                let writes = self.flying.iter().filter(|flying| matches!(flying.op, DiskOp::Write { .. }));
-                let last = writes.map(|flying| flying.due).max().unwrap_or(now).max(now);
+                let writes = self.pending.iter().filter(|pending| matches!(pending.op, DiskOp::Write { .. }));
+                let last = writes.map(|pending| pending.due).max().unwrap_or(now).max(now);
                 last.after(draw.tailed(self.model.barrier_ns))
             }
         };
-        // The device finds other blocks for those that it cannot read as soon as they are to be written, torn or not.
+        // The device remaps an unreadable block as soon as a write to it is submitted, even if that
+        // write is torn.
         if let DiskOp::Write { file, offset, data, .. } = &op {
             let written = blocks(*offset, data.bytes());
             self.unreadable.retain(|(other, block)| other != file || !written.contains(block));
         }
-        self.flying.push(Flying { serial: self.serial, due, op });
+        self.pending.push(InFlight { serial: self.serial, due, op });
         due
     }
 
-    /// The operation with this id, while it is in flight.
+    /// Returns the operation with this id, if it is in flight.
     pub fn operation(&self, id: DiskOpId) -> Option<&DiskOp> {
-        self.flying.iter().map(|flying| &flying.op).find(|op| op.id() == id)
+        self.pending.iter().map(|pending| &pending.op).find(|op| op.id() == id)
     }
 
-    /// The operation with this id fails. A write may have reached the cache, and after a failed barrier the cache has
-    /// forgotten some of what was in it, or written it (Rebello et al., ATC'20): a later barrier says nothing about that.
+    /// Fails the operation with this id.
+    ///
+    /// A failed write may still reach the cache. A failed barrier drops some cached writes, and a
+    /// later barrier does not report their loss (Rebello et al., ATC'20).
     pub fn fail(&mut self, id: DiskOpId) -> Option<DiskDone> {
-        let index = self.flying.iter().position(|flying| flying.op.id() == id)?;
-        let Flying { serial, op, .. } = self.flying.swap_remove(index);
+        let index = self.pending.iter().position(|pending| pending.op.id() == id)?;
+        let InFlight { serial, op, .. } = self.pending.swap_remove(index);
         let mut draw = self.randomness.draw(Purpose::DiskCrash, self.entity, &[serial, FAILURE]);
         match op {
             DiskOp::Write { file, offset, data, .. } => {
@@ -248,17 +253,17 @@ impl SimDisk {
         Some(DiskDone { id, outcome: DiskOutcome::Failed })
     }
 
-    /// Completes the operation with this id; `None` when there is no such operation in flight.
+    /// Completes the operation with this id. Returns `None` if it is not in flight.
     pub fn complete(&mut self, id: DiskOpId) -> Option<DiskDone> {
-        let index = self.flying.iter().position(|flying| flying.op.id() == id)?;
-        let Flying { serial, op, .. } = self.flying.swap_remove(index);
+        let index = self.pending.iter().position(|pending| pending.op.id() == id)?;
+        let InFlight { serial, op, .. } = self.pending.swap_remove(index);
         let outcome = match op {
             DiskOp::Allocate { file, bytes, .. } if !self.has_space(file, bytes) => DiskOutcome::Full,
             DiskOp::Allocate { file, bytes, .. } => {
                 self.allocate(file, bytes);
                 DiskOutcome::Done
             }
-            // The old file goes when the new one is there.
+            // The old file is removed only after the new one is written.
             DiskOp::Put { data, .. } if !self.has_space_beside(data.as_slice().len() as u64) => {
                 DiskOutcome::Full
             }
@@ -278,9 +283,13 @@ impl SimDisk {
                 }
             }
             DiskOp::Barrier { .. } => {
-                let is_before =
-                    |flying: &Flying| flying.serial < serial && matches!(flying.op, DiskOp::Write { .. });
-                assert!(!self.flying.iter().any(is_before), "a barrier completes behind its writes");
+                let is_before = |pending: &InFlight| {
+                    pending.serial < serial && matches!(pending.op, DiskOp::Write { .. })
+                };
+                assert!(
+                    !self.pending.iter().any(is_before),
+                    "a barrier must complete after the writes submitted before it"
+                );
                 self.cover_writes_before(serial);
                 DiskOutcome::Done
             }
@@ -292,10 +301,10 @@ impl SimDisk {
         Some(DiskDone { id, outcome })
     }
 
-    /// The read with this id gives other bytes than lie there, if any lie there.
+    /// Completes the read with this id and, if it succeeds, returns wrong data.
     pub fn misread(&mut self, id: DiskOpId, gives: Misread) -> Option<DiskDone> {
-        let flying = self.flying.iter().find(|flying| flying.op.id() == id)?;
-        let (serial, op) = (flying.serial, flying.op.clone());
+        let pending = self.pending.iter().find(|pending| pending.op.id() == id)?;
+        let (serial, op) = (pending.serial, pending.op.clone());
         let mut done = self.complete(id)?;
         let (DiskOp::Read { file, offset, .. }, DiskOutcome::Read(bytes)) = (op, &mut done.outcome) else {
             return Some(done);
@@ -324,22 +333,26 @@ impl SimDisk {
         Some(done)
     }
 
-    /// Durable bytes of `file` from `offset`, within one block or whole blocks, are no longer what they were.
+    /// Overwrites durable bytes of `file` at `offset`. The range must lie within one block or
+    /// consist of entire blocks.
     pub fn harm(&mut self, file: FileId, offset: u64, bytes: &[u8]) {
         let mut at = offset;
         for piece in bytes.chunks(BLOCK_BYTES) {
             let harmed = self.durable.write_within_block(file, at, piece);
-            assert!(harmed, "there is nothing to harm at {at} of {file}");
+            assert!(
+                harmed,
+                "cannot corrupt offset {at} of {file}: it is outside the file or crosses a block"
+            );
             at += piece.len() as u64;
         }
     }
 
-    /// The block of `file` at `offset` cannot be read any more, until it is written again.
+    /// Makes the block of `file` at `offset` unreadable until it is rewritten.
     pub fn spoil(&mut self, file: FileId, offset: u64) {
         self.unreadable.insert((file, offset / BLOCK_BYTES as u64));
     }
 
-    /// Blocks that cannot be read can be again, but for those within the bytes that `keeps` gives of a file.
+    /// Makes all unreadable blocks readable again, except those in the byte ranges of `keeps`.
     pub fn cure(&mut self, keeps: &[(FileId, Range<u64>)]) {
         let kept = |file: FileId, block: u64| {
             let at = block * BLOCK_BYTES as u64;
@@ -348,25 +361,25 @@ impl SimDisk {
         self.unreadable.retain(|(file, block)| kept(*file, *block));
     }
 
-    /// Whether there is any block that cannot be read.
+    /// Returns true if any block is unreadable.
     pub fn is_spoilt(&self) -> bool {
         !self.unreadable.is_empty()
     }
 
-    /// All of it is as `image` says from now on.
+    /// Replaces the disk's contents with `image`, and drops all cached and in-flight operations.
     pub fn put_back(&mut self, image: DiskImage) {
         self.durable = image;
-        self.flying.clear();
+        self.pending.clear();
         self.unbarriered.clear();
         self.unreadable.clear();
         self.serial += 1;
     }
 
-    /// The power fails, or the process dies and the kernel forgets: what no barrier covered survives in part.
+    /// Simulates a power loss. A random part of the writes that no barrier covers survives.
     pub fn crash(&mut self) {
-        let flying = std::mem::take(&mut self.flying);
+        let pending = std::mem::take(&mut self.pending);
         let mut writes = std::mem::take(&mut self.unbarriered);
-        for Flying { serial, op, .. } in flying {
+        for InFlight { serial, op, .. } in pending {
             match op {
                 DiskOp::Write { file, offset, data, .. } => {
                     writes.push(Write { serial, file, offset, data: Blob(data.joined()) });
@@ -385,11 +398,11 @@ impl SimDisk {
         for write in &writes {
             self.leave_units(write, survival);
         }
-        // Serials go on, so that no draw of the next process repeats one of this.
+        // Advance the serial, so that the next process repeats none of this one's draws.
         self.serial += 1;
     }
 
-    /// What a read finds: the durable layer, and over it the volatile one.
+    /// Reads the durable contents, overlaid with the cache.
     fn read(&self, file: FileId, offset: u64, bytes: usize) -> Option<Bytes> {
         let asked = blocks(offset, bytes);
         if self.unreadable.range((file, asked.start)..(file, asked.end)).next().is_some() {
@@ -408,7 +421,7 @@ impl SimDisk {
         Some(buffer.finish())
     }
 
-    /// Moves the writes submitted before the barrier `serial` to the durable layer.
+    /// Makes the writes submitted before the barrier `serial` durable.
     fn cover_writes_before(&mut self, serial: u64) {
         let durable = &mut self.durable;
         self.unbarriered.retain(|write| {
@@ -430,10 +443,10 @@ impl SimDisk {
 
     fn put(&mut self, file: FileId, data: &[u8]) {
         self.allocate(file, data.len() as u64);
-        assert!(self.durable.put(file, 0, data), "a file is put there by whole blocks");
+        assert!(self.durable.put(file, 0, data), "the data of a Put must be a multiple of the block size");
     }
 
-    /// An allocation cut short leaves the file away, as it was, or zeroed.
+    /// Leaves the file of an interrupted allocation missing, unchanged or zeroed.
     fn leave_allocation(&mut self, serial: u64, file: FileId, bytes: u64) {
         match self.crash_draw(&[serial, ALLOCATION]).below(3) {
             0 => self.durable.remove(file),
@@ -442,7 +455,8 @@ impl SimDisk {
         }
     }
 
-    /// Parts per million of the units that this crash keeps. Crashes differ: nothing written back, all of it, any mix.
+    /// Draws the share of atomic units that survive this crash, in parts per million: none, all, or
+    /// any mix.
     fn survival(&self) -> u32 {
         let mut draw = self.crash_draw(&[self.serial, MIX]);
         match draw.below(4) {
@@ -467,13 +481,13 @@ impl SimDisk {
     }
 }
 
-/// The blocks that `bytes` bytes from `offset` lie in.
+/// Returns the blocks that `bytes` bytes at `offset` touch.
 fn blocks(offset: u64, bytes: usize) -> Range<u64> {
     let block = BLOCK_BYTES as u64;
     offset / block..(offset + bytes as u64).div_ceil(block)
 }
 
-/// A disk moves about a gigabyte a second.
+/// Returns the transfer time at one gigabyte per second.
 fn transfer_ns(bytes: usize) -> u64 {
     bytes as u64
 }

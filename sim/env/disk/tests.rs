@@ -1,3 +1,5 @@
+//! Tests of the simulated disk: barriers, torn writes and crashes.
+
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::Blob;
 

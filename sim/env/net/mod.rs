@@ -1,8 +1,9 @@
-//! The simulated network: every link from one endpoint to another on its own.
+//! The simulated network, in which each directed link between two endpoints is independent.
 //!
-//! What happens to a message is a keyed draw about its link, kind, group, view, op and attempt, so it does not depend
-//! on what other messages exist. Delays have long tails, so messages overtake each other. Faults change links for a
-//! while: cut, lossy, clogged; and rules drop messages of one kind.
+//! A message's delay, loss and duplication are drawn from a key of its link, kind, group, view, op
+//! and attempt, so they do not depend on other messages. Delays have long tails, so messages are
+//! reordered. Faults temporarily cut a link, make it lossy or hold its messages back. Drop rules
+//! discard messages of one kind.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,18 +15,19 @@ use chronon_core::types::NodeId;
 use crate::random::{Key, Purpose, Randomness};
 use crate::time::WorldTime;
 
-/// How links behave when no fault is at work on them.
+/// The behaviour of links without an active fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct NetModel {
-    /// A typical delay, in nanoseconds. Each link has its own, up to twice this; the tail reaches 64 times it.
+    /// Typical delay in nanoseconds. Each link has its own, from 0.5 to 1.5 times this. The tail
+    /// reaches 64 times the link's delay.
     pub delay_ns: u64,
-    /// Messages lost, in parts per million.
+    /// The share of messages that are lost, in parts per million.
     pub loss_ppm: u32,
-    /// Messages that arrive twice, in parts per million.
+    /// The share of messages that are duplicated, in parts per million.
     pub duplicate_ppm: u32,
 }
 
-/// What a link connects.
+/// One end of a link.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum Endpoint {
     /// A node.
@@ -35,7 +37,8 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
-    /// Its word in the keys of draws, whoever else exists.
+    /// Returns the endpoint's number in the keys of random draws, which does not depend on other
+    /// endpoints.
     pub fn word(self) -> u64 {
         match self {
             Self::Node(node) => node.get(),
@@ -53,57 +56,57 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The kinds of messages, nodes' and clients', in the words of the one notation.
+/// The kinds of messages that nodes and clients send, named as in traces.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum MessageKind {
-    /// A heartbeat of a node pair.
+    /// A heartbeat from one node to another.
     Heartbeat,
-    /// An entry to be held.
+    /// An entry for a backup to store.
     Prepare,
     /// An acknowledgement of entries.
     PrepareOk,
-    /// A wish to leave a view.
+    /// A request to leave the current view.
     StartViewChange,
-    /// A log for a view change.
+    /// A replica's log, sent to the new primary in a view change.
     DoViewChange,
     /// The start of a view.
     StartView,
-    /// A question for entries.
+    /// A request for entries.
     RequestEntries,
-    /// Entries asked for are in a snapshot alone.
+    /// A reply that the requested entries exist only in a snapshot.
     Covered,
-    /// Entries that were asked for.
+    /// A reply with the requested entries.
     Entries,
-    /// A question for a snapshot.
+    /// A request for a snapshot.
     RequestSnapshot,
     /// A chunk of a snapshot.
     SnapshotChunk,
-    /// A question for a piece of a chunk of an archive.
+    /// A request for a piece of an archive chunk.
     RequestChunk,
-    /// A piece of one.
+    /// A piece of an archive chunk.
     ChunkPiece,
-    /// The chunk asked for is kept no more.
+    /// A reply that the requested chunk is no longer retained.
     ChunkGone,
-    /// A question for a read index.
+    /// A request for a read index.
     RequestReadIndex,
-    /// A primary's question whether it still leads.
+    /// A primary's request to confirm that it still leads.
     ConfirmView,
-    /// The answer that it does.
+    /// A reply that confirms the primary's view.
     ViewConfirmed,
     /// A read index.
     ReadIndex,
     /// A client's request.
     Request,
-    /// The answer to it.
+    /// A reply to a client.
     Reply,
-    /// A primary's word that another view is to follow.
+    /// A primary's announcement of a leadership transfer.
     HandOver,
-    /// What came of a log on a replica.
+    /// A replica's state digests.
     Digests,
 }
 
 impl MessageKind {
-    /// Every kind and its word.
+    /// Every kind with its name in scenarios.
     pub const WORDS: [(Self, &'static str); 22] = [
         (Self::Heartbeat, "heartbeat"),
         (Self::Prepare, "prepare"),
@@ -128,33 +131,33 @@ impl MessageKind {
         (Self::HandOver, "hand-over"),
         (Self::Digests, "digests"),
     ];
-    /// Those that drawn faults aim at: all but digests, for which nothing waits.
+    /// The kinds that random faults target: all except digests, which nothing waits for.
     pub const AIMED_AT: &[(Self, &'static str)] = Self::WORDS.split_at(Self::WORDS.len() - 1).0;
 
-    /// The word for it.
+    /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(kind, _)| *kind == self);
         known.expect("every one has a word").1
     }
 }
 
-/// What a message is about, for the draws and for the rules that drop messages.
+/// The identity of a message, used to key random draws and to match drop rules.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Subject {
-    /// Its kind.
+    /// The message's kind.
     pub kind: MessageKind,
-    /// Its group; zero in a heartbeat.
+    /// The group, or zero for a heartbeat.
     pub group: u32,
-    /// Its view, the index of a chunk, or the low half of the client's id.
+    /// The view, the index of a chunk, or the low half of the client's id.
     pub view: u64,
-    /// Its op, its request number, or a heartbeat's sequence.
+    /// The op, the request number, or a heartbeat's sequence number.
     pub op: u64,
-    /// Bytes of the payloads it carries.
+    /// The total size of its payloads in bytes.
     pub bytes: u64,
 }
 
 impl Subject {
-    /// What a message between nodes is about.
+    /// Returns the identity of a message between nodes.
     pub fn of_message(message: &Message) -> Self {
         match message {
             Message::Heartbeat(beat) => {
@@ -221,7 +224,7 @@ impl Subject {
         Self { kind, group: 0, view, op, bytes: bytes as u64 }
     }
 
-    /// What a client's request is about.
+    /// Returns the identity of a client's request.
     pub fn of_request(request: &Request) -> Self {
         let command = &request.command;
         Self {
@@ -233,7 +236,7 @@ impl Subject {
         }
     }
 
-    /// What the answer to a client is about.
+    /// Returns the identity of a reply to a client.
     pub fn of_reply(reply: &Reply) -> Self {
         Self {
             kind: MessageKind::Reply,
@@ -245,20 +248,20 @@ impl Subject {
     }
 }
 
-/// Drops messages of one kind.
+/// A rule that drops matching messages.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DropRule {
-    /// The kind; every kind when there is none.
+    /// The kind to drop, or `None` for all.
     pub kind: Option<MessageKind>,
-    /// Who sends them; anyone when there is none.
+    /// The sender, or `None` for any.
     pub from: Option<Endpoint>,
-    /// Who should receive them; anyone when there is none.
+    /// The receiver, or `None` for any.
     pub to: Option<Endpoint>,
-    /// Only so many sendings of the same message on the same link; later ones pass.
+    /// Number of times that the same message is dropped on one link. Later retries pass.
     pub attempts: u32,
-    /// Only messages that carry at least so many bytes of payload.
+    /// The smallest payload size to drop, in bytes.
     pub bytes_min: u64,
-    /// Only so many messages in all; later ones pass.
+    /// The total number of messages to drop. Later ones pass.
     pub count: u32,
 }
 
@@ -281,12 +284,13 @@ impl fmt::Display for DropRule {
     }
 }
 
-/// What becomes of a message.
+/// The network's decision about one message.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Fate {
-    /// When its copies arrive: none, one or two.
+    /// The arrival times of its zero, one or two copies.
     pub arrivals: [Option<WorldTime>; 2],
-    /// Tells this sending of this message from all others, whoever else sends what: keys what is drawn about it.
+    /// A key that identifies this transmission regardless of other traffic, for further random
+    /// draws.
     pub sending: u64,
 }
 
@@ -295,19 +299,19 @@ pub struct Fate {
 pub struct SimNet {
     model: NetModel,
     randomness: Randomness,
-    /// Ids of nodes reach up to here, and those of clients lie behind.
+    /// The highest node id. Clients are indexed after the nodes.
     nodes: usize,
     endpoints: usize,
     links: Vec<Link>,
-    ways: Arc<[Way]>,
-    /// By sender, so that what one sends does not touch the fate of what another one sends.
+    profiles: Arc<[LinkProfile]>,
+    /// One table per sender, so that one sender's traffic does not affect another's.
     attempts: Vec<Arc<[Attempts; ATTEMPT_SLOTS]>>,
     rules: Vec<(u64, DropRule)>,
     lost: u64,
     duplicated: u64,
 }
 
-/// Faults at work on one link.
+/// The active faults of one link.
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
     cuts: u32,
@@ -315,46 +319,48 @@ struct Link {
     clogged_until: WorldTime,
 }
 
-/// What stays of one link.
+/// The fixed properties of one link.
 #[derive(Clone, Copy, Debug)]
-struct Way {
-    /// Of all draws about its messages.
+struct LinkProfile {
+    /// The key of all draws about the link's messages.
     key: Key,
     typical_ns: u64,
 }
 
-/// How often one message was sent lately. A slot that another message takes starts again at zero: then a resent
-/// message meets the fate of its first sending once more, which no protocol may depend on either.
+/// The number of recent transmissions of one message. The count restarts if another message takes
+/// the slot. A retry then repeats the outcome of the first transmission, which a protocol must
+/// tolerate too.
 #[derive(Clone, Copy, Debug, Default)]
 struct Attempts {
     message: u64,
     count: u32,
 }
 
-/// Messages of one sender whose attempts are remembered.
+/// Number of messages per sender whose transmissions are counted.
 const ATTEMPT_SLOTS: usize = 512;
 
 impl SimNet {
-    /// A network of nodes with ids from 1 to `nodes` and clients from 1 to `clients`, whoever of them exists.
+    /// Creates a network for the node ids `1..=nodes` and the clients `1..=clients`. Not all of
+    /// them need to exist.
     pub fn new(nodes: usize, clients: usize, model: NetModel, randomness: Randomness) -> Self {
         let endpoints = nodes + clients;
         let silent = Arc::new([Attempts::default(); ATTEMPT_SLOTS]);
         let ids = (1..=nodes as u64).map(|node| Endpoint::Node(NodeId::new(node)));
         let ends: Vec<Endpoint> = ids.chain((1..=clients as u32).map(Endpoint::Client)).collect();
-        let way = |from: Endpoint, to: Endpoint| {
+        let profile = |from: Endpoint, to: Endpoint| {
             let key = randomness.key(Purpose::Message, from.word()).and(to.word());
             let own = key.draw(&[]).below(model.delay_ns + 1);
-            Way { key, typical_ns: model.delay_ns / 2 + own }
+            LinkProfile { key, typical_ns: model.delay_ns / 2 + own }
         };
-        let ways = ends.iter().flat_map(|from| ends.iter().map(|to| way(*from, *to))).collect();
+        let profiles = ends.iter().flat_map(|from| ends.iter().map(|to| profile(*from, *to))).collect();
         Self {
             model,
             randomness,
             nodes,
             endpoints,
             links: vec![Link::default(); endpoints * endpoints],
-            ways,
-            // All share one table until they write.
+            profiles,
+            // All senders share one table until their first write.
             attempts: (0..endpoints).map(|_| Arc::clone(&silent)).collect(),
             rules: Vec::new(),
             lost: 0,
@@ -362,12 +368,12 @@ impl SimNet {
         }
     }
 
-    /// From now on draws are those of `randomness`. Links stay as long as they are.
+    /// Takes all further draws from `randomness`. Each link keeps its typical delay.
     pub fn branch(&mut self, randomness: Randomness) {
         self.randomness = randomness;
     }
 
-    /// Messages lost and messages doubled so far.
+    /// Returns the numbers of messages lost and duplicated so far.
     pub fn losses_and_duplicates(&self) -> (u64, u64) {
         (self.lost, self.duplicated)
     }
@@ -375,8 +381,8 @@ impl SimNet {
     /// Decides what happens to a message sent now.
     pub fn fate(&mut self, now: WorldTime, from: Endpoint, to: Endpoint, subject: Subject) -> Fate {
         let index = self.link_index(from, to);
-        let (link, way) = (self.links[index], self.ways[index]);
-        let (message, attempt) = self.attempt(self.index(from), way.key, subject);
+        let (link, profile) = (self.links[index], self.profiles[index]);
+        let (message, attempt) = self.attempt(self.index(from), profile.key, subject);
         let mut draw = self.randomness.draw(Purpose::Message, message, &[u64::from(attempt)]);
         let sending = message.wrapping_add(u64::from(attempt));
         let lost = draw.chance(self.model.loss_ppm.saturating_add(link.loss_ppm));
@@ -384,10 +390,10 @@ impl SimNet {
             self.lost += 1;
             return Fate { arrivals: [None, None], sending };
         }
-        let typical = way.typical_ns;
+        let typical = profile.typical_ns;
         let mut arrival = |typical| {
             let delayed = now.after(draw.tailed(typical));
-            // What was stuck in a clogged link comes out soon after it clears, in any order.
+            // Held messages arrive in any order soon after the link clears.
             delayed.max(link.clogged_until.after(if link.clogged_until > now {
                 draw.below(typical + 1)
             } else {
@@ -401,46 +407,46 @@ impl SimNet {
         Fate { arrivals: [Some(first), doubled.then_some(second)], sending }
     }
 
-    /// Whether the link carries nothing at present.
+    /// Returns true if the link is cut.
     pub fn is_cut(&self, from: Endpoint, to: Endpoint) -> bool {
         self.links[self.link_index(from, to)].cuts > 0
     }
 
-    /// Cuts one direction; cuts add up.
+    /// Cuts one direction. Each cut needs its own [`Self::mend`].
     pub fn cut(&mut self, from: Endpoint, to: Endpoint) {
         let index = self.link_index(from, to);
         self.links[index].cuts += 1;
     }
 
-    /// Takes one cut of one direction back.
+    /// Undoes one cut of one direction.
     pub fn mend(&mut self, from: Endpoint, to: Endpoint) {
         let index = self.link_index(from, to);
         self.links[index].cuts = self.links[index].cuts.saturating_sub(1);
     }
 
-    /// Makes one direction lose this share of its messages, beside what the model loses.
+    /// Sets the share of messages that one direction loses in addition to the model's loss.
     pub fn set_loss(&mut self, from: Endpoint, to: Endpoint, loss_ppm: u32) {
         let index = self.link_index(from, to);
         self.links[index].loss_ppm = loss_ppm;
     }
 
-    /// Holds what is sent in one direction until a moment.
+    /// Holds back the messages in one direction until `until`.
     pub fn clog(&mut self, from: Endpoint, to: Endpoint, until: WorldTime) {
         let index = self.link_index(from, to);
         self.links[index].clogged_until = self.links[index].clogged_until.max(until);
     }
 
-    /// Adds a rule under a name of the caller's.
+    /// Adds a drop rule under an id that the caller chooses.
     pub fn add_rule(&mut self, name: u64, rule: DropRule) {
         self.rules.push((name, rule));
     }
 
-    /// Takes a rule back.
+    /// Removes a drop rule.
     pub fn remove_rule(&mut self, name: u64) {
         self.rules.retain(|(of, _)| *of != name);
     }
 
-    /// Ends every fault, those of the model included.
+    /// Ends every fault, including the model's loss and duplication.
     pub fn heal(&mut self) {
         self.links.fill(Link::default());
         self.rules.clear();
@@ -459,10 +465,10 @@ impl SimNet {
         self.index(from) * self.endpoints + self.index(to)
     }
 
-    /// The message's key, and how often it was sent before.
-    fn attempt(&mut self, sender: usize, way: Key, subject: Subject) -> (u64, u32) {
+    /// Returns the message's key and the number of its earlier transmissions.
+    fn attempt(&mut self, sender: usize, profile: Key, subject: Subject) -> (u64, u32) {
         let Subject { kind, group, view, op, bytes: _ } = subject;
-        let message = way.draw(&[kind as u64, u64::from(group), view, op]).word();
+        let message = profile.draw(&[kind as u64, u64::from(group), view, op]).word();
         let slot = &mut Arc::make_mut(&mut self.attempts[sender])[message as usize % ATTEMPT_SLOTS];
         if slot.message != message {
             *slot = Attempts { message, count: 0 };

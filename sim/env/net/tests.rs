@@ -1,3 +1,5 @@
+//! Tests of the simulated network: delays, losses, cuts and drop rules.
+
 use chronon_core::types::NodeId;
 
 use super::{DropRule, Endpoint, MessageKind, NetModel, SimNet, Subject};

@@ -1,4 +1,4 @@
-//! The faults that a seed draws.
+//! Generates the fault plan of a seed.
 
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::NodeId;
@@ -8,18 +8,19 @@ use crate::env::net::{DropRule, Endpoint, MessageKind};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// What the faults of a seed are drawn for.
+/// The size of the run for which faults are drawn.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanShape {
-    /// Nodes, with ids from 1.
+    /// Number of nodes, with ids from 1.
     pub nodes: u32,
-    /// Clients, counted from 1.
+    /// Number of clients, counted from 1.
     pub clients: u32,
-    /// No fault begins after this.
+    /// No fault begins after this time.
     pub until_ns: u64,
 }
 
-/// Draws the fault plan of a seed: each kind exists in about half of all seeds, at a rate of its own.
+/// Draws the fault plan of a seed. Each kind of fault occurs in about half of all seeds, at a rate
+/// that the seed draws.
 pub fn draw_plan(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     let mut plan = Vec::new();
     for (kind, draw_one) in KINDS.into_iter().enumerate() {
@@ -47,7 +48,8 @@ pub fn draw_plan(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     plan
 }
 
-/// The spans between faults of a kind, `mean` on average, each with what the fault draws from.
+/// Returns the intervals between the faults of one kind, which average `mean`, each with the
+/// fault's own random stream.
 fn arrivals(randomness: &Randomness, kind: u64, mean: u64) -> impl Iterator<Item = (u64, Draw)> {
     (0..FAULTS_A_KIND_MAX).map(move |index| {
         let mut draw = randomness.draw(Purpose::Plan, kind, &[index]);
@@ -55,10 +57,11 @@ fn arrivals(randomness: &Randomness, kind: u64, mean: u64) -> impl Iterator<Item
     })
 }
 
-/// Cuts one node after the other off from all other nodes, each as the one before comes back, in about half of all seeds;
-/// some only so that nobody hears them.
-/// Primaries take turns in the same order, so that views change while the logs of several earlier ones are still about.
-/// Clients see everybody all the while.
+/// Isolates one node after another from its peers, in about half of all seeds. Each is cut off as
+/// the previous one returns, and some only in the outgoing direction.
+///
+/// Primaries rotate in the same order, so views change while logs from several earlier views still
+/// exist. Clients can reach every node throughout.
 fn draw_rotations(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, ROTATIONS, &[]);
     if shape.nodes < 2 || !draw.coin() {
@@ -81,7 +84,7 @@ fn draw_rotations(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
                 0 => plan.extend(mute(node, shape, for_ns).map(|what| Fault { at: begins, what })),
                 1 => {
                     plan.push(Fault { at: begins, what: cut_off(node, shape, for_ns) });
-                    plan.extend(returns_slow(node, at, draw.below(for_ns), shape, &mut draw));
+                    plan.extend(stall_on_return(node, at, draw.below(for_ns), shape, &mut draw));
                 }
                 _ => plan.push(Fault { at: begins, what: cut_off(node, shape, for_ns) }),
             }
@@ -89,24 +92,24 @@ fn draw_rotations(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
     }
 }
 
-/// The disk of a node stalls from a while before the node is back: it hears of the next view while what it wrote in the
-/// old one is still on its way.
-fn returns_slow(node: NodeId, back: u64, before: u64, shape: PlanShape, draw: &mut Draw) -> Option<Fault> {
+/// Stalls a node's disk from shortly before the node reconnects. It then learns of the next view
+/// while its writes from the old view are still in flight.
+fn stall_on_return(node: NodeId, back: u64, before: u64, shape: PlanShape, draw: &mut Draw) -> Option<Fault> {
     let at = back - before;
     let for_ns = before + draw.tailed(200 * MILLISECOND);
     let what = FaultKind::DiskStall { node, for_ns };
     (at < shape.until_ns).then_some(Fault { at: WorldTime::from_nanos(at), what })
 }
 
-/// One node sees the others, and none sees it, while its disk stalls: as a primary it goes on with what nobody hears, is
-/// told of the next view at once, and has entries of both on their way to the disk.
+/// Cuts a node's outgoing links and stalls its disk. A primary then keeps appending entries that no
+/// peer receives, learns of the next view at once, and has writes from both views in flight.
 fn mute(node: NodeId, shape: PlanShape, for_ns: u64) -> [FaultKind; 2] {
     let others = (1..=u64::from(shape.nodes)).map(NodeId::new).filter(|other| *other != node);
     let links = others.map(|other| (Endpoint::Node(node), Endpoint::Node(other))).collect();
     [FaultKind::Cut { links, for_ns }, FaultKind::DiskStall { node, for_ns }]
 }
 
-/// One node sees no other node, and none sees it.
+/// Cuts all links between one node and its peers, in both directions.
 fn cut_off(node: NodeId, shape: PlanShape, for_ns: u64) -> FaultKind {
     let nodes = (1..=u64::from(shape.nodes)).map(NodeId::new).filter(|other| *other != node);
     let both = |other| [(node, other), (other, node)].map(|(a, b)| (Endpoint::Node(a), Endpoint::Node(b)));
@@ -115,8 +118,11 @@ fn cut_off(node: NodeId, shape: PlanShape, for_ns: u64) -> FaultKind {
     FaultKind::Cut { links, for_ns }
 }
 
-/// Nothing is acknowledged until primaries took turns, in a third of all seeds, and meanwhile all links between nodes
-/// echo: what was said in an early view reaches its primary when that one leads again, with the same entries still open.
+/// Drops every PrepareOk for several view changes while all links between nodes replay old
+/// messages, in a third of all seeds.
+///
+/// Messages from an early view then reach its primary when that node leads again, with the same
+/// entries still uncommitted.
 fn draw_stalemate(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, STALEMATE, &[]);
     if shape.nodes < 2 || draw.below(3) > 0 {
@@ -131,12 +137,12 @@ fn draw_stalemate(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
     plan.push(Fault { at, what: FaultKind::Drop { rule, for_ns } });
     plan.push(Fault { at, what: FaultKind::Echo { links: links.collect(), for_ns } });
     if draw.coin() {
-        plan.extend(rot_of_what_waits(&mut draw, at, for_ns, shape));
+        plan.extend(corrupt_unacknowledged(&mut draw, at, for_ns, shape));
     }
 }
 
-/// Nodes are away for so long that the others let go of what they lack, in a third of all seeds. Of some a snapshot rots
-/// meanwhile, and some die again while they fetch one.
+/// Keeps nodes away until their peers have freed the entries that they lack, in a third of all
+/// seeds. Some also have a snapshot corrupted, and some crash again during the snapshot transfer.
 fn draw_laggards(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, LAGGARDS, &[]);
     if shape.nodes < 2 || draw.below(3) > 0 {
@@ -169,8 +175,11 @@ fn draw_laggards(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault
     }
 }
 
-/// A disk is lost, in a quarter of all seeds. What was on it the others must have: nothing rots on them then. What they know of
-/// it is put to the test: they die as well about that time, and hear again what the disk's node said long before.
+/// Loses one disk in a quarter of all seeds, and removes journal, snapshot and archive corruption
+/// so that the other nodes keep the data.
+///
+/// To test what the peers remember of the disk, they may crash at about the same time and receive
+/// replays of its node's old messages.
 fn draw_lost_disk(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, LOST_DISK, &[]);
     if shape.nodes < 3 || draw.below(4) > 0 {
@@ -208,8 +217,8 @@ fn draw_lost_disk(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
     }
 }
 
-/// The cluster is upgraded, in a fifth of all seeds, one node after the other; of some the build before comes back for a while, and
-/// some keep it.
+/// Performs a rolling upgrade in a fifth of all seeds. Some nodes are downgraded again for a while,
+/// and some keep the old build.
 fn draw_upgrade(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
     let mut draw = randomness.draw(Purpose::Plan, UPGRADE, &[]);
     if draw.below(5) > 0 {
@@ -236,9 +245,9 @@ fn draw_upgrade(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>
     }
 }
 
-/// Entries that wait to be acknowledged rot on disks, and the power fails: what a replica says of them decides whether
-/// they stay.
-fn rot_of_what_waits(draw: &mut Draw, at: WorldTime, for_ns: u64, shape: PlanShape) -> Vec<Fault> {
+/// Corrupts unacknowledged entries and then cuts the power. The replicas' reports in the next view
+/// change decide whether those entries survive.
+fn corrupt_unacknowledged(draw: &mut Draw, at: WorldTime, for_ns: u64, shape: PlanShape) -> Vec<Fault> {
     let fails = at.after(draw.between(for_ns / 2, for_ns));
     let mut faults = Vec::new();
     for node in (1..=u64::from(shape.nodes)).map(NodeId::new) {
@@ -254,8 +263,8 @@ fn rot_of_what_waits(draw: &mut Draw, at: WorldTime, for_ns: u64, shape: PlanSha
     faults
 }
 
-/// More than the design survives, once or twice: things of one kind rot on most disks or all, and then the power fails, so that nobody has
-/// them in memory either.
+/// Draws one or two failures beyond the fault budget. Each corrupts one kind of data on most or all
+/// disks, then cuts the power so that no copy remains in memory.
 pub fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     let mut draw = randomness.draw(Purpose::Plan, EXCESS, &[]);
     let mut faults = Vec::new();
@@ -279,23 +288,23 @@ pub fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     faults
 }
 
-/// Keys the draws of rotations.
+/// The draw key of `draw_rotations`.
 const ROTATIONS: u64 = 1000;
-/// Keys those of the stalemate.
+/// The draw key of `draw_stalemate`.
 const STALEMATE: u64 = 1001;
-/// Keys those of nodes that are away for long.
+/// The draw key of `draw_laggards`.
 const LAGGARDS: u64 = 1002;
-/// Keys those of the disk that is lost.
+/// The draw key of `draw_lost_disk`.
 const LOST_DISK: u64 = 1003;
-/// Keys those of an upgrade.
+/// The draw key of `draw_upgrade`.
 const UPGRADE: u64 = 1004;
-/// Keys those of what is beyond the budget.
+/// The draw key of `draw_excess`.
 const EXCESS: u64 = 1005;
 
-/// No seed has more faults of one kind.
+/// The most faults of one kind in a seed.
 const FAULTS_A_KIND_MAX: u64 = 64;
 
-/// The place of a kind is the key of its draws: new ones go to the end.
+/// A kind's index is the key of its draws, so add new kinds at the end.
 const KINDS: [fn(&mut Draw, PlanShape) -> FaultKind; 19] = [
     crash,
     crash_at_disk_op,
@@ -325,7 +334,7 @@ fn crash(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 fn crash_at_disk_op(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let (node, nth, down_ns) = (some_node(draw, shape), draw.between(1, 40), draw.tailed(200 * MILLISECOND));
     let aim = *draw.pick(&[Aim::Any, Aim::Any, Aim::Manifest, Aim::Snapshot, Aim::Archive]);
-    // Of the seldom ones, one of the first few.
+    // Operations on these files are rare, so target one of the first few.
     let nth = if aim == Aim::Any { nth } else { nth.div_ceil(10) };
     FaultKind::CrashAtDiskOp { node, nth, aim, down_ns }
 }
@@ -345,7 +354,7 @@ fn partition(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let others = || everyone.iter().copied().filter(move |other| *other != node);
     let mut links = Vec::new();
     match draw.below(6) {
-        // Two sides, clients on either.
+        // Two partitions, with clients in either.
         0 | 1 => {
             let side: Vec<bool> = everyone.iter().map(|_| draw.coin()).collect();
             for (a, here) in everyone.iter().zip(&side) {
@@ -356,12 +365,12 @@ fn partition(draw: &mut Draw, shape: PlanShape) -> FaultKind {
                 }
             }
         }
-        // One node hears nobody, or nobody hears it.
+        // One node loses its outgoing or its incoming links.
         2 => links.extend(others().map(|other| (node, other))),
         3 => links.extend(others().map(|other| (other, node))),
-        // One node apart from all others.
+        // One node is isolated.
         4 => links.extend(others().flat_map(|other| [(node, other), (other, node)])),
-        // Two nodes do not see each other, and all others see both.
+        // Two nodes cannot reach each other, but all others reach both.
         _ => {
             let other = Endpoint::Node(some_node(draw, shape));
             if other != node {
@@ -379,20 +388,20 @@ fn lossy(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 }
 
 fn clog(draw: &mut Draw, shape: PlanShape) -> FaultKind {
-    // Some outlast several view changes: what was said in the first of them comes late.
+    // Some outlast several view changes, so messages from the first one arrive late.
     let typical = *draw.pick(&[300 * MILLISECOND, 300 * MILLISECOND, 2 * SECOND]);
     FaultKind::Clog { links: some_links(draw, shape), for_ns: draw.tailed(typical) }
 }
 
-/// One node hears again what everybody told it.
+/// Replays old messages on all links to one node.
 fn echo(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let to = Endpoint::Node(some_node(draw, shape));
     let links = endpoints(shape).filter(|from| *from != to).map(|from| (from, to)).collect();
     FaultKind::Echo { links, for_ns: draw.tailed(2 * SECOND) }
 }
 
-/// Messages of one kind are lost, of everybody or from or to one node: what would have been settled within a round trip
-/// stays open through several views.
+/// Drops all messages of one kind, or only those from or to one node. An exchange that normally
+/// takes one round trip then stays open across several views.
 fn drop_kind(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let kind = Some(draw.pick(MessageKind::AIMED_AT).0);
     let mut end = || (draw.below(3) == 0).then(|| Endpoint::Node(some_node(draw, shape)));
@@ -402,7 +411,7 @@ fn drop_kind(draw: &mut Draw, shape: PlanShape) -> FaultKind {
 }
 
 fn disk_stall(draw: &mut Draw, shape: PlanShape) -> FaultKind {
-    // Some outlast a primary's patience.
+    // Some outlast the timeout after which a primary abdicates.
     let typical = *draw.pick(&[300 * MILLISECOND, 300 * MILLISECOND, 300 * MILLISECOND, 3 * SECOND]);
     FaultKind::DiskStall { node: some_node(draw, shape), for_ns: draw.tailed(typical) }
 }
@@ -416,13 +425,13 @@ fn disk_error(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     }
 }
 
-/// Most rot hits what was written last: what lies farther back is soon covered by a snapshot.
+/// Mostly targets the newest flushes, because a snapshot soon covers older ones.
 fn rot(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let how = draw.pick(&Damage::WORDS).0;
     FaultKind::Rot { node: some_node(draw, shape), how, nth: draw.tailed(4) + 1 }
 }
 
-/// Nodes read when they start: most reads are the manifest's, then the snapshots' and the journal's.
+/// Nodes read mainly at boot: mostly the manifest, then snapshots and the journal.
 fn misread(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let aim = *draw.pick(&[Aim::Any, Aim::Segment, Aim::Segment, Aim::Manifest, Aim::Archive]);
     let (node, nth, gives) =
@@ -445,7 +454,7 @@ fn rot_archive(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     FaultKind::RotArchive { node: some_node(draw, shape), how, nth: draw.tailed(3) + 1 }
 }
 
-/// Some outlast many segments.
+/// Some last for as long as it takes to fill many segments.
 fn disk_full(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let room = draw.tailed(64 << 10) / 2;
     FaultKind::DiskFull { node: some_node(draw, shape), room, for_ns: draw.tailed(3 * SECOND) }
@@ -457,7 +466,7 @@ fn clock_jump(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     FaultKind::ClockJump { node: some_node(draw, shape), by_ns: if draw.coin() { by_ns } else { -by_ns } }
 }
 
-/// Most lose no more than clocks may be off by, and some far more.
+/// Most freezes stay within the clock tolerance, and some far exceed it.
 fn clock_freeze(draw: &mut Draw, shape: PlanShape) -> FaultKind {
     let typical = *draw.pick(&[300 * MILLISECOND, 2 * SECOND, 6 * SECOND]);
     FaultKind::ClockFreeze { node: some_node(draw, shape), for_ns: draw.tailed(typical) }
@@ -467,7 +476,7 @@ fn some_node(draw: &mut Draw, shape: PlanShape) -> NodeId {
     NodeId::new(draw.between(1, u64::from(shape.nodes)))
 }
 
-/// About a third of all links.
+/// Draws about a third of all links.
 fn some_links(draw: &mut Draw, shape: PlanShape) -> Vec<(Endpoint, Endpoint)> {
     let mut links = Vec::new();
     for a in endpoints(shape) {
@@ -511,13 +520,13 @@ mod tests {
         }
         assert_eq!(seeds.len(), FaultKind::WORDS.len());
         for (word, count) in seeds {
-            // These may come with a rotation, in another half, or with a stalemate or laggards, in a third.
+            // These also come with rotations (half of the seeds), stalemates or laggards (a third).
             let together = ["cut", "disk_stall", "drop", "echo", "power_loss", "rot", "rot_snapshot"];
             let in_more = together.contains(&word) || word.starts_with("crash");
-            // A disk is lost in a quarter, in one of two ways, and nothing rots there.
+            // A quarter of the seeds lose a disk, in one of two ways, and have no corruption.
             let about = match word {
                 "wipe" | "put_back" => 30..70,
-                // A fifth of the clusters is upgraded.
+                // A fifth of the seeds have an upgrade.
                 "install" => 50..110,
                 "rot" | "rot_snapshot" => 150..270,
                 "rot_archive" => 110..200,

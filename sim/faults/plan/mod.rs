@@ -1,4 +1,5 @@
-//! The fault plan: what goes wrong, with whom, when, for how long and how much. Data, laid out before the run.
+//! The fault plan: the kind, target, time and duration of each fault, fixed as plain data before
+//! the run.
 
 mod draw;
 
@@ -18,220 +19,222 @@ use crate::units::show_span;
 /// One fault.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Fault {
-    /// When it begins.
+    /// The time at which the fault begins.
     pub at: WorldTime,
-    /// What it is.
+    /// The kind of fault and its parameters.
     pub what: FaultKind,
 }
 
-/// What can go wrong. Spans are in nanoseconds of world time.
+/// A kind of fault. Durations are in nanoseconds of simulated time.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum FaultKind {
-    /// A process dies, and comes back on what its disk kept.
+    /// A process crashes and restarts from what survived on its disk.
     Crash {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How long it is away.
+        /// The time until the process restarts.
         down_ns: u64,
     },
-    /// A process dies right after it submits one disk operation, before whatever else its step wanted done.
+    /// A process crashes right after it submits a disk operation, before the remaining effects of
+    /// that step.
     CrashAtDiskOp {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// The operation, counted from 1 from when the fault begins.
+        /// The triggering operation, counted from 1 at the start of the fault.
         nth: u64,
-        /// Which operations are counted.
+        /// The operations that are counted.
         aim: Aim,
-        /// How long it is away.
+        /// The time until the process restarts.
         down_ns: u64,
     },
-    /// Another build of the program is installed: the process hands over what it leads, stops, and comes back as one that speaks
-    /// another protocol version.
+    /// An upgrade or downgrade: the process drains, stops, and restarts as a build with another
+    /// protocol version.
     Install {
-        /// Where.
+        /// The affected node.
         node: NodeId,
-        /// The latest version that the new build speaks.
+        /// The latest protocol version that the new build supports.
         protocol: ProtocolVersion,
-        /// How long the process is away.
+        /// The time until the process restarts.
         down_ns: u64,
     },
-    /// Every process dies at once.
+    /// Every process crashes at once.
     PowerLoss {
-        /// When the first is back.
+        /// The downtime of node 1.
         down_ns: u64,
-        /// Between node 1 and node 2, and so on.
+        /// The delay between the restarts of consecutive nodes.
         apart_ns: u64,
     },
-    /// A process does not run for a while; what reaches it waits, and it then runs with everything late.
+    /// A process is suspended. Its inputs are held and delivered when it resumes.
     Pause {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// Links carry nothing.
+    /// Links drop every message.
     Cut {
-        /// Which, each from one endpoint to another.
+        /// The affected links, as (sender, receiver).
         links: Vec<(Endpoint, Endpoint)>,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// Links lose more than the network's model says.
+    /// Links lose messages in addition to the network model's loss.
     Lossy {
-        /// Which, each from one endpoint to another.
+        /// The affected links, as (sender, receiver).
         links: Vec<(Endpoint, Endpoint)>,
-        /// The share, in parts per million.
+        /// The share of messages lost, in parts per million.
         loss_ppm: u32,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// Links hold everything back, and then deliver it.
+    /// Links hold all messages back and deliver them afterwards.
     Clog {
-        /// Which, each from one endpoint to another.
+        /// The affected links, as (sender, receiver).
         links: Vec<(Endpoint, Endpoint)>,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// Links deliver, beside what they carry, what was sent on them long before, lost or not.
+    /// Message replay: links also deliver old messages, including ones that were lost.
     Echo {
-        /// Which, each from one endpoint to another.
+        /// The affected links, as (sender, receiver).
         links: Vec<(Endpoint, Endpoint)>,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
     /// Messages of one kind are dropped.
     Drop {
-        /// Which.
+        /// The messages to drop.
         rule: DropRule,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// A disk completes nothing for a while.
+    /// A disk completes no operations.
     DiskStall {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// A disk operation fails. The node stops, and somebody starts it again.
+    /// A disk operation fails. If the node halts as a result, it is restarted.
     DiskError {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// The operation, counted from 1 from when the fault begins, as operations complete.
+        /// The failing operation, counted by completion from 1 at the start of the fault.
         nth: u64,
-        /// Which operations are counted.
+        /// The operations that are counted.
         aim: Aim,
-        /// How long it is away.
+        /// The time until the process restarts.
         down_ns: u64,
     },
-    /// A flush that was durable, and that the next one names, is no longer what was written.
+    /// Journal corruption: damages a flush that a later flush records as durable.
     Rot {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How.
+        /// The kind of damage.
         how: Damage,
-        /// Which flush, counted from 1 from the newest that a later one names. Where the fault budget spares that, it is the one at this
-        /// place among those that may rot.
+        /// The flush, counted from 1 from the newest such flush. Flushes that the fault budget
+        /// protects are not counted.
         nth: u64,
     },
-    /// A disk has no space left but so much.
+    /// A disk is full or nearly full.
     DiskFull {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// Bytes that are left when it begins.
+        /// The free space at the start of the fault, in bytes.
         room: u64,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
-    /// A read gives other bytes than lie there, once.
+    /// One read returns wrong data.
     Misread {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// The read, counted from 1 from when the fault begins, as reads complete.
+        /// The affected read, counted by completion from 1 at the start of the fault.
         nth: u64,
-        /// Which reads are counted.
+        /// The reads that are counted.
         aim: Aim,
-        /// What it gives.
+        /// The way in which the data is wrong.
         gives: Misread,
     },
-    /// Copies of the manifest are no longer what was written.
+    /// Corrupts one copy of the manifest.
     RotManifest {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// The copy, counted from 1 from the beginning of the file.
+        /// The copy, counted from 1 at the start of the file.
         copy: u64,
-        /// How.
+        /// The kind of damage.
         how: Damage,
     },
-    /// A snapshot in force is no longer what was written.
+    /// Corrupts a current snapshot.
     RotSnapshot {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How.
+        /// The kind of damage.
         how: Damage,
-        /// Which, counted from 1 by their groups, of those whose loss the design survives.
+        /// The snapshot, counted from 1 in group order among those that the fault budget allows.
         nth: u64,
     },
-    /// A chunk of an archive is no longer what was written.
+    /// Corrupts an archive chunk.
     RotArchive {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How.
+        /// The kind of damage.
         how: Damage,
-        /// Which, counted from 1 from the newest, of those that another voter has as well.
+        /// The chunk, counted from 1 from the newest among those that another member also holds.
         nth: u64,
     },
-    /// A disk is wiped, and formatted like a new one, once every peer knows its node.
+    /// A disk is wiped and reformatted, provided that every peer has recorded a boot of its node.
     Wipe {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How long its process is away.
+        /// The time until the process restarts.
         down_ns: u64,
     },
-    /// A disk is put back as it was when the fault began, if every peer knows by then that it went farther.
+    /// Disk rollback: a disk returns to its state at the start of the fault, provided that every
+    /// peer has recorded later progress by then.
     PutBack {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How long after it began.
+        /// The delay from the start of the fault to the rollback.
         for_ns: u64,
-        /// How long its process is away then.
+        /// The time from the rollback until the process restarts.
         down_ns: u64,
     },
     /// A wall clock jumps.
     ClockJump {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How far, in nanoseconds; negative is back.
+        /// The size of the jump in nanoseconds. Negative values jump back.
         by_ns: i64,
     },
-    /// A wall clock stands still for a while, and then goes on from there.
+    /// A wall clock freezes, and later resumes from the frozen value.
     ClockFreeze {
-        /// Whose.
+        /// The affected node.
         node: NodeId,
-        /// How long.
+        /// The duration.
         for_ns: u64,
     },
 }
 
-/// What becomes of a flush on a disk.
+/// The way in which stored data is corrupted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Damage {
-    /// One bit of it is another one.
+    /// One bit is flipped.
     Bit,
-    /// 512 bytes of it are others.
+    /// A 512-byte sector is overwritten.
     Sector,
-    /// 4096 bytes of it are others.
+    /// A 4096-byte block is overwritten.
     Block,
-    /// The disk said that it was written, and it was not.
+    /// A lost write: the disk acknowledged the data but never stored it.
     Lost,
-    /// The write of another flush went to its place.
+    /// A misdirected write: other data of the same kind replaces it.
     Stray,
-    /// One block of it cannot be read.
+    /// One block is unreadable.
     Unreadable,
 }
 
 impl Damage {
-    /// Every one and its word.
+    /// Every variant with its name in scenarios.
     pub const WORDS: [(Self, &'static str); 6] = [
         (Self::Bit, "bit"),
         (Self::Sector, "sector"),
@@ -241,12 +244,12 @@ impl Damage {
         (Self::Unreadable, "unreadable"),
     ];
 
-    /// Whether all but a block of the flush stays as it was.
+    /// Returns true if the damage is confined to one block.
     pub fn leaves_a_block(self) -> bool {
         !matches!(self, Self::Lost | Self::Stray)
     }
 
-    /// Bytes that it harms at once, where that is not all.
+    /// Returns the size in bytes of the unit that the damage affects.
     pub fn piece_bytes(self) -> usize {
         match self {
             Self::Bit => 1,
@@ -255,30 +258,31 @@ impl Damage {
         }
     }
 
-    /// The word for it.
+    /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(damage, _)| *damage == self);
         known.expect("every one has a word").1
     }
 }
 
-/// Disk operations to count. Most are the journal's: what happens seldom is met only by aiming at it.
+/// A filter for the disk operations that a fault counts. Most operations are on the journal, so a
+/// fault must target other files to hit them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Aim {
-    /// All of them.
+    /// All operations.
     Any,
-    /// Those on the manifest.
+    /// Operations on the manifest.
     Manifest,
-    /// Those on files of snapshots.
+    /// Operations on snapshot files.
     Snapshot,
-    /// Those on segments of the journal.
+    /// Operations on journal segments.
     Segment,
-    /// Those on chunks of archives.
+    /// Operations on archive chunks.
     Archive,
 }
 
 impl Aim {
-    /// Every one that names a file, and its word.
+    /// Every variant except `Any`, with its name in scenarios.
     pub const WORDS: [(Self, &'static str); 4] = [
         (Self::Manifest, "manifest"),
         (Self::Snapshot, "snapshot"),
@@ -286,7 +290,7 @@ impl Aim {
         (Self::Archive, "archive"),
     ];
 
-    /// Whether `op` is counted.
+    /// Returns true if `op` matches the filter.
     pub fn takes(self, op: &DiskOp) -> bool {
         let file = match op {
             DiskOp::Allocate { file, .. }
@@ -304,19 +308,19 @@ impl Aim {
         }
     }
 
-    /// The word for the file, when there is one.
+    /// Returns the name used in scenarios, or `None` for `Any`.
     pub fn word(self) -> Option<&'static str> {
         Self::WORDS.into_iter().find(|(aim, _)| *aim == self).map(|(_, word)| word)
     }
 }
 
 impl FaultKind {
-    /// Whether a node loses all that it had on its disk, or the last of it.
+    /// Returns true if the fault wipes a disk or rolls it back.
     pub fn loses_a_disk(&self) -> bool {
         matches!(self, Self::Wipe { .. } | Self::PutBack { .. })
     }
 
-    /// The word for it in scenarios and summaries.
+    /// Returns the name used in scenarios and summaries.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Crash { .. } => "crash",
@@ -344,7 +348,8 @@ impl FaultKind {
         }
     }
 
-    /// How long it lasts, or how long whom it kills is away; `None` of what is over at once.
+    /// Returns the fault's duration, or the downtime of the process that it kills. Returns `None`
+    /// for an instantaneous fault.
     pub fn span_mut(&mut self) -> Option<&mut u64> {
         match self {
             Self::Crash { down_ns, .. }
@@ -372,7 +377,7 @@ impl FaultKind {
         }
     }
 
-    /// Whether processes die of it.
+    /// Returns true if the fault can stop a process.
     pub fn kills(&self) -> bool {
         matches!(
             self,
@@ -386,33 +391,30 @@ impl FaultKind {
         )
     }
 
-    /// Every word, and what it stands for.
+    /// The name and description of every kind of fault.
     pub const WORDS: [(&'static str, &'static str); 22] = [
-        ("crash", "a process dies and restarts on what its disk kept"),
-        ("crash_at_disk_op", "a process dies between two given disk operations"),
-        (
-            "install",
-            "a process leaves in order, and another build starts, which speaks another protocol version",
-        ),
-        ("power_loss", "every process dies at once"),
-        ("pause", "a process stands still, then runs with everything late"),
-        ("cut", "links carry nothing: symmetric, one-way or partial partitions, clients included"),
+        ("crash", "a process crashes and restarts from what survived on its disk"),
+        ("crash_at_disk_op", "a process crashes right after it submits a given disk operation"),
+        ("install", "a process drains and restarts as a build with another protocol version"),
+        ("power_loss", "every process crashes at once"),
+        ("pause", "a process is suspended, then receives its inputs late"),
+        ("cut", "links drop every message: symmetric, one-way or partial partitions, clients included"),
         ("lossy", "links lose a share of their messages"),
         ("clog", "links hold messages back, then deliver them"),
-        ("echo", "links deliver again what was sent on them long before"),
+        ("echo", "links replay old messages"),
         ("drop", "messages of one kind are dropped"),
-        ("disk_stall", "a disk completes nothing for a while"),
+        ("disk_stall", "a disk completes no operations for a while"),
         ("disk_error", "a disk operation fails: a write, a barrier, a read or an allocation"),
-        ("rot", "a flush on a disk rots, was never written, was overwritten by another, or cannot be read"),
-        ("disk_full", "no space is left on a disk"),
-        ("misread", "a read gives other bytes than lie there, once"),
-        ("rot_manifest", "a copy of the manifest rots, or cannot be read"),
-        ("rot_snapshot", "a snapshot rots, was never written, was overwritten, or cannot be read"),
-        ("rot_archive", "a chunk of an archive rots, was never written, was overwritten, or cannot be read"),
-        ("wipe", "a disk is wiped, and formatted like a new one"),
-        ("put_back", "a disk is put back as it was some time ago"),
+        ("rot", "a journal flush is corrupted, lost, overwritten by another, or unreadable"),
+        ("disk_full", "a disk runs out of space"),
+        ("misread", "one read returns wrong data"),
+        ("rot_manifest", "a copy of the manifest is corrupted or unreadable"),
+        ("rot_snapshot", "a snapshot is corrupted, lost, overwritten or unreadable"),
+        ("rot_archive", "an archive chunk is corrupted, lost, overwritten or unreadable"),
+        ("wipe", "a disk is wiped and reformatted"),
+        ("put_back", "a disk is rolled back to an earlier state"),
         ("clock_jump", "a wall clock jumps forward or back"),
-        ("clock_freeze", "a wall clock stands still for a while, and goes on from there"),
+        ("clock_freeze", "a wall clock freezes for a while, then resumes from the frozen value"),
     ];
 }
 
@@ -444,11 +446,7 @@ impl fmt::Display for FaultKind {
             }
             Self::Drop { rule, for_ns } => write!(f, "{word} {rule} for {}", show_span(*for_ns)),
             Self::Rot { node, how, nth } => {
-                write!(
-                    f,
-                    "{word} node {node}, {}, flush {nth} from the newest that another one names",
-                    how.word()
-                )
+                write!(f, "{word} node {node}, {}, durable flush {nth} from the newest", how.word())
             }
             Self::DiskFull { node, room, for_ns } => {
                 write!(f, "{word} node {node}, {room} bytes left, for {}", show_span(*for_ns))
@@ -461,10 +459,10 @@ impl fmt::Display for FaultKind {
                 write!(f, "{word} node {node}, copy {copy}, {}", how.word())
             }
             Self::RotSnapshot { node, how, nth } => {
-                write!(f, "{word} node {node}, {}, the one of group {nth} of those that may", how.word())
+                write!(f, "{word} node {node}, {}, eligible snapshot {nth}", how.word())
             }
             Self::RotArchive { node, how, nth } => {
-                write!(f, "{word} node {node}, {}, chunk {nth} from the newest of those that may", how.word())
+                write!(f, "{word} node {node}, {}, eligible chunk {nth} from the newest", how.word())
             }
             Self::Wipe { node, down_ns } => write!(f, "{word} node {node}, down {}", show_span(*down_ns)),
             Self::PutBack { node, for_ns, down_ns } => {

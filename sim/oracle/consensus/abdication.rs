@@ -1,5 +1,7 @@
-//! AbdicateQuiet (23): a replica that has wished for a later view tells nobody any more that it leads the one that it led. While its
-//! beats said so, the others would have no reason to move.
+//! Checks that a primary stops claiming its view once it has abdicated (`AbdicateQuiet`, 23).
+//!
+//! After a replica sends StartViewChange for a later view, its heartbeats must not say that it
+//! leads the old one. Such heartbeats would keep the backups from changing views.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +12,11 @@ use chronon_core::types::{GroupId, NodeId, View};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks that a primary stops claiming a view that it has given up.
 #[derive(Clone, Debug, Default)]
 pub struct AbdicateQuiet {
-    /// The last view that each replica said it leads, and whether it has given that up since.
+    /// The last view that each replica claimed to lead, and true if it has since given that view
+    /// up.
     led: BTreeMap<(NodeId, GroupId), (View, bool)>,
     compared: u64,
 }
@@ -28,7 +31,11 @@ impl Oracle for AbdicateQuiet {
                         self.compared += 1;
                         if self.led.insert((*node, said.group), (said.view, false)) == Some((said.view, true))
                         {
-                            let what = format!("it says that it leads view {}, which it gave up", said.view);
+                            let what = format!(
+                                "expected the replica to stop claiming view {} after it sent \
+                                 StartViewChange, but its heartbeat says that it still leads that view",
+                                said.view
+                            );
                             found.push(Violation::new("AbdicateQuiet", what).at(*node).of(said.group));
                         }
                     }

@@ -1,8 +1,10 @@
-//! A commit rests on acknowledgements of its own view (OwnAcks): what was said in an earlier view was said of another
-//! log, and an acknowledgement that comes late must not count for what lies there now (Liskov, Cowling 2012, section 4.1).
+//! Checks that a commit is based on acknowledgements from its own view (`OwnAcks`).
 //!
-//! An acknowledgement is seen when it reaches a node, and the highest op of each voter is kept, so the judge takes more
-//! for acknowledged than a primary may.
+//! An acknowledgement from an earlier view refers to a different log. If it arrives late, it must
+//! not count for the entry that now has that op (Liskov and Cowling 2012, section 4.1).
+//!
+//! The oracle records an acknowledgement when it reaches any node, and keeps each voter's highest
+//! op. It therefore counts at least as many acknowledgements as a correct primary does.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +17,11 @@ use crate::oracle::storage::shadow::Broken;
 pub(in crate::oracle) struct Acks {
     nodes: Vec<NodeId>,
     voters: Vec<NodeId>,
-    /// By view: the highest op that each node, in their order, was heard to acknowledge in it.
+    /// The highest op that each node acknowledged in each view, in the order of `nodes`.
     heard: BTreeMap<u64, Vec<u64>>,
-    /// The latest view whose acknowledgements are no longer remembered.
+    /// The latest view whose acknowledgements were dropped.
     forgotten: Option<u64>,
-    /// How many commits were judged.
+    /// Number of commits checked.
     pub compared: u64,
 }
 
@@ -34,7 +36,7 @@ impl Acks {
         }
     }
 
-    /// An acknowledgement of `from` in `view`, up to `op`, reaches a node.
+    /// Records that an acknowledgement by `from` of the ops up to `op` in `view` reached a node.
     pub(in crate::oracle) fn hear(&mut self, from: NodeId, view: u64, op: u64) {
         let Some(place) = self.nodes.iter().position(|voter| *voter == from) else { return };
         let heard = self.heard.entry(view).or_insert_with(|| vec![0; self.nodes.len()]);
@@ -44,8 +46,8 @@ impl Acks {
         }
     }
 
-    /// Whether `voter` stands behind `op` in `view`, which `primary` leads: by its word, or as that primary. True when
-    /// the view is so old that its acknowledgements are forgotten.
+    /// Returns true if `voter` acknowledged `op` in `view`, or is that view's `primary`. Also
+    /// returns true if the view is so old that its acknowledgements were dropped.
     pub(in crate::oracle) fn backs(&self, voter: NodeId, primary: NodeId, view: u64, op: u64) -> bool {
         let forgotten = self.forgotten.is_some_and(|forgotten| view <= forgotten);
         let place = self.nodes.iter().position(|other| *other == voter);
@@ -53,8 +55,11 @@ impl Acks {
         voter == primary || forgotten || said.is_some_and(|highest| highest >= op)
     }
 
-    /// `node` shows, as the primary of `view`, that `op` is committed, which nobody has shown before; it makes these the voters,
-    /// if it makes any. Where it is `lone`, it needs no word of the only other one.
+    /// Checks a new commit of `op` by `node`, the primary of `view`.
+    ///
+    /// If the entry changes the membership, `next` holds the new voters, and a majority of them is
+    /// required too. If `lone` is true, a forced reconfiguration lets the primary commit without
+    /// the other of the two voters.
     pub(in crate::oracle) fn commit(
         &mut self,
         node: NodeId,
@@ -71,7 +76,7 @@ impl Acks {
         Ok(())
     }
 
-    /// The voters are others from here on.
+    /// Switches to the voters of a new epoch.
     pub(in crate::oracle) fn enter(&mut self, voters: &[NodeId]) {
         self.voters = voters.to_vec();
     }
@@ -83,11 +88,12 @@ impl Acks {
         }
         let voters = voters.len();
         let what = format!(
-            "op {op} is committed in view {view} on the word of {acks} of {voters} voters in that view"
+            "expected a majority to acknowledge op {op} in view {view} before it was committed, but only \
+             {acks} of {voters} voters did so in that view"
         );
         Err(Broken::new("OwnAcks", what))
     }
 }
 
-/// Views whose acknowledgements and logs are remembered: a primary that was deposed may commit late.
+/// Number of views whose acknowledgements and logs are retained. A deposed primary may commit late.
 pub(in crate::oracle) const VIEWS_KEPT: usize = 16;

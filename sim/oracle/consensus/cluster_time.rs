@@ -1,8 +1,9 @@
-//! Consensus time, judged from outside: TimeMonotone (59) and TimeBounded (60).
+//! Checks the timestamps of log entries: `TimeMonotone` (59) and `TimeBounded` (60).
 //!
-//! The judge sees what every node's wall clock shows, at every input that the node takes, and what its own primary puts
-//! on each entry that it makes. A timestamp lies within what a majority of the group's clocks bears out, and is above the
-//! one before it. A clock that leaps bears nothing out until it has stayed where it is: then it is taken at its word.
+//! The oracle reads each node's wall clock at every input, and the timestamp of every entry that a
+//! primary creates. A timestamp must be later than the previous one, and within the tolerance of a
+//! majority of the group's clocks. After a clock jumps, the oracle ignores the jump until it has
+//! lasted for `Timeouts::clock_leap`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,33 +13,34 @@ use chronon_core::types::{
     Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, View,
 };
 
-use crate::oracle::small_map::Few;
+use crate::oracle::small_map::SmallMap;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::{MILLISECOND, WorldTime};
 
-/// What each node's clock has shown of late, and what each entry was stamped with.
+/// Oracle that compares entry timestamps with the recent readings of the nodes' clocks.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterTime {
     groups: Vec<GroupInit>,
-    /// Those that came after the founding ones.
+    /// The memberships after the bootstrap membership.
     memberships: Vec<(GroupId, Membership)>,
-    /// Voters that an operator told to go on without the only other one, and that one.
+    /// Forced reconfigurations: the surviving voter, then the voter that was declared lost.
     survivors: Vec<(GroupId, [NodeId; 2])>,
-    /// A clock may be off by so much.
+    /// The permitted error of a clock.
     tolerance_ns: i64,
-    /// For so long a node may believe what it heard of another's clock.
-    heard_lasts_ns: u64,
-    /// A leap that has lasted for so long is none any more.
+    /// Time for which a node may use a reading of a peer's clock.
+    reading_lifetime_ns: u64,
+    /// Time after which a clock jump is accepted as the clock's new value.
     leap_lasts_ns: u64,
-    believed: Few<NodeId, Believed>,
-    clocks: Few<NodeId, Offsets>,
-    /// By hash: what each entry was stamped with.
+    accepted: SmallMap<NodeId, AcceptedOffset>,
+    clocks: SmallMap<NodeId, Offsets>,
+    /// The timestamp of each entry, by hash.
     stamps: BTreeMap<(GroupId, Hash), u64>,
     monotone: u64,
     bounded: u64,
 }
 
-/// How far a wall clock has been ahead of the world's time, in nanoseconds since the epoch: since when, oldest first.
+/// History of a wall clock's offset from world time, oldest first. Each item holds the time of a
+/// change and the new offset in nanoseconds.
 #[derive(Clone, Debug, Default)]
 struct Offsets(VecDeque<(WorldTime, i64)>);
 
@@ -50,7 +52,7 @@ impl Offsets {
         }
     }
 
-    /// Forgets what was over before `at`.
+    /// Drops the offsets that were superseded before `at`.
     fn forget(&mut self, at: WorldTime) {
         while self.0.get(1).is_some_and(|(since, _)| *since <= at) {
             self.0.pop_front();
@@ -62,17 +64,17 @@ impl Offsets {
     }
 }
 
-/// How far a node's wall clock is ahead of its clock that never goes back, in nanoseconds.
+/// The offset of a node's wall clock from its monotonic clock, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Believed {
-    /// As it has been taken since the node started.
+struct AcceptedOffset {
+    /// The offset that the running process has accepted.
     gap: Option<i128>,
-    /// When that clock first showed something else, and what it showed last.
+    /// A jump that is not accepted yet: its monotonic start time and its latest offset.
     leap: Option<(u64, i128)>,
 }
 
-impl Believed {
-    /// What the wall clock is taken to show.
+impl AcceptedOffset {
+    /// Returns the wall time, ignoring a jump that has lasted for less than `lasts_ns`.
     fn wall(&mut self, now: &Now, tolerance_ns: i64, lasts_ns: u64) -> i128 {
         let monotonic = now.monotonic.as_nanos();
         let gap = i128::from(now.wall.as_nanos()) - i128::from(monotonic);
@@ -97,7 +99,7 @@ impl Oracle for ClusterTime {
                 self.groups = groups.to_vec();
                 self.tolerance_ns = signed(timeouts.clock_tolerance);
                 self.leap_lasts_ns = timeouts.clock_leap.as_nanos();
-                self.heard_lasts_ns = HEARD_LASTS_PATIENCES * timeouts.abdicate.as_nanos();
+                self.reading_lifetime_ns = READING_LIFETIME_TIMEOUTS * timeouts.abdicate.as_nanos();
             }
             Observed::Input { node, now, input, .. } => {
                 self.note_clock(at, *node, now);
@@ -110,7 +112,7 @@ impl Oracle for ClusterTime {
             }
             Observed::Start { node, .. } => {
                 self.survivors.retain(|(_, pair)| pair[0] != *node);
-                *self.believed.or_default(*node) = Believed::default();
+                *self.accepted.or_default(*node) = AcceptedOffset::default();
             }
             Observed::Epoch { group, membership, .. } => {
                 self.memberships.push((*group, (*membership).clone()));
@@ -133,7 +135,7 @@ impl Oracle for ClusterTime {
     }
 
     fn wants(&self, kind: Kind) -> bool {
-        // The clocks of a node whose disk was lost are clocks still.
+        // A node's clock still counts after its disk is lost.
         kind != Kind::Disk
     }
 
@@ -153,15 +155,15 @@ impl Oracle for ClusterTime {
 
 impl ClusterTime {
     fn note_clock(&mut self, at: WorldTime, node: NodeId, now: &Now) {
-        let wall = self.believed.or_default(node).wall(now, self.tolerance_ns, self.leap_lasts_ns);
+        let wall = self.accepted.or_default(node).wall(now, self.tolerance_ns, self.leap_lasts_ns);
         let offset = wall as i64 - at.as_nanos() as i64;
-        let oldest = WorldTime::from_nanos(at.as_nanos().saturating_sub(self.heard_lasts_ns));
+        let oldest = WorldTime::from_nanos(at.as_nanos().saturating_sub(self.reading_lifetime_ns));
         let offsets = self.clocks.or_default(node);
         offsets.note(at, offset);
         offsets.forget(oldest);
     }
 
-    /// An entry goes out; the first time that it does, it has just been made.
+    /// Checks an entry the first time that it is sent, which is right after its creation.
     fn judge(
         &mut self,
         at: WorldTime,
@@ -179,19 +181,23 @@ impl ClusterTime {
         if let Some(parent) = parent {
             self.monotone += 1;
             if stamp <= parent {
-                let what = format!("op {} is stamped {stamp}, and the op before it {parent}", entry.op());
+                let what = format!(
+                    "expected timestamps to increase, but op {} has timestamp {stamp} and the previous \
+                     op has {parent}",
+                    entry.op()
+                );
                 found.push(report("TimeMonotone", what));
             }
         }
         self.bounded += 1;
         let Some(voters) = self.voters(group, header.view()) else { return };
         let shown = stamp as i64 - at.as_nanos() as i64;
-        // Who was alone has sent the entry below to nobody: where the log stood is not known then.
+        // A sole voter sends no entries, so the previous timestamp may be unknown.
         let below = if entry.op().get() == 1 { Some(0) } else { parent };
         let follows = below.is_none_or(|below| stamp == below + 1);
         let late = self.clocks_within(voters, node, |offset, off| offset + off >= shown);
         let early = self.clocks_within(voters, node, |offset, off| offset - off <= shown);
-        // Of two voters who was told that the other one is lost asks nobody else for the time.
+        // The survivor of a forced reconfiguration uses only its own clock.
         let is_lone = |(of, pair): &(GroupId, [NodeId; 2])| {
             *of == group
                 && pair[0] == node
@@ -202,7 +208,8 @@ impl ClusterTime {
         if late < majority && !follows || early < majority {
             let (side, clocks) = if early < majority { ("behind", early) } else { ("ahead of", late) };
             let what = format!(
-                "op {} is stamped {side} what its voters' clocks show: {clocks} of {} bear it out",
+                "expected a majority of clocks to agree with the timestamp of op {}, but it is {side} \
+                 them: only {clocks} of {} are within the tolerance",
                 entry.op(),
                 voters.len()
             );
@@ -210,7 +217,7 @@ impl ClusterTime {
         }
     }
 
-    /// Who votes in a view.
+    /// Returns the voters of `view`.
     fn voters(&self, group: GroupId, view: View) -> Option<&[NodeId]> {
         let is_its =
             |(of, membership): &&(GroupId, Membership)| *of == group && membership.epoch == view.epoch();
@@ -219,20 +226,20 @@ impl ClusterTime {
         later.or_else(|| founding().map(|init| init.voters.as_slice()))
     }
 
-    /// How many voters' clocks bear something out: of the maker its own clock as it is, of others also as it was a while
-    /// ago.
+    /// Counts the voters whose clock offset satisfies `holds`. Uses only the current offset of
+    /// `maker`, the entry's creator, and any recent offset of the other voters.
     fn clocks_within(&self, voters: &[NodeId], maker: NodeId, holds: impl Fn(i64, i64) -> bool) -> usize {
         let own = self.tolerance_ns + JITTER_NS as i64;
-        // What is known of another's clock is off by the way there and back, and by drift.
-        let others = own + self.tolerance_ns + self.heard_lasts_ns as i64 / DRIFT_ONE_IN;
-        let bears_out = |node: &NodeId| {
+        // A reading of a peer's clock is also off by the round-trip time and by drift.
+        let others = own + self.tolerance_ns + self.reading_lifetime_ns as i64 / DRIFT_ONE_IN;
+        let agrees = |node: &NodeId| {
             let Some(offsets) = self.clocks.get(*node) else { return false };
             if *node == maker {
                 return offsets.latest().is_some_and(|offset| holds(offset, own));
             }
             offsets.0.iter().any(|(_, offset)| holds(*offset, others))
         };
-        voters.iter().filter(|node| bears_out(node)).count()
+        voters.iter().filter(|node| agrees(node)).count()
     }
 }
 
@@ -240,9 +247,10 @@ fn signed(span: Nanos) -> i64 {
     i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// A clock that drifts does not move by this much between two looks that matter.
+/// Offset changes up to this size are treated as drift and not recorded.
 const JITTER_NS: u64 = MILLISECOND;
-/// What was heard of a clock is believed for so many of a primary's patiences; once as much again for what was on its way.
-const HEARD_LASTS_PATIENCES: u64 = 8;
-/// Clocks drift apart by no more than a nanosecond in so many.
+/// Lifetime of a reading of a peer's clock, in multiples of `Timeouts::abdicate`. It is twice the
+/// node's own limit, to allow for messages in flight.
+const READING_LIFETIME_TIMEOUTS: u64 = 8;
+/// Clocks drift apart by at most one part in this many.
 const DRIFT_ONE_IN: i64 = 1000;

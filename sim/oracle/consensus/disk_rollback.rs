@@ -1,30 +1,33 @@
-//! AmnesiacMute (21): a node whose disk was wiped, or put back as it was, says nothing under its old id.
+//! Checks that a node whose disk was wiped or rolled back stays silent under its old id
+//! (`AmnesiacMute`, 21).
 //!
-//! It may ask its peers whether they know it, in a heartbeat that tells nothing of any group. Once one has told it that
-//! it is not the one that was known, not even that; and once a process knew so from its disk, every later one does.
+//! The node may send heartbeats without group information, to learn whether its peers recognize it.
+//! Once a peer has reported the rollback, the node must send nothing at all. Once one process has
+//! found the rollback recorded on its disk, every later process must find it too.
 
 use chronon_core::node::{Answer, Effect, Message, Phase, QueryAnswer, WorkAnswer};
 use chronon_core::types::NodeId;
 
-use crate::oracle::small_map::Few;
+use crate::oracle::small_map::SmallMap;
+use crate::oracle::summary;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks that a node stays silent after its disk was wiped or rolled back.
 #[derive(Clone, Debug, Default)]
 pub struct AmnesiacMute {
     /// Nodes whose disks were lost.
-    lost: Few<NodeId, Lost>,
+    lost: SmallMap<NodeId, Lost>,
     compared: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Lost {
-    /// The process that runs has learned it.
+    /// True if the running process has detected the rollback.
     has_learned: bool,
-    /// The process that runs has shown what its disk says.
+    /// True if the running process has finished reading its disk.
     has_started: bool,
-    /// A process learned it from its disk alone.
+    /// True if some process found the rollback recorded on its disk at boot.
     is_written: bool,
 }
 
@@ -32,24 +35,22 @@ impl AmnesiacMute {
     fn judge(&mut self, node: NodeId, effects: &[Effect], found: &mut Vec<Violation>) {
         let has_learned = self.lost.or_default(node).has_learned;
         for effect in effects {
+            // A forbidden effect yields `Some`, with any detail that its kind does not convey.
             let what = match effect {
                 Effect::Send { message: Message::Heartbeat(beat), .. } if beat.groups.is_empty() => {
-                    has_learned
-                        .then_some("a heartbeat, after it has learned that its disk is not what it was")
+                    has_learned.then_some(" after it had detected the loss")
                 }
-                Effect::Send { message: Message::Heartbeat(_), .. } => {
-                    Some("a heartbeat that tells of groups")
-                }
-                Effect::Send { .. } => Some("a message"),
+                Effect::Send { message: Message::Heartbeat(_), .. } => Some(" that reports on groups"),
+                Effect::Send { .. } => Some(""),
                 Effect::Reply { reply, .. } if matches!(reply.answer, Answer::Committed { .. }) => {
-                    Some("an answer that something is committed")
+                    Some(" that confirms a commit")
                 }
-                Effect::Answer { answer: QueryAnswer::State { .. }, .. } => Some("an answer to a question"),
-                Effect::Execute { .. } => Some("an attempt at a side effect"),
+                Effect::Answer { answer: QueryAnswer::State { .. }, .. } => Some(""),
+                Effect::Execute { .. } => Some(""),
                 Effect::Worked {
                     answer: WorkAnswer::Granted(_) | WorkAnswer::Renewed | WorkAnswer::Recorded,
                     ..
-                } => Some("a grant to a worker, or word that its end is recorded"),
+                } => Some(" that grants, renews or records an attempt"),
                 Effect::Reply { .. }
                 | Effect::Answer { .. }
                 | Effect::Disk(_)
@@ -60,7 +61,11 @@ impl AmnesiacMute {
             };
             self.compared += u64::from(!matches!(effect, Effect::Disk(_)));
             found.extend(what.map(|what| {
-                let what = format!("its disk was lost, and it sends {what}: {effect:?}");
+                let effect = summary::effect(node, effect);
+                let what = format!(
+                    "expected the node to stay silent after its disk was wiped or rolled back, but it \
+                     emitted {effect}{what}"
+                );
                 Violation::new("AmnesiacMute", what).at(node)
             }));
         }
@@ -82,8 +87,10 @@ impl Oracle for AmnesiacMute {
                 lost.has_learned = status.amnesia.is_some();
                 if status.phase == Phase::Running && !std::mem::replace(&mut lost.has_started, true) {
                     if lost.is_written && !lost.has_learned {
-                        let what = "a process knew from this disk that it was lost, and this one does not"
-                            .to_owned();
+                        let what =
+                            "expected the node to remember its disk rollback after a restart, but it has \
+                             forgotten what an earlier boot read from this disk"
+                                .to_owned();
                         found.push(Violation::new("AmnesiacMute", what).at(*node));
                     }
                     lost.is_written |= lost.has_learned;

@@ -1,20 +1,21 @@
-//! ReadFresh (35): a linearizable read beside the log covers everything that was acknowledged before it began.
+//! Checks that a linearizable query reflects everything that was acknowledged before it began
+//! (`ReadFresh`, 35).
 
 use std::collections::BTreeMap;
 
 use chronon_core::node::{Answer, Freshness};
 use chronon_core::types::{GroupId, Op};
 
-use crate::oracle::small_map::Few;
+use crate::oracle::small_map::SmallMap;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// What each read must cover, by what clients and readers had been told when it began.
+/// Oracle that checks that linearizable queries are never stale.
 #[derive(Clone, Debug, Default)]
 pub struct ReadFresh {
-    /// The highest op that anybody was told of.
-    told: Few<GroupId, Op>,
-    /// Reads that are open, and what they are to cover.
+    /// The highest op returned to any client or reader.
+    told: SmallMap<GroupId, Op>,
+    /// The lowest op that each pending query must reflect.
     open: BTreeMap<u64, Op>,
     compared: u64,
 }
@@ -31,7 +32,10 @@ impl Oracle for ReadFresh {
                 let Some(least) = self.open.remove(read) else { return };
                 self.compared += 1;
                 if *op < least {
-                    let what = format!("a read shows op {op}, and op {least} was told before it began");
+                    let what = format!(
+                        "expected a linearizable read to reflect op {least}, which was acknowledged \
+                         before the read began, but it reflects only op {op}"
+                    );
                     found.push(Violation::new("ReadFresh", what).at(*node).of(*group));
                 }
                 self.tell(*group, *op);

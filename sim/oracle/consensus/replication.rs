@@ -1,13 +1,16 @@
-//! Replication, told from disks and messages: what is durable where, what is committed, and what every message claims.
+//! Checks the safety of replication by observing disk operations, messages and replica statuses.
 //!
-//! ```text
-//! disk ops -> shadow (what is durable) -+-> claims    what a message says, its sender had made durable
-//!                                       +-> commits   a quorum held it, it never changes, every view keeps it
-//! messages, statuses -------------------+             '-> sessions   a command is applied at one op
-//!        '-------------------------------> wishes    a quorum wished for every view that is entered
-//!        '-------------------------------> acks      a commit rests on acknowledgements of its own view
-//! clients ---------------------------------> linearizability  some order explains every answer
-//! ```
+//! This module passes each observation to the checks that need it:
+//!
+//! | Module | Observes | Checks |
+//! |---|---|---|
+//! | `shadow` | disk operations | which records are durable on each node |
+//! | `replication_claims` | messages, `shadow` | a sender has made durable what its message claims |
+//! | `replication_commits` | messages, statuses, `shadow` | commits have a quorum and are never lost |
+//! | `sessions` | commits, replies | a command is applied at one op |
+//! | `view_change_quorum` | messages, statuses | a quorum asked for every view that is entered |
+//! | `acks` | messages, statuses | a commit uses acknowledgements from its own view |
+//! | `linearizability` | client operations | some sequential order explains every reply |
 
 use std::collections::BTreeMap;
 
@@ -20,26 +23,26 @@ use chronon_core::types::{
 };
 
 use super::acks::Acks;
-use super::replication_claims::{self as claims, Said};
+use super::replication_claims::{self as claims, SentMessages};
 use super::replication_commits::{Group, NewCommit};
-use super::view_change_quorum::Wishes;
-use crate::oracle::decode::journal::{self, Payload, Proven, Record, RecordKind};
+use super::view_change_quorum::ViewChangeRequests;
+use crate::oracle::decode::journal::{self, Payload, Record, RecordKind, VerifiedEntries};
 use crate::oracle::kernel::digests::Digests;
 use crate::oracle::kernel::sessions::Sessions;
 use crate::oracle::linearizability::History;
-use crate::oracle::small_map::Few;
+use crate::oracle::small_map::SmallMap;
 use crate::oracle::storage::shadow::{Broken, DiskShadow, Durable};
 use crate::oracle::{Counts, Observed, Oracle, Stall, Violation};
 use crate::time::WorldTime;
 
-/// The oracle of replication and sessions.
+/// Oracle that checks replication, client sessions and linearizability.
 #[derive(Clone, Debug, Default)]
 pub struct Replication {
-    disks: Few<NodeId, DiskShadow>,
-    groups: Few<GroupId, Facts>,
-    /// Nodes whose process has not shown its replicas yet.
-    starting: Few<NodeId, bool>,
-    proven: Proven,
+    disks: SmallMap<NodeId, DiskShadow>,
+    groups: SmallMap<GroupId, GroupModel>,
+    /// True for each node whose current process has not reported its replicas yet.
+    starting: SmallMap<NodeId, bool>,
+    verified: VerifiedEntries,
     broken: Vec<Broken>,
     ordinal_wins: u64,
     log_view: u64,
@@ -51,35 +54,35 @@ pub struct Replication {
 }
 
 #[derive(Clone, Debug)]
-struct Facts {
+struct GroupModel {
     group: Group,
     sessions: Sessions,
-    wishes: Wishes,
+    requests: ViewChangeRequests,
     acks: Acks,
-    /// The entry that made each of its later members one.
+    /// The op of the entry that added each member that joined after bootstrap.
     members_since: BTreeMap<NodeId, u64>,
     history: Option<History>,
-    said: Few<NodeId, Said>,
+    said: SmallMap<NodeId, SentMessages>,
     digests: Digests,
 }
 
 impl Replication {
     fn step(&mut self, node: NodeId, effects: &[Effect], status: &NodeStatus, changed: &[GroupStatus]) {
         if !changed.is_empty() {
-            self.judge_start(node, status);
+            self.check_boot(node, status);
         }
-        // The status shows already what follows from it.
+        // Check leadership transfers first, because the status already reflects them.
         for effect in effects {
             if let Effect::Send {
                 message: Message::Group { group, body: VsrMessage::HandOver { view } },
                 ..
             } = effect
             {
-                self.hands_over(node, *group, *view, status);
+                self.check_leadership_transfer(node, *group, *view, status);
             }
         }
         for status in changed {
-            self.judge_status(node, status);
+            self.check_status(node, status);
         }
         for effect in effects {
             match effect {
@@ -87,19 +90,19 @@ impl Replication {
                 Effect::Send { message: Message::Heartbeat(beat), .. } => {
                     for beat in claims::led(beat) {
                         let durable = self.disks.get(node).and_then(|disk| disk.log(beat.group));
-                        let judged = claims::judge_beat(beat, durable).and_then(|()| {
+                        let judged = claims::check_heartbeat(beat, durable).and_then(|()| {
                             self.groups.get(beat.group).map_or(Ok(()), |f| f.claims(beat.commit))
                         });
                         self.broken.extend(judged.err().map(|broken| broken.of(beat.group)));
                     }
                 }
                 Effect::Reply { reply, .. } => {
-                    if let Some(facts) = self.groups.get_mut(reply.group) {
-                        let judged = facts.sessions.reply(reply, facts.group.commit());
+                    if let Some(model) = self.groups.get_mut(reply.group) {
+                        let judged = model.sessions.reply(reply, model.group.commit());
                         self.broken.extend(judged.err().map(|broken| broken.of(reply.group)));
                     }
                 }
-                // What archives hold and say is judged by itself.
+                // The archive oracles check these.
                 Effect::Send {
                     message:
                         Message::RequestSnapshot(_)
@@ -108,9 +111,9 @@ impl Replication {
                         | Message::ChunkGone(_) | Message::Digests(_),
                     ..
                 }
-                // What is read is judged by what clients hear.
+                // Queries are checked when the reader receives the result.
                 | Effect::Answer { .. }
-                // So are side effects.
+                // The same goes for side effects.
                 | Effect::Execute { .. }
                 | Effect::Worked { .. }
                 | Effect::Found { .. }
@@ -119,19 +122,19 @@ impl Replication {
                 | Effect::Halt(_) => {}
                 Effect::Send { message: Message::SnapshotChunk(chunk), .. } => {
                     let op = chunk.name.op.get();
-                    let known = self.groups.get(chunk.group).map_or(Ok(()), |facts| facts.group.known(op));
+                    let known = self.groups.get(chunk.group).map_or(Ok(()), |model| model.group.known(op));
                     self.broken.extend(known.err().map(|broken| broken.of(chunk.group)));
                 }
             }
         }
     }
 
-    /// A message of `from` reached a node.
+    /// Records that a message from `from` reached a node.
     fn heard(&mut self, from: NodeId, group: GroupId, message: &VsrMessage) {
-        let Some(facts) = self.groups.get_mut(group) else { return };
+        let Some(model) = self.groups.get_mut(group) else { return };
         match message {
-            VsrMessage::DoViewChange(message) => facts.group.leave(from, message.view.get()),
-            VsrMessage::PrepareOk { view, to, .. } => facts.acks.hear(from, view.get(), to.get()),
+            VsrMessage::DoViewChange(message) => model.group.leave(from, message.view.get()),
+            VsrMessage::PrepareOk { view, to, .. } => model.acks.hear(from, view.get(), to.get()),
             _ => {}
         }
     }
@@ -140,15 +143,16 @@ impl Replication {
         self.groups.get_mut(group)?.history.as_mut()
     }
 
-    /// A primary gives its view up for that of somebody who has all of its log. What it has committed by the same step, it has
-    /// committed in the view that it gives up.
-    fn hands_over(&mut self, node: NodeId, id: GroupId, view: View, status: &NodeStatus) {
+    /// Checks a leadership transfer: the new primary must hold the whole log. Commits that the old
+    /// primary makes in the same step belong to its old view.
+    fn check_leadership_transfer(&mut self, node: NodeId, id: GroupId, view: View, status: &NodeStatus) {
         let Some(own) = status.groups.iter().find(|own| own.group == id) else { return };
         let (head, commit) = (own.head.get(), own.commit.op_or_genesis().get());
-        let led = self.disks.get(node).and_then(|disk| disk.log(id)).map_or(0, |log| log.promised().view);
+        let led =
+            self.disks.get(node).and_then(|disk| disk.log(id)).map_or(0, |log| log.durable_state().view);
         self.raise(node, id, (led, commit), None);
-        let Some(facts) = self.groups.get_mut(id) else { return };
-        let judged = facts.wishes.hand_over(node, view.get()).and_then(|to| {
+        let Some(model) = self.groups.get_mut(id) else { return };
+        let judged = model.requests.hand_over(node, view.get()).and_then(|to| {
             self.handed_over_whole += 1;
             let has_all =
                 self.disks.get(to).and_then(|disk| disk.log(id)).is_some_and(|log| log.reaches(head));
@@ -156,15 +160,16 @@ impl Replication {
                 return Ok(());
             }
             let what = format!(
-                "view {view} is node {to}'s, whose disk has not got to op {head}, the head of the log"
+                "expected the new primary to hold the whole log before a leadership transfer, but view \
+                 {view} goes to node {to}, whose disk lacks the last op, {head}"
             );
             Err(Broken::new("HandedOverWhole", what))
         });
         self.broken.extend(judged.err().map(|broken| broken.of(id)));
     }
 
-    /// A process that has read its disk goes on where the newest durable promise says (35b).
-    fn judge_start(&mut self, node: NodeId, status: &NodeStatus) {
+    /// Checks that a booted process resumes from its newest durable hard state (35b).
+    fn check_boot(&mut self, node: NodeId, status: &NodeStatus) {
         let Some(starting) = self.starting.get_mut(node).filter(|_| status.phase == Phase::Running) else {
             return;
         };
@@ -174,21 +179,24 @@ impl Replication {
         let Some(disk) = self.disks.get_mut(node) else { return };
         disk.started();
         for status in &status.groups {
-            let Some(promise) = disk.log(status.group).and_then(|log| log.promise) else { continue };
+            let Some(hard_state) = disk.log(status.group).and_then(|log| log.hard_state) else { continue };
             self.ordinal_wins += 1;
-            if let Some(facts) = self.groups.get_mut(status.group) {
-                let judged = facts.said.or_default(node).judge_start(promise, status.head.get());
+            if let Some(model) = self.groups.get_mut(status.group) {
+                let judged = model.said.or_default(node).check_boot(hard_state, status.head.get());
                 self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
             }
-            // A group of one needs nobody's word: it may have started its next view within the same step.
-            let alone = self.groups.get(status.group).is_some_and(|facts| facts.group.is_alone());
-            let moved_on = alone && status.log_view.get() > promise.log_view;
-            let as_promised = status.log_view.get() == promise.log_view;
-            // Nor does the first view of an epoch: whoever knows that the one before it is over is in it.
-            let entered = status.log_view.epoch() > View::new(promise.view).epoch();
-            if status.view.get() < promise.view || !(as_promised || moved_on || entered) {
+            // A sole voter needs no messages, so it may have started its next view in the same
+            // step.
+            let alone = self.groups.get(status.group).is_some_and(|model| model.group.is_alone());
+            let moved_on = alone && status.log_view.get() > hard_state.log_view;
+            let as_promised = status.log_view.get() == hard_state.log_view;
+            // The first view of an epoch needs none either: a replica enters it as soon as it
+            // learns that the previous epoch has ended.
+            let entered = status.log_view.epoch() > View::new(hard_state.view).epoch();
+            if status.view.get() < hard_state.view || !(as_promised || moved_on || entered) {
                 let what = format!(
-                    "a start finds view {} with log view {}, and the newest durable promise is {promise}",
+                    "expected the node to boot from its newest durable hard state, but it booted in view \
+                     {} with log view {}, and its disk holds {hard_state}",
                     status.view, status.log_view
                 );
                 self.broken.push(Broken::new("OrdinalWins", what).of(status.group));
@@ -196,52 +204,59 @@ impl Replication {
         }
     }
 
-    fn judge_status(&mut self, node: NodeId, status: &GroupStatus) {
-        let Some(facts) = self.groups.get_mut(status.group) else { return };
+    fn check_status(&mut self, node: NodeId, status: &GroupStatus) {
+        let Some(model) = self.groups.get_mut(status.group) else { return };
         self.log_view += 1;
-        let committed = |op| facts.group.committed(op);
+        let committed = |op| model.group.committed(op);
         self.disks.or_default(node).save(status.group, status.saved.get(), committed);
-        if facts.group.is_lone(status.view.get()) {
-            facts.wishes.go_on_alone(status.view.get());
+        if model.group.is_lone(status.view.get()) {
+            model.requests.enter_as_survivor(status.view.get());
         }
-        let judged = facts.wishes.show(node, status.view.get());
+        let judged = model.requests.show(node, status.view.get());
         self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
         let normal = status.role != Role::ViewChange;
         if status.log_view > status.view || (normal && status.log_view != status.view) {
             let (view, log_view, role) = (status.view, status.log_view, status.role);
-            let what = format!("view {view} with log view {log_view} as {role:?}");
+            let what = format!(
+                "expected the log view to equal the view, or at most to trail it during a view change, \
+                 but the replica is in view {view} with log view {log_view} in role {role:?}"
+            );
             self.broken.push(Broken::new("LogView", what).of(status.group));
         }
         let commit = status.commit.op_or_genesis().get();
         let judged = if status.role == Role::Primary {
             self.learner_never_counts += 1;
-            if !facts.group.may_vote(node, status.view.get()) {
-                let what = format!("it leads view {} and is no voter", status.view);
+            if !model.group.may_vote(node, status.view.get()) {
+                let what = format!(
+                    "expected only a voter to be primary, but this non-voter leads view {}",
+                    status.view
+                );
                 self.broken.push(Broken::new("LearnerNeverCounts", what).of(status.group));
             }
             self.raise(node, status.group, (status.view.get(), commit), None);
             Ok(())
         } else {
-            facts.group.known(commit)
+            model.group.known(commit)
         };
         self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
-        let Some(facts) = self.groups.get_mut(status.group) else { return };
-        let (op, commit) = (status.applied.get(), facts.group.commit());
-        if let Some(before) = facts.digests.first(op, status.applied_digest, commit) {
+        let Some(model) = self.groups.get_mut(status.group) else { return };
+        let (op, commit) = (status.applied.get(), model.group.commit());
+        if let Some(before) = model.digests.first(op, status.applied_digest, commit) {
             self.state_safety += 1;
-            let judged = judge_digest(status, before);
+            let judged = check_digest(status, before);
             self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
         }
     }
 
-    /// `node` has committed so much as the primary of `view`, of which the last entry makes `next` the voters, if it makes any.
+    /// Records that `node`, as the primary of `view`, has committed up to `commit`. If the last
+    /// entry changes the membership, `next` holds the new voters.
     fn raise(&mut self, node: NodeId, id: GroupId, (view, commit): (u64, u64), next: Option<&[NodeId]>) {
-        let Some(facts) = self.groups.get_mut(id) else { return };
+        let Some(model) = self.groups.get_mut(id) else { return };
         let own = self.disks.get(node).and_then(|disk| disk.log(id));
-        let lone = facts.group.is_lone(view);
-        let alone = facts.group.is_alone() || lone;
+        let lone = model.group.is_lone(view);
+        let alone = model.group.is_alone() || lone;
         let own = |op| own.filter(|_| alone).and_then(|log| log.entry(op)).map(|entry| entry.hash);
-        let Facts { group, sessions, history, acks, .. } = facts;
+        let GroupModel { group, sessions, history, acks, .. } = model;
         let broken = &mut self.broken;
         if commit > group.commit() {
             let judged = acks.commit(node, (view, commit), next, lone);
@@ -251,7 +266,8 @@ impl Replication {
         let judged = group.raise((view, commit), next, own, backs, |NewCommit { op, payload }| {
             let Some(payload) = payload.filter(|payload| payload.is_commands) else { return };
             let Some(commands) = journal::commands(&payload.bytes) else {
-                let what = format!("op {op} is committed, and is not a batch of commands");
+                let what =
+                    format!("expected committed op {op} to hold a batch of commands, but it does not decode");
                 broken.push(Broken::new("ApplyOnce", what).of(id));
                 return;
             };
@@ -265,18 +281,18 @@ impl Replication {
         self.broken.extend(judged.err().map(|broken| broken.of(id)));
     }
 
-    /// An epoch is over, and the next one has begun.
+    /// Records the start of a new epoch.
     fn epoch(&mut self, node: NodeId, group: GroupId, membership: &Membership, led: Option<View>) {
         let at = membership.at.get();
-        self.judge_votes(group, membership);
+        self.check_new_voters(group, membership);
         match led {
             Some(view) => self.raise(node, group, (view.get(), at), Some(&membership.voters)),
             None => {
-                let known = self.groups.get(group).map_or(Ok(()), |facts| facts.group.known(at));
+                let known = self.groups.get(group).map_or(Ok(()), |model| model.group.known(at));
                 self.broken.extend(known.err().map(|broken| broken.of(group)));
             }
         }
-        if let Some(Facts { group, wishes, acks, members_since, .. }) = self.groups.get_mut(group) {
+        if let Some(GroupModel { group, requests, acks, members_since, .. }) = self.groups.get_mut(group) {
             members_since.retain(|member, _| membership.is_member(*member));
             let came = membership.learners.iter().filter(|learner| !group.votes(**learner));
             came.for_each(|learner| {
@@ -284,22 +300,24 @@ impl Replication {
             });
             let first = membership.first_view.get();
             group.enter(&membership.voters, first);
-            wishes.enter(&membership.voters, first);
+            requests.enter(&membership.voters, first);
             acks.enter(&membership.voters);
         }
     }
 
-    /// Whoever gets a vote holds the log durably up to the entry that made it a member: it knows that it is one.
-    fn judge_votes(&mut self, id: GroupId, membership: &Membership) {
-        let Some(facts) = self.groups.get(id) else { return };
-        for voter in membership.voters.iter().filter(|voter| !facts.group.votes(**voter)) {
+    /// Checks that each new voter durably holds the log up to the entry that made it a member, so
+    /// that it knows of its membership.
+    fn check_new_voters(&mut self, id: GroupId, membership: &Membership) {
+        let Some(model) = self.groups.get(id) else { return };
+        for voter in membership.voters.iter().filter(|voter| !model.group.votes(**voter)) {
             self.caught_up_to_vote += 1;
-            let since = facts.members_since.get(voter).copied().unwrap_or_default();
+            let since = model.members_since.get(voter).copied().unwrap_or_default();
             let log = self.disks.get(*voter).and_then(|disk| disk.log(id));
             let held = log.and_then(|log| log.entry(since)).map(|entry| entry.hash);
-            if since == 0 || held != facts.group.committed(since) {
+            if since == 0 || held != model.group.committed(since) {
                 let what = format!(
-                    "node {voter} gets a vote by op {}, and its disk has not got to op {since}, which made it a member",
+                    "expected a new voter to have caught up, but node {voter} is promoted at op {} while \
+                     its disk lacks op {since}, which made it a member",
                     membership.at
                 );
                 self.broken.push(Broken::new("CaughtUpToVote", what).of(id));
@@ -308,41 +326,43 @@ impl Replication {
     }
 
     fn sent(&mut self, node: NodeId, group: GroupId, message: &VsrMessage) {
-        let Some(facts) = self.groups.get_mut(group) else { return };
+        let Some(model) = self.groups.get_mut(group) else { return };
         if let VsrMessage::DoViewChange(told) = message {
             self.learner_never_counts += 1;
-            if !facts.group.may_vote(node, told.view.get()) {
-                let what = "it tells a new primary of its log, and is no voter".to_owned();
+            if !model.group.may_vote(node, told.view.get()) {
+                let what =
+                    "expected only voters to send DoViewChange, but this non-voter sent one".to_owned();
                 self.broken.push(Broken::new("LearnerNeverCounts", what).of(group));
             }
         }
         let durable = self.disks.get(node).and_then(|disk| disk.log(group));
-        let judged = claims::judge(message, durable, facts.said.or_default(node));
-        let judged = judged.and_then(|()| facts.judge_message(node, message));
+        let judged = claims::judge(message, durable, model.said.or_default(node));
+        let judged = judged.and_then(|()| model.check_message(node, message));
         self.broken.extend(judged.err().map(|broken| broken.of(group)));
     }
 
     fn submitted(&mut self, node: NodeId, op: &chronon_core::engine::DiskOp) {
         let disk = self.disks.or_default(node);
-        let Some(flush) = disk.submit(op, &mut self.proven, &mut self.broken) else { return };
+        let Some(flush) = disk.submit(op, &mut self.verified, &mut self.broken) else { return };
         for record in &flush.records {
-            if let (RecordKind::Entry(entry), Some(facts)) = (&record.kind, self.groups.get_mut(record.group))
+            if let (RecordKind::Entry(entry), Some(model)) = (&record.kind, self.groups.get_mut(record.group))
             {
-                facts.group.see_entry(entry.op, entry.hash, entry.parent, || entry.payload.clone());
+                model.group.see_entry(entry.op, entry.hash, entry.parent, || entry.payload.clone());
             }
         }
     }
 
-    fn judge_histories(&mut self, found: &mut Vec<Violation>) {
-        for (group, facts) in self.groups.iter_mut() {
-            for Broken { invariant, what, site, .. } in facts.history.iter_mut().flat_map(History::judge) {
+    fn check_histories(&mut self, found: &mut Vec<Violation>) {
+        for (group, model) in self.groups.iter_mut() {
+            for Broken { invariant, what, site, .. } in model.history.iter_mut().flat_map(History::judge) {
                 found.push(Violation { invariant, node: None, group: Some(group), what, site });
             }
         }
     }
 
-    /// A group stands still for want of an entry: no voter that runs has it.
-    fn judge_stall(&mut self, stall: Stall, absent: &[NodeId]) -> Option<Violation> {
+    /// Checks that a group that is stalled on a missing entry has a valid reason: no running voter
+    /// holds that entry.
+    fn check_stall(&mut self, stall: Stall, absent: &[NodeId]) -> Option<Violation> {
         let (group, op) = (stall.group, stall.op.get());
         let is_missed = |entry: &Durable| stall.wants_payload && entry.is_covered();
         self.stalls += 1;
@@ -350,38 +370,48 @@ impl Replication {
             || self.disks.iter().filter_map(|(node, disk)| Some((node, disk.log(group)?.entry(op)?)));
         let faulty = entries().find(|(_, entry)| entry.may_be_faulty() || is_missed(entry));
         let Some((_, lost)) = faulty else {
-            let what = format!("it stands still for want of op {op}, which rotted nowhere");
+            let what = format!(
+                "expected the group to make progress, but it is waiting for op {op}, which was not \
+                 corrupted on any disk"
+            );
             return Some(Violation::new("Heals", what).of(group));
         };
         let mut running = entries().filter(|(node, _)| !absent.contains(node));
         let lacks_payload =
             |entry: &Durable| is_missed(entry) || stall.wants_payload && entry.has_no_record();
         let (node, _) = running
-            .find(|(_, entry)| entry.hash == lost.hash && entry.is_whole() && !lacks_payload(entry))?;
-        let what = format!("it stands still for want of op {op}, which is whole on the disk of a voter");
+            .find(|(_, entry)| entry.hash == lost.hash && entry.is_intact() && !lacks_payload(entry))?;
+        let what = format!(
+            "expected the group to make progress, but it is waiting for op {op}, which is intact on the \
+             disk of this voter"
+        );
         Some(Violation::new("Heals", what).at(node).of(group))
     }
 
-    /// A record of `node` became durable.
-    fn became_durable(groups: &mut Few<GroupId, Facts>, node: NodeId, record: &Record) -> Option<Broken> {
-        let facts = groups.get_mut(record.group)?;
+    /// Records that a journal record of `node` became durable.
+    fn became_durable(
+        groups: &mut SmallMap<GroupId, GroupModel>,
+        node: NodeId,
+        record: &Record,
+    ) -> Option<Broken> {
+        let model = groups.get_mut(record.group)?;
         match &record.kind {
-            RecordKind::Entry(entry) => facts.group.hold(node, entry.op, entry.hash),
+            RecordKind::Entry(entry) => model.group.hold(node, entry.op, entry.hash),
             RecordKind::Truncation(above) => {
-                return facts.group.cut(node, *above).err().map(|broken| broken.of(record.group));
+                return model.group.cut(node, *above).err().map(|broken| broken.of(record.group));
             }
-            RecordKind::FaultyEntry { .. } | RecordKind::Promise { .. } => {}
+            RecordKind::FaultyEntry { .. } | RecordKind::HardState { .. } => {}
         }
         None
     }
 }
 
-impl Facts {
+impl GroupModel {
     fn claims(&self, commit: CommitIndex) -> Result<(), Broken> {
         self.group.known(commit.op_or_genesis().get())
     }
 
-    fn judge_message(&mut self, node: NodeId, message: &VsrMessage) -> Result<(), Broken> {
+    fn check_message(&mut self, node: NodeId, message: &VsrMessage) -> Result<(), Broken> {
         match message {
             VsrMessage::Prepare { view, commit, entry } => {
                 let header = entry.header();
@@ -400,7 +430,8 @@ impl Facts {
             VsrMessage::DoViewChange(message) => self.group.known(message.commit.get()),
             VsrMessage::Covered { to } => self.group.known(to.get()),
             VsrMessage::Entries { log_view, commit, entries } => {
-                // Who is not introduced yet sends no prepares: its log is known by what it answers.
+                // A primary sends no Prepare before its boot handshake is complete, so its log is
+                // known only from these replies.
                 for entry in entries.iter().filter(|entry| !commit.covers(entry.op())) {
                     self.group.tell(log_view.get(), entry.op().get(), entry.hash());
                 }
@@ -409,11 +440,11 @@ impl Facts {
                 told.try_for_each(|entry| self.group.told(entry.op().get(), entry.hash()))
             }
             VsrMessage::StartViewChange { view } => {
-                self.wishes.wish(node, view.get());
+                self.requests.request(node, view.get());
                 Ok(())
             }
             VsrMessage::PrepareOk { .. }
-            // It was judged before what follows from it.
+            // Already checked at the start of the step.
             | VsrMessage::HandOver { .. }
             | VsrMessage::RequestEntries { .. }
             | VsrMessage::RequestReadIndex { .. }
@@ -424,13 +455,14 @@ impl Facts {
     }
 }
 
-/// Equal applied op means equal digest of all that was applied (1).
-fn judge_digest(status: &GroupStatus, before: Hash) -> Result<(), Broken> {
+/// Checks that replicas that applied the same op have the same digest (1).
+fn check_digest(status: &GroupStatus, before: Hash) -> Result<(), Broken> {
     if before == status.applied_digest {
         return Ok(());
     }
     let what = format!(
-        "applied up to op {} with digest {:?}, and another replica had {before:?} there",
+        "expected replicas that applied op {} to have the same state, but this one has digest {:?} and \
+         another had {before:?}",
         status.applied, status.applied_digest
     );
     Err(Broken::new("StateSafety", what))
@@ -441,29 +473,29 @@ impl Oracle for Replication {
         let node = match seen {
             Observed::Begin { groups, nodes, .. } => {
                 for init in *groups {
-                    let (sessions, said) = (Sessions::new(init), Few::default());
+                    let (sessions, said) = (Sessions::new(init), SmallMap::default());
                     let (group, history, digests) =
                         (Group::new(init, nodes), History::new(init), Digests::default());
-                    let wishes = Wishes::new(init);
+                    let requests = ViewChangeRequests::new(init);
                     let acks = Acks::new(init, nodes);
                     let members_since = BTreeMap::new();
-                    let facts =
-                        Facts { group, sessions, wishes, acks, members_since, history, said, digests };
-                    self.groups.insert(init.group, facts);
+                    let model =
+                        GroupModel { group, sessions, requests, acks, members_since, history, said, digests };
+                    self.groups.insert(init.group, model);
                 }
                 return;
             }
             Observed::Start { node, .. } => {
                 self.starting.insert(*node, true);
                 self.disks.or_default(*node).start();
-                for (_, facts) in self.groups.iter_mut() {
-                    facts.group.restart(*node);
-                    facts.wishes.restart(*node);
+                for (_, model) in self.groups.iter_mut() {
+                    model.group.restart(*node);
+                    model.requests.restart(*node);
                 }
                 return;
             }
             Observed::Rot { node, offset, flush, harmed, .. } => {
-                self.disks.or_default(*node).rot(*offset, flush, harmed, &mut self.proven);
+                self.disks.or_default(*node).rot(*offset, flush, harmed, &mut self.verified);
                 return;
             }
             Observed::Input { node, input, .. } => {
@@ -472,16 +504,16 @@ impl Oracle for Replication {
                         self.heard(*from, *group, body);
                     }
                     Input::Order { order: AdminRequest { group, deed }, .. } => {
-                        let Some(facts) = self.groups.get_mut(*group) else { return };
+                        let Some(model) = self.groups.get_mut(*group) else { return };
                         match deed {
-                            AdminOp::Lead(to) => facts.wishes.ask(*node, *to),
+                            AdminOp::Lead(to) => model.requests.ask(*node, *to),
                             AdminOp::Change(MembershipChange::Outlive { node: lost }) => {
-                                facts.group.outlive(*node, *lost);
+                                model.group.outlive(*node, *lost);
                             }
                             _ => {}
                         }
                     }
-                    Input::Leave => self.groups.iter_mut().for_each(|(_, facts)| facts.wishes.leave(*node)),
+                    Input::Leave => self.groups.iter_mut().for_each(|(_, model)| model.requests.leave(*node)),
                     _ => {}
                 }
                 return;
@@ -547,13 +579,13 @@ impl Oracle for Replication {
             }
             Observed::Stalled { stalls, absent } => {
                 for stall in *stalls {
-                    found.extend(self.judge_stall(*stall, absent));
+                    found.extend(self.check_stall(*stall, absent));
                 }
-                self.judge_histories(found);
+                self.check_histories(found);
                 return;
             }
             Observed::End => {
-                self.judge_histories(found);
+                self.check_histories(found);
                 return;
             }
             _ => return,
@@ -611,7 +643,7 @@ impl Oracle for Replication {
             counts.add("DurableMonotone", disk.compared.durable_monotone);
             counts.add("NoGap", disk.compared.no_gap);
         }
-        for Facts { group, sessions, wishes, acks, said, history, .. } in self.groups.values() {
+        for GroupModel { group, sessions, requests, acks, said, history, .. } in self.groups.values() {
             if let Some(history) = history {
                 counts.add("Linearizable", history.compared);
                 counts.add("ReadAsOf", history.read_as_of);
@@ -623,7 +655,7 @@ impl Oracle for Replication {
             counts.add("LeaderComplete", group.compared.leader_complete);
             counts.add("ChainMatch", group.compared.chain_match);
             counts.add("Intersect", group.compared.intersect);
-            counts.add("Undisturbed", wishes.compared);
+            counts.add("Undisturbed", requests.compared);
             counts.add("OwnAcks", acks.compared);
             counts.add("ApplyOnce", sessions.compared.apply_once);
             counts.add("SameReply", sessions.compared.same_reply);

@@ -1,23 +1,25 @@
-//! What a message claims, its sender had made durable: SendImpliesDurable (9), ViewChangeStable (16), NoStraddle (17).
+//! Checks that a replica makes its state durable before it sends a message that depends on it:
+//! `SendImpliesDurable` (9), `ViewChangeStable` (16) and `NoStraddle` (17).
 
 use chronon_core::consensus::{DoViewChange, VsrMessage};
 use chronon_core::node::{GroupBeat, Heartbeat};
 use chronon_core::types::Hash;
 
-use crate::oracle::decode::journal::Promise;
+use crate::oracle::decode::journal::HardState;
 use crate::oracle::storage::shadow::{Broken, Durable, DurableLog};
 
-/// What one replica has said so far.
+/// Summary of the messages that one replica has sent.
 #[derive(Clone, Debug, Default)]
-pub(in crate::oracle) struct Said {
-    /// Its last view-change message.
-    left: Option<Left>,
-    /// The view of its last acknowledgement, and the highest op acknowledged in it.
+pub(in crate::oracle) struct SentMessages {
+    /// The replica's last DoViewChange.
+    left: Option<DoViewChangeSummary>,
+    /// The view of the replica's last acknowledgement, and the highest op acknowledged in that
+    /// view.
     acknowledged: (u64, u64),
     pub compared: Compared,
 }
 
-/// How often each invariant was held against something.
+/// Number of checks made for each invariant.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::oracle) struct Compared {
     pub send_implies_durable: u64,
@@ -28,54 +30,56 @@ pub(in crate::oracle) struct Compared {
     pub rot_not_truncated: u64,
 }
 
-/// A view-change message: the view gone to, and of every op from the commit the hash and whether it was there.
+/// Summary of a DoViewChange. Each slot, from the commit on, holds an op, its hash and its
+/// `present` flag.
 #[derive(Clone, Debug)]
-struct Left {
+struct DoViewChangeSummary {
     view: u64,
     log_view: u64,
     slots: Vec<(u64, Hash, bool)>,
 }
 
-/// Judges what a replica says by what is durable at it; `durable` is `None` while nothing is.
+/// Checks a message against its sender's durable log. `durable` is `None` if nothing is durable
+/// yet.
 pub(in crate::oracle) fn judge(
     message: &VsrMessage,
     durable: Option<&DurableLog>,
-    said: &mut Said,
+    sent: &mut SentMessages,
 ) -> Result<(), Broken> {
-    let promised = durable.map(DurableLog::promised).unwrap_or_default();
-    said.compared.send_implies_durable += 1;
+    let durable_state = durable.map(DurableLog::durable_state).unwrap_or_default();
+    sent.compared.send_implies_durable += 1;
     match message {
         VsrMessage::Prepare { view, entry, .. } => {
-            leads(promised, view.get(), &format!("prepare of op {}", entry.op()))
+            leads(durable_state, view.get(), &format!("Prepare for op {}", entry.op()))
         }
-        VsrMessage::StartView { view, .. } => leads(promised, view.get(), "start-view"),
-        VsrMessage::StartViewChange { view } if view.get() > promised.view + 1 => {
-            Err(early(&format!("start-view-change to view {view}"), promised))
+        VsrMessage::StartView { view, .. } => leads(durable_state, view.get(), "StartView"),
+        VsrMessage::StartViewChange { view } if view.get() > durable_state.view + 1 => {
+            Err(early(&format!("StartViewChange for view {view}"), durable_state))
         }
         VsrMessage::PrepareOk { view, from, to, hash } => {
-            said.still_in(view.get())?;
-            leads(promised, view.get(), "prepare-ok")?;
-            said.acknowledge(view.get(), to.get());
-            holds(durable, from.get(), to.get(), *hash, &mut said.compared)
+            sent.still_in(view.get())?;
+            leads(durable_state, view.get(), "PrepareOk")?;
+            sent.acknowledge(view.get(), to.get());
+            holds(durable, from.get(), to.get(), *hash, &mut sent.compared)
         }
         VsrMessage::DoViewChange(message) => {
-            judge_view_change(message, promised, durable, &mut said.compared)?;
-            said.leave(message, durable)
+            check_view_change(message, durable_state, durable, &mut sent.compared)?;
+            sent.leave(message, durable)
         }
-        VsrMessage::Entries { log_view, .. } if log_view.get() > promised.log_view => {
-            Err(early(&format!("entries under log view {log_view}"), promised))
+        VsrMessage::Entries { log_view, .. } if log_view.get() > durable_state.log_view => {
+            Err(early(&format!("Entries with log view {log_view}"), durable_state))
         }
-        // It is said in the view that is given up.
+        // A primary sends this while it is still normal in the view that it gives up.
         VsrMessage::HandOver { view }
-            if promised.view >= view.get() || promised.view != promised.log_view =>
+            if durable_state.view >= view.get() || durable_state.view != durable_state.log_view =>
         {
-            Err(early(&format!("hand-over to view {view}"), promised))
+            Err(early(&format!("HandOver for view {view}"), durable_state))
         }
-        VsrMessage::ConfirmView { view, .. } => leads(promised, view.get(), "confirm-view"),
-        VsrMessage::ViewConfirmed { view, .. } if view.get() > promised.view => {
-            Err(early(&format!("view-confirmed of view {view}"), promised))
+        VsrMessage::ConfirmView { view, .. } => leads(durable_state, view.get(), "ConfirmView"),
+        VsrMessage::ViewConfirmed { view, .. } if view.get() > durable_state.view => {
+            Err(early(&format!("ViewConfirmed for view {view}"), durable_state))
         }
-        VsrMessage::ViewConfirmed { view, .. } => said.still_in(view.get()),
+        VsrMessage::ViewConfirmed { view, .. } => sent.still_in(view.get()),
         VsrMessage::StartViewChange { .. }
         | VsrMessage::HandOver { .. }
         | VsrMessage::Covered { .. }
@@ -86,37 +90,48 @@ pub(in crate::oracle) fn judge(
     }
 }
 
-/// Judges what a heartbeat says of one group.
-pub(in crate::oracle) fn judge_beat(beat: &GroupBeat, durable: Option<&DurableLog>) -> Result<(), Broken> {
+/// Checks the part of a heartbeat that describes one group.
+pub(in crate::oracle) fn check_heartbeat(
+    beat: &GroupBeat,
+    durable: Option<&DurableLog>,
+) -> Result<(), Broken> {
     if !beat.leads {
         return Ok(());
     }
-    leads(durable.map(DurableLog::promised).unwrap_or_default(), beat.view.get(), "a heartbeat that leads")
+    leads(
+        durable.map(DurableLog::durable_state).unwrap_or_default(),
+        beat.view.get(),
+        "a heartbeat as primary",
+    )
 }
 
-/// The groups that a heartbeat claims to lead.
+/// Returns the groups that the sender of a heartbeat claims to lead.
 pub(in crate::oracle) fn led(beat: &Heartbeat) -> impl Iterator<Item = &GroupBeat> {
     beat.groups.iter().filter(|group| group.leads)
 }
 
-/// What only a replica says that is normal in `view`: view and log view are durable there.
+/// Checks a message that requires normal status in `view`: the durable view and log view must both
+/// equal `view`.
 #[track_caller]
-fn leads(promised: Promise, view: u64, message: &str) -> Result<(), Broken> {
-    if promised == (Promise { view, log_view: view }) {
+fn leads(durable_state: HardState, view: u64, message: &str) -> Result<(), Broken> {
+    if durable_state == (HardState { view, log_view: view }) {
         return Ok(());
     }
-    Err(early(&format!("{message} in view {view}"), promised))
+    Err(early(&format!("{message} in view {view}"), durable_state))
 }
 
 #[track_caller]
-fn early(message: &str, promised: Promise) -> Broken {
+fn early(message: &str, durable_state: HardState) -> Broken {
     Broken::new(
         "SendImpliesDurable",
-        format!("it says {message}, and only {promised} is durable on its disk"),
+        format!(
+            "expected the hard state to be durable before the replica sent {message}, but its disk holds \
+             {durable_state}"
+        ),
     )
 }
 
-/// The entries `from..=to` of the log that ends in `hash` are durable.
+/// Checks that the entries `from..=to` of the log that ends in `hash` are durable.
 fn holds(
     durable: Option<&DurableLog>,
     from: u64,
@@ -129,15 +144,19 @@ fn holds(
     while op >= from.max(1) {
         let entry = durable.and_then(|log| log.entry(op)).filter(|entry| entry.hash == wanted);
         let Some(entry) = entry else {
-            let what =
-                format!("a prepare-ok of ops {from} to {to}, while op {op} ({wanted:?}) is not durable");
+            let what = format!(
+                "expected ops {from} to {to} to be durable before their PrepareOk, but op {op} \
+                 ({wanted:?}) is not"
+            );
             return Err(Broken::new("SendImpliesDurable", what));
         };
         if entry.may_be_faulty() {
             compared.faulty_silent += 1;
             if entry.is_faulty() {
-                let what =
-                    format!("a prepare-ok of ops {from} to {to}, while op {op} is faulty and not repaired");
+                let what = format!(
+                    "expected ops {from} to {to} to be intact before their PrepareOk, but op {op} is \
+                     corrupt and has not been repaired"
+                );
                 return Err(Broken::new("FaultySilent", what));
             }
         }
@@ -147,25 +166,26 @@ fn holds(
     Ok(())
 }
 
-fn judge_view_change(
+fn check_view_change(
     message: &DoViewChange,
-    promised: Promise,
+    durable_state: HardState,
     durable: Option<&DurableLog>,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let claimed = Promise { view: message.view.get(), log_view: message.log_view.get() };
-    if promised != claimed {
-        return Err(early(&format!("do-view-change with {claimed}"), promised));
+    let claimed = HardState { view: message.view.get(), log_view: message.log_view.get() };
+    if durable_state != claimed {
+        return Err(early(&format!("DoViewChange for {claimed}"), durable_state));
     }
     for slot in message.suffix.iter().filter(|slot| slot.header.op().get() > 0) {
         let (op, hash) = (slot.header.op().get(), slot.header.hash());
         let entry = durable.and_then(|log| log.entry(op)).filter(|entry| entry.hash == hash);
         if let Some(entry) = entry.filter(|entry| entry.may_be_faulty()) {
-            judge_faulty(message, op, (slot.present, slot.nack), entry, compared)?;
+            check_corrupt_entry(message, op, (slot.present, slot.nack), entry, compared)?;
         }
         if slot.present && entry.is_none() {
             let what = format!(
-                "a do-view-change for view {} calls op {op} ({hash:?}) present, which is not durable",
+                "expected a DoViewChange to report only durable entries as present, but the one for view \
+                 {} includes op {op} ({hash:?}), which is not durable",
                 message.view
             );
             return Err(Broken::new("SendImpliesDurable", what));
@@ -174,32 +194,40 @@ fn judge_view_change(
     Ok(())
 }
 
-/// What a view-change message says of an entry that was durable and may not be readable any more.
-fn judge_faulty(
+/// Checks how a DoViewChange reports an entry that was durable and may now be corrupt.
+fn check_corrupt_entry(
     message: &DoViewChange,
     op: u64,
     (present, nack): (bool, bool),
     entry: &Durable,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
-    let says =
-        |what: &str| format!("a do-view-change for view {} {what} op {op}, which is faulty", message.view);
+    let says = |what: &str| {
+        format!(
+            "expected a corrupt entry to be neither present nor nacked, but the DoViewChange for view {} \
+             reports corrupt op {op} as {what}",
+            message.view
+        )
+    };
     compared.faulty_silent += 1;
     compared.nack_sound += 1;
     if present && entry.is_faulty() {
-        return Err(Broken::new("FaultySilent", says("calls present")));
+        return Err(Broken::new("FaultySilent", says("present")));
     }
-    if nack { Err(Broken::new("NackSound", says("nacks"))) } else { Ok(()) }
+    if nack { Err(Broken::new("NackSound", says("nacked"))) } else { Ok(()) }
 }
 
-impl Said {
-    /// It has told nobody that it left `view`.
+impl SentMessages {
+    /// Checks that the replica has sent no DoViewChange for a view after `view`.
     fn still_in(&mut self, view: u64) -> Result<(), Broken> {
         self.compared.no_straddle += 1;
         match &self.left {
             Some(left) if left.view > view => {
-                let what =
-                    format!("a word in view {view}, after a view-change message for view {}", left.view);
+                let what = format!(
+                    "expected no acknowledgement in view {view} after a DoViewChange for view {}, but \
+                     the replica sent one",
+                    left.view
+                );
                 Err(Broken::new("NoStraddle", what))
             }
             _ => Ok(()),
@@ -211,11 +239,15 @@ impl Said {
         self.acknowledged = if view > before { (view, to) } else { (view, highest.max(to)) };
     }
 
-    /// A process that has read its disk still has in its log, which ends at `head`, what was acknowledged in the view that
-    /// it promised last (36): no log shrinks within a view.
-    pub(in crate::oracle) fn judge_start(&mut self, promised: Promise, head: u64) -> Result<(), Broken> {
+    /// Checks that a booted process, whose log ends at `head`, still holds every op that it
+    /// acknowledged in its last durable view (36). A log never shrinks within a view.
+    pub(in crate::oracle) fn check_boot(
+        &mut self,
+        durable_state: HardState,
+        head: u64,
+    ) -> Result<(), Broken> {
         let (view, to) = self.acknowledged;
-        if promised != (Promise { view, log_view: view }) {
+        if durable_state != (HardState { view, log_view: view }) {
             return Ok(());
         }
         self.compared.rot_not_truncated += 1;
@@ -223,24 +255,27 @@ impl Said {
             return Ok(());
         }
         let what = format!(
-            "a start finds a log that ends at op {head}, and op {to} was acknowledged in view {view}"
+            "expected the log to still hold op {to}, which was acknowledged in view {view}, but after a \
+             restart it ends at op {head}"
         );
         Err(Broken::new("RotNotTruncated", what))
     }
 
-    /// All view-change messages for one view carry the same headers, and what was present stays so.
+    /// Checks that all DoViewChange messages for one view carry the same headers, and that an entry
+    /// reported as present stays present.
     fn leave(&mut self, message: &DoViewChange, durable: Option<&DurableLog>) -> Result<(), Broken> {
         let slots =
             message.suffix.iter().map(|slot| (slot.header.op().get(), slot.header.hash(), slot.present));
         let (view, log_view) = (message.view.get(), message.log_view.get());
-        let now = Left { view, log_view, slots: slots.collect() };
+        let now = DoViewChangeSummary { view, log_view, slots: slots.collect() };
         let Some(before) = self.left.replace(now.clone()) else { return Ok(()) };
         if before.view != now.view {
             return if before.view < now.view {
                 Ok(())
             } else {
                 let what = format!(
-                    "a view-change message for view {}, after one for view {}",
+                    "expected views to increase, but the replica sent a DoViewChange for view {} after \
+                     one for view {}",
                     now.view, before.view
                 );
                 Err(Broken::new("NoStraddle", what))
@@ -250,22 +285,28 @@ impl Said {
         let unstable = |what: String| {
             Err(Broken::new(
                 "ViewChangeStable",
-                format!("two view-change messages for view {}: {what}", now.view),
+                format!("expected all DoViewChange messages for view {} to agree, but {what}", now.view),
             ))
         };
         if before.log_view != now.log_view {
-            return unstable(format!("log view {}, then {}", before.log_view, now.log_view));
+            return unstable(format!(
+                "one has log view {} and the next has log view {}",
+                before.log_view, now.log_view
+            ));
         }
-        let headers =
-            |left: &Left| -> Vec<(u64, Hash)> { left.slots.iter().map(|slot| (slot.0, slot.1)).collect() };
+        let headers = |left: &DoViewChangeSummary| -> Vec<(u64, Hash)> {
+            left.slots.iter().map(|slot| (slot.0, slot.1)).collect()
+        };
         if headers(&before) != headers(&now) {
-            return unstable(format!("headers {:?}, then {:?}", headers(&before), headers(&now)));
+            let same = headers(&before).into_iter().zip(headers(&now)).take_while(|(a, b)| a == b).count();
+            let op = now.slots.get(same).or(before.slots.get(same)).map_or(0, |slot| slot.0);
+            return unstable(format!("their headers differ from op {op} on"));
         }
         let faulty = |op| durable.and_then(|log| log.entry(op)).is_some_and(Durable::may_be_faulty);
         let mut slots = before.slots.iter().zip(&now.slots);
         let gone = slots.find(|(then, now)| then.2 && !now.2 && !faulty(now.0));
         if let Some(((op, hash, _), _)) = gone {
-            return unstable(format!("op {op} ({hash:?}) is present, then it is not"));
+            return unstable(format!("op {op} ({hash:?}) is present in one and missing in the next"));
         }
         Ok(())
     }

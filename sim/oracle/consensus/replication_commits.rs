@@ -1,8 +1,10 @@
-//! What is committed in one group, as told from outside: CommittedOnQuorum (3), CommittedImmutable (2), LeaderComplete
-//! (6), ChainMatch (7), Intersect (10), NoCommittedTruncate (28).
+//! Reconstructs a group's committed log and checks it: `CommittedOnQuorum` (3),
+//! `CommittedImmutable` (2), `LeaderComplete` (6), `ChainMatch` (7), `Intersect` (10) and
+//! `NoCommittedTruncate` (28).
 //!
-//! A commit takes place when a primary first shows it. Which entry it is follows from what that primary sent in its
-//! view, or, where it sends nothing because it is alone, from its disk.
+//! An op counts as committed when a primary first reports it so. The committed entry is the one
+//! that this primary sent in its view. A sole voter sends nothing, so its entry is taken from its
+//! disk.
 
 use std::collections::BTreeMap;
 
@@ -12,30 +14,30 @@ use super::acks::VIEWS_KEPT;
 use crate::oracle::decode::journal::Payload;
 use crate::oracle::storage::shadow::Broken;
 
-/// The facts of a group.
+/// The oracle's model of one group's log.
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Group {
     nodes: Vec<NodeId>,
     voters: Voters,
     genesis: Hash,
-    /// By op, from op 1.
+    /// Indexed by op, starting at op 1.
     committed: Vec<Committed>,
-    /// Entries above what is committed, that somebody sent or wrote.
+    /// Uncommitted entries that some node has sent or written.
     seen: BTreeMap<(u64, Hash), Seen>,
-    /// What the primaries of the latest views sent as their log.
+    /// The logs that the primaries of the latest views sent, by view.
     logs: BTreeMap<u64, BTreeMap<u64, Hash>>,
-    /// Whose view-change messages reached the primary of a view.
+    /// The nodes whose DoViewChange reached the primary, by view.
     left: BTreeMap<u64, Voters>,
     /// The highest view that has started.
     started: u64,
-    /// The first view of the present epoch.
+    /// The first view of the current epoch.
     entered: u64,
-    /// The one of the two voters that an operator told to go on without the other: see [`Group::is_lone`].
+    /// The voter that continues alone after a forced reconfiguration. See [`Group::is_lone`].
     survivor: Option<NodeId>,
     pub compared: Compared,
 }
 
-/// How often each invariant was held against something.
+/// Number of checks made for each invariant.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::oracle) struct Compared {
     pub committed_on_quorum: u64,
@@ -49,10 +51,11 @@ pub(in crate::oracle) struct Compared {
 #[derive(Clone, Copy, Debug)]
 struct Committed {
     hash: Hash,
-    /// The view whose primary showed the commit.
+    /// The view whose primary reported the commit.
     view: u64,
-    /// On whose copies it rests: those who acknowledged it in that view. A copy of an earlier view may still be there,
-    /// with its truncation on the way to the disk.
+    /// The nodes whose copies the commit depends on: those that acknowledged the entry in that
+    /// view. Another node may still hold a copy from an earlier view, with its truncation in
+    /// flight.
     holders: Voters,
 }
 
@@ -60,11 +63,11 @@ struct Committed {
 struct Seen {
     parent: Hash,
     payload: Option<Payload>,
-    /// Who has it durably.
+    /// The nodes that hold the entry durably.
     holders: Voters,
 }
 
-/// A set of nodes, by their places.
+/// A set of nodes, as a bit mask of their indexes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 struct Voters(u16);
 
@@ -89,12 +92,12 @@ impl Voters {
         self.0 & other.0 != 0
     }
 
-    /// How many of these there are in `other`.
+    /// Counts the nodes that are also in `other`.
     fn count_in(self, other: Self) -> u32 {
         Self(self.0 & other.0).count()
     }
 
-    /// Whether `other` holds more than half of these.
+    /// Returns true if `other` contains more than half of these nodes.
     fn has_majority_in(self, other: Self) -> bool {
         self.count_in(other) > self.count() / 2
     }
@@ -117,7 +120,7 @@ impl Group {
             seen: BTreeMap::new(),
             logs: BTreeMap::new(),
             left: BTreeMap::new(),
-            // The first view, 1 + g mod N, starts by itself: there is none before it to be left.
+            // The first view, 1 + g mod N, starts without a view change.
             started: 1 + u64::from(init.group.get()) % init.voters.len() as u64,
             entered: 0,
             survivor: None,
@@ -125,12 +128,12 @@ impl Group {
         }
     }
 
-    /// The highest op committed.
+    /// Returns the highest committed op.
     pub(in crate::oracle) fn commit(&self) -> u64 {
         self.committed.len() as u64
     }
 
-    /// Whether the group has one voter.
+    /// Returns true if the group has one voter.
     pub(in crate::oracle) fn is_alone(&self) -> bool {
         self.voters.count() == 1
     }
@@ -139,7 +142,7 @@ impl Group {
         self.committed.get(usize::try_from(op.checked_sub(1)?).ok()?)
     }
 
-    /// The hash of the entry that was committed at `op`.
+    /// Returns the hash of the entry that was committed at `op`.
     pub(in crate::oracle) fn committed(&self, op: u64) -> Option<Hash> {
         if op == 0 { Some(self.genesis) } else { self.at(op).map(|committed| committed.hash) }
     }
@@ -148,37 +151,39 @@ impl Group {
         self.nodes.iter().position(|other| *other == node)
     }
 
-    /// Whether `node` may vote in `view`; of epochs that are over that is not known any more.
+    /// Returns true if `node` may vote in `view`. Always true for past epochs, whose voters are not
+    /// retained.
     pub(in crate::oracle) fn may_vote(&self, node: NodeId, view: u64) -> bool {
         view < self.entered || self.votes(node)
     }
 
-    /// Whether `node` votes in the present epoch.
+    /// Returns true if `node` is a voter in the current epoch.
     pub(in crate::oracle) fn votes(&self, node: NodeId) -> bool {
         self.place(node).is_some_and(|place| self.voters.has(place))
     }
 
-    /// An operator tells `node` to go on without `lost`, if those are the two voters.
+    /// Records an operator's request that `node` continue without `lost`, if these are the only two
+    /// voters.
     pub(in crate::oracle) fn outlive(&mut self, node: NodeId, lost: NodeId) {
         if node != lost && self.voters == places(&self.nodes, &[node, lost]) {
             self.survivor = Some(node);
         }
     }
 
-    /// `node` has died, and with it what an operator told it.
+    /// Records a restart of `node`, which cancels its forced reconfiguration.
     pub(in crate::oracle) fn restart(&mut self, node: NodeId) {
         self.survivor = self.survivor.filter(|survivor| *survivor != node);
     }
 
-    /// Whether the primary of `view` is a quorum of the two voters by itself: it was told to go on without the other one, and
-    /// no third one votes.
+    /// Returns true if the primary of `view` is a quorum by itself, because it is the survivor of a
+    /// forced reconfiguration of two voters.
     pub(in crate::oracle) fn is_lone(&self, view: u64) -> bool {
         let place = View::new(view).in_epoch().saturating_sub(1) % u64::from(self.voters.count());
         let mut voters = self.nodes.iter().filter(|node| self.votes(**node));
         self.survivor.is_some() && voters.nth(place as usize).copied() == self.survivor
     }
 
-    /// Others vote from here on; the first view of their epoch starts by itself.
+    /// Switches to the voters of a new epoch, whose first view starts without a view change.
     pub(in crate::oracle) fn enter(&mut self, voters: &[NodeId], first_view: u64) {
         let before = std::mem::replace(&mut self.voters, places(&self.nodes, voters));
         self.survivor = self.survivor.filter(|_| self.voters == before);
@@ -186,7 +191,7 @@ impl Group {
         self.entered = first_view;
     }
 
-    /// An entry is on its way to a disk, or to a backup.
+    /// Records an entry that is being written to a disk or sent to a backup.
     pub(in crate::oracle) fn see_entry(
         &mut self,
         op: u64,
@@ -203,7 +208,7 @@ impl Group {
         }
     }
 
-    /// `node` holds the entry durably.
+    /// Records that `node` holds the entry durably.
     pub(in crate::oracle) fn hold(&mut self, node: NodeId, op: u64, hash: Hash) {
         let Some(place) = self.place(node) else { return };
         if let Some(seen) = self.seen.get_mut(&(op, hash)) {
@@ -211,7 +216,8 @@ impl Group {
         }
     }
 
-    /// `node` cuts its log above `above`, durably: nothing of that was a copy on which a commit rests.
+    /// Records that `node` durably truncated its log after op `above`. Checks that no commit
+    /// depends on a removed copy.
     pub(in crate::oracle) fn cut(&mut self, node: NodeId, above: u64) -> Result<(), Broken> {
         let Some(place) = self.place(node) else { return Ok(()) };
         let cut = self.seen.range_mut((above.saturating_add(1), Hash::ZERO)..);
@@ -221,20 +227,23 @@ impl Group {
         let lost = self.committed.iter().zip(1..).skip(first).find(|(entry, _)| entry.holders.has(place));
         lost.map_or(Ok(()), |(Committed { hash, view, .. }, op)| {
             let op: u64 = op;
-            let what =
-                format!("the log is cut above op {above}; op {op} ({hash:?}) was committed in view {view} with this copy");
+            let what = format!(
+                "expected committed entries never to be truncated, but the log was truncated after op \
+                 {above}, and the commit of op {op} ({hash:?}) in view {view} depends on this copy"
+            );
             Err(Broken::new("NoCommittedTruncate", what))
         })
     }
 
-    /// The primary of `view` sends `hash` as op `op` of its log.
+    /// Records and checks that the primary of `view` sent `hash` as op `op` of its log.
     pub(in crate::oracle) fn lead(&mut self, view: u64, op: u64, hash: Hash) -> Result<(), Broken> {
         self.logs.entry(view).or_default().insert(op, hash);
         self.compared.committed_immutable += 1;
         match self.at(op) {
             Some(committed) if committed.hash != hash && committed.view <= view => {
                 let what = format!(
-                    "op {op} was committed as {:?} in view {}, and the primary of view {view} sends {hash:?}",
+                    "expected op {op} to remain {:?}, as committed in view {}, but the primary of view \
+                     {view} sent {hash:?}",
                     committed.hash, committed.view
                 );
                 Err(Broken::new("CommittedImmutable", what))
@@ -243,41 +252,47 @@ impl Group {
         }
     }
 
-    /// Somebody whose log is that of `view` holds `hash` as op `op`.
+    /// Records that a replica with log view `view` holds `hash` as op `op`.
     pub(in crate::oracle) fn tell(&mut self, view: u64, op: u64, hash: Hash) {
         self.logs.entry(view).or_default().entry(op).or_insert(hash);
     }
 
-    /// Somebody says that op `op` is `hash`, and committed.
+    /// Checks a replica's claim that op `op` is committed with `hash`.
     pub(in crate::oracle) fn told(&mut self, op: u64, hash: Hash) -> Result<(), Broken> {
         self.compared.committed_immutable += 1;
         match self.at(op) {
             Some(committed) if committed.hash != hash => {
-                let what = format!("op {op} was committed as {:?}, and is told as {hash:?}", committed.hash);
+                let what = format!(
+                    "expected committed op {op} to remain {:?}, but the replica sent {hash:?} for it",
+                    committed.hash
+                );
                 Err(Broken::new("CommittedImmutable", what))
             }
             _ => self.known(op),
         }
     }
 
-    /// Somebody says that op `op` is committed: some primary has committed it, then.
+    /// Checks a replica's claim that op `op` is committed: some primary must have committed it.
     pub(in crate::oracle) fn known(&self, op: u64) -> Result<(), Broken> {
         if op <= self.commit() {
             return Ok(());
         }
-        let what =
-            format!("op {op} is told to be committed, and no primary has got beyond op {}", self.commit());
+        let what = format!(
+            "expected a primary to commit op {op} before it is reported as committed, but no primary has \
+             committed beyond op {}",
+            self.commit()
+        );
         Err(Broken::new("CommittedOnQuorum", what))
     }
 
-    /// A view-change message of `from` for `view` reached its primary.
+    /// Records that a DoViewChange from `from` reached the primary of `view`.
     pub(in crate::oracle) fn leave(&mut self, from: NodeId, view: u64) {
         if let Some(place) = self.place(from) {
             self.left.entry(view).or_default().add(place);
         }
     }
 
-    /// `node` starts `view` with a log that goes through `headers`.
+    /// Checks the start of `view` by `node`, with a log that ends in `headers`.
     pub(in crate::oracle) fn start(
         &mut self,
         node: NodeId,
@@ -290,7 +305,8 @@ impl Group {
         self.compared.leader_complete += 1;
         if head < must_hold {
             let what = format!(
-                "view {view} starts with a log that ends at op {head}, and op {must_hold} is committed"
+                "expected view {view} to start with committed op {must_hold} in its log, but the log \
+                 ends at op {head}"
             );
             return Err(Broken::new("LeaderComplete", what));
         }
@@ -299,7 +315,8 @@ impl Group {
             match self.at(op) {
                 Some(committed) if committed.view <= view && committed.hash != hash => {
                     let what = format!(
-                        "view {view} starts with {hash:?} at op {op}, where {:?} is committed",
+                        "expected view {view} to start with the committed entry {:?} at op {op}, but its \
+                         log has {hash:?} there",
                         committed.hash
                     );
                     return Err(Broken::new("LeaderComplete", what));
@@ -310,10 +327,11 @@ impl Group {
         self.intersect(node, view)
     }
 
-    /// Enough voters left the earlier views, and one of them held the latest commit.
+    /// Checks that a majority left the earlier views, and that one of its nodes held the latest
+    /// commit.
     fn intersect(&mut self, node: NodeId, view: u64) -> Result<(), Broken> {
         if view <= self.started {
-            // Said again to one that has not heard it.
+            // A retransmitted StartView.
             return Ok(());
         }
         self.started = view;
@@ -324,22 +342,32 @@ impl Group {
         self.compared.intersect += 1;
         if !self.voters.has_majority_in(left) && !self.is_lone(view) {
             let count = self.voters.count_in(left);
-            let what = format!("view {view} starts after {count} voters left the views before");
+            let what = format!(
+                "expected a majority to join the view change before view {view} started, but the number \
+                 of voters that did is {count}"
+            );
             return Err(Broken::new("Intersect", what));
         }
         let before = self.committed.iter().rfind(|committed| committed.view < view);
         match before {
             Some(committed) if !left.meets(committed.holders) => {
-                let what = format!("view {view} starts from voters of which none held {:?}", committed.hash);
+                let what = format!(
+                    "expected one of the voters that started view {view} to hold the last committed \
+                     entry, {:?}, but none did",
+                    committed.hash
+                );
                 Err(Broken::new("Intersect", what))
             }
             _ => Ok(()),
         }
     }
 
-    /// The primary of `view` shows that everything up to `op` is committed. `own` tells of an op what that primary has
-    /// on its disk, `acked` who gave that view its word for all of it. The last of these makes `next` the voters, if it makes
-    /// any. Hands each new commit to `became`.
+    /// Records and checks that the primary of `view` has committed up to `op`. Passes each new
+    /// commit to `became`.
+    ///
+    /// `own` returns the hash of an op on the primary's disk. `acked` returns true for a node that
+    /// acknowledged all these ops in the view. If the last entry changes the membership, `next`
+    /// holds the new voters.
     pub(in crate::oracle) fn raise(
         &mut self,
         (view, op): (u64, u64),
@@ -351,7 +379,7 @@ impl Group {
         if op <= self.commit()
             && let Some(hash) = self.logs.get(&view).and_then(|log| log.get(&op)).copied()
         {
-            self.told_in_log(view, op, hash)?;
+            self.check_old_commit(view, op, hash)?;
         }
         let before = self.commit();
         let mut backing = Voters::default();
@@ -362,13 +390,15 @@ impl Group {
             let next = self.commit() + 1;
             let sent = self.logs.get(&view).and_then(|log| log.get(&next)).copied();
             let Some(hash) = sent.or_else(|| own(next)) else {
-                let what =
-                    format!("view {view} commits op {next}, which its primary has neither sent nor written");
+                let what = format!(
+                    "expected the primary of view {view} to send or write op {next} before committing \
+                     it, but it did neither"
+                );
                 return Err(Broken::new("CommittedOnQuorum", what));
             };
             let seen = self.seen.remove(&(next, hash)).unwrap_or_default();
             let makes = makes.filter(|_| next == op);
-            self.judge_commit((view, next), hash, &seen, makes)?;
+            self.check_commit((view, next), hash, &seen, makes)?;
             self.committed.push(Committed { hash, view, holders: Voters(seen.holders.0 & backing.0) });
             became(NewCommit { op: next, payload: seen.payload });
         }
@@ -378,12 +408,12 @@ impl Group {
         Ok(())
     }
 
-    /// A primary that shows an old commit shows the entry that was committed.
-    fn told_in_log(&mut self, view: u64, op: u64, hash: Hash) -> Result<(), Broken> {
+    /// Checks that a primary that reports an old commit holds the entry that was committed.
+    fn check_old_commit(&mut self, view: u64, op: u64, hash: Hash) -> Result<(), Broken> {
         match self.at(op) {
             Some(committed) if committed.hash != hash => {
                 let what = format!(
-                    "op {op} was committed as {:?}, and view {view} commits {hash:?}",
+                    "expected committed op {op} to remain {:?}, but view {view} commits {hash:?} there",
                     committed.hash
                 );
                 Err(Broken::new("CommittedImmutable", what))
@@ -392,7 +422,7 @@ impl Group {
         }
     }
 
-    fn judge_commit(
+    fn check_commit(
         &mut self,
         (view, op): (u64, u64),
         hash: Hash,
@@ -410,7 +440,8 @@ impl Group {
             if !voters.has_majority_in(seen.holders) && !survives {
                 let (holders, voters) = (voters.count_in(seen.holders), voters.count());
                 let what = format!(
-                    "view {view} commits op {op} ({hash:?}), which {holders} of {voters} voters have held durably"
+                    "expected a majority to hold op {op} ({hash:?}) durably before view {view} committed \
+                     it, but only {holders} of {voters} voters did"
                 );
                 return Err(Broken::new("CommittedOnQuorum", what));
             }
@@ -419,14 +450,18 @@ impl Group {
         let below =
             op.checked_sub(1).and_then(|below| self.at(below)).map_or(self.genesis, |entry| entry.hash);
         if seen.parent != below {
-            let what =
-                format!("op {op} ({hash:?}) follows {:?}, and op {} is {below:?}", seen.parent, op - 1);
+            let what = format!(
+                "expected each entry to name its predecessor, but op {op} ({hash:?}) has parent {:?} and \
+                 op {} is {below:?}",
+                seen.parent,
+                op - 1
+            );
             return Err(Broken::new("ChainMatch", what));
         }
         Ok(())
     }
 
-    /// Lets go of what can no longer be asked about.
+    /// Drops the state that no later check needs.
     fn forget(&mut self) {
         let commit = self.commit();
         while self.seen.first_key_value().is_some_and(|((op, _), _)| *op <= commit) {
@@ -450,5 +485,6 @@ fn places(nodes: &[NodeId], voters: &[NodeId]) -> Voters {
     places
 }
 
-/// How far behind the commit a primary's log is remembered, and how often that is seen to.
+/// Number of ops below the commit that are retained of a primary's log, and the interval at which
+/// older ones are dropped.
 const FORGET_EVERY: u64 = 1024;

@@ -1,8 +1,11 @@
-//! A view is left only when a quorum of the voters wishes so (Undisturbed): one replica that hears nobody, or was away, does
-//! not make the others move. Or one primary does that an operator has told to hand its group over, or to leave.
+//! Checks that a view change starts only when a quorum asks for it (`Undisturbed`).
 //!
-//! A wish is seen when it is sent, so the judge takes more for a wish than the replicas can: who moves needs no message
-//! for its own.
+//! One replica that is isolated, or that returns after an outage, must not force a view change. The
+//! exception is a leadership transfer by a primary that an operator has told to transfer or to
+//! drain.
+//!
+//! The oracle counts a StartViewChange when it is sent, so it counts at least as many as any
+//! replica has received. The replica that enters the view counts without a message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,81 +13,85 @@ use chronon_core::types::{GroupInit, NodeId, View};
 
 use crate::oracle::storage::shadow::Broken;
 
-/// The wishes in one group.
+/// The requests for view changes in one group.
 #[derive(Clone, Debug)]
-pub(in crate::oracle) struct Wishes {
-    /// The highest view that each voter wished for.
-    wished: BTreeMap<NodeId, u64>,
-    /// Whom primaries were told to hand the group over to, and the views that they handed it over to.
+pub(in crate::oracle) struct ViewChangeRequests {
+    /// The highest view for which each voter has sent StartViewChange.
+    requested: BTreeMap<NodeId, u64>,
+    /// The target of the leadership transfer that an operator requested from each node.
     asked: BTreeMap<NodeId, NodeId>,
-    /// Who was told that it is about to end.
+    /// The nodes that are draining.
     leaving: BTreeSet<NodeId>,
     handed_over: BTreeSet<u64>,
-    /// The highest view that any replica has shown.
+    /// The highest view that any replica has reported.
     highest: u64,
-    /// How many moves were judged.
+    /// Number of view changes checked.
     pub compared: u64,
 }
 
-impl Wishes {
+impl ViewChangeRequests {
     pub(in crate::oracle) fn new(init: &GroupInit) -> Self {
-        let wished: BTreeMap<NodeId, u64> = init.voters.iter().map(|voter| (*voter, 0)).collect();
-        // The first view, 1 + g mod N, begins by itself.
-        let highest = 1 + u64::from(init.group.get()) % wished.len() as u64;
+        let requested: BTreeMap<NodeId, u64> = init.voters.iter().map(|voter| (*voter, 0)).collect();
+        // The first view, 1 + g mod N, starts without a view change.
+        let highest = 1 + u64::from(init.group.get()) % requested.len() as u64;
         let (asked, leaving, handed_over) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
-        Self { wished, asked, leaving, handed_over, highest, compared: 0 }
+        Self { requested, asked, leaving, handed_over, highest, compared: 0 }
     }
 
-    /// Others vote from here on; the first view of their epoch begins by itself.
+    /// Switches to the voters of a new epoch, whose first view starts without a view change.
     pub(in crate::oracle) fn enter(&mut self, voters: &[NodeId], first_view: u64) {
-        let wished = |voter: &NodeId| (*voter, self.wished.get(voter).copied().unwrap_or_default());
-        self.wished = voters.iter().map(wished).collect();
+        let requested = |voter: &NodeId| (*voter, self.requested.get(voter).copied().unwrap_or_default());
+        self.requested = voters.iter().map(requested).collect();
         self.highest = self.highest.max(first_view);
     }
 
-    /// `node` sends that it wishes for `view`.
-    pub(in crate::oracle) fn wish(&mut self, node: NodeId, view: u64) {
-        if let Some(wished) = self.wished.get_mut(&node) {
-            *wished = view.max(*wished);
+    /// Records that `node` sent StartViewChange for `view`.
+    pub(in crate::oracle) fn request(&mut self, node: NodeId, view: u64) {
+        if let Some(requested) = self.requested.get_mut(&node) {
+            *requested = view.max(*requested);
         }
     }
 
-    /// An operator tells `node` to hand the group over to `to`.
+    /// Records an operator's request that `node` transfer leadership to `to`.
     pub(in crate::oracle) fn ask(&mut self, node: NodeId, to: NodeId) {
         self.asked.insert(node, to);
     }
 
-    /// `node` is about to end, and may hand the group over to anybody else.
+    /// Records that `node` is draining, so it may transfer leadership to any other voter.
     pub(in crate::oracle) fn leave(&mut self, node: NodeId) {
         self.leaving.insert(node);
     }
 
-    /// `node` has started again.
+    /// Records a restart of `node`.
     pub(in crate::oracle) fn restart(&mut self, node: NodeId) {
         self.leaving.remove(&node);
     }
 
-    /// `node` hands the group over to the primary of `view`: it was told so. Who that is.
+    /// Checks that the leadership transfer from `node` to the primary of `view` was requested.
+    /// Returns the new primary.
     pub(in crate::oracle) fn hand_over(&mut self, node: NodeId, view: u64) -> Result<NodeId, Broken> {
-        let place = View::new(view).in_epoch().saturating_sub(1) % self.wished.len() as u64;
-        let to = self.wished.keys().copied().nth(place as usize).unwrap_or(node);
+        let place = View::new(view).in_epoch().saturating_sub(1) % self.requested.len() as u64;
+        let to = self.requested.keys().copied().nth(place as usize).unwrap_or(node);
         self.compared += 1;
         self.handed_over.insert(view);
         if self.asked.get(&node) == Some(&to) || to != node && self.leaving.contains(&node) {
             return Ok(to);
         }
-        let what =
-            format!("view {view} of node {to} is handed the group, and nobody asked node {node} for that");
+        let what = format!(
+            "expected a leadership transfer only on request, but node {node} transferred leadership to \
+             node {to} for view {view} without one"
+        );
         Err(Broken::new("Undisturbed", what))
     }
 
-    /// The survivor of two voters goes to `view`, which it leads: nobody else is there to wish for it.
-    pub(in crate::oracle) fn go_on_alone(&mut self, view: u64) {
+    /// Records that the survivor of a forced reconfiguration enters `view` as primary, which needs
+    /// no quorum.
+    pub(in crate::oracle) fn enter_as_survivor(&mut self, view: u64) {
         self.compared += u64::from(view > self.highest);
         self.highest = self.highest.max(view);
     }
 
-    /// `node` shows that it is in `view`.
+    /// Checks that `node` may be in `view`.
     pub(in crate::oracle) fn show(&mut self, node: NodeId, view: u64) -> Result<(), Broken> {
         if view <= self.highest || self.handed_over.contains(&view) {
             self.highest = self.highest.max(view);
@@ -92,13 +99,17 @@ impl Wishes {
         }
         self.highest = view;
         self.compared += 1;
-        let others = self.wished.iter().filter(|(voter, wished)| **voter != node && **wished >= view).count();
-        let (wishes, quorum) = (others + 1, self.wished.len() / 2 + 1);
-        if wishes >= quorum {
+        let others =
+            self.requested.iter().filter(|(voter, requested)| **voter != node && **requested >= view).count();
+        let (requests, quorum) = (others + 1, self.requested.len() / 2 + 1);
+        if requests >= quorum {
             return Ok(());
         }
-        let voters = self.wished.len();
-        let what = format!("view {view} is entered on the wish of {wishes} of {voters} voters");
+        let voters = self.requested.len();
+        let what = format!(
+            "expected a majority to send StartViewChange before view {view} was entered, but only \
+             {requests} of {voters} voters asked for it"
+        );
         Err(Broken::new("Undisturbed", what))
     }
 }

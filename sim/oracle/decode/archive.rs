@@ -1,17 +1,19 @@
-//! A decoder of chunks of archives, written from the page on their layout at the top of the engine's `chunk.rs` and from nothing
-//! else of the engine's.
+//! An independent decoder of archive chunks.
+//!
+//! It follows the layout documented in `src/core/engine/archive/chunk.rs` and shares no code with
+//! the engine.
 
 use chronon_core::types::{GroupId, Hash};
 
 use crate::oracle::decode::fields::Fields;
 
-/// A chunk as it lies on a disk.
+/// A decoded archive chunk.
 #[derive(Clone, Debug)]
 pub(crate) struct Chunk {
     pub hash: Hash,
     pub group: GroupId,
     pub number: u64,
-    /// Hash of the entry below the first.
+    /// Hash of the entry before the chunk's first.
     pub parent: Hash,
     pub entries: Vec<Archived>,
     /// Numbers and hashes of earlier chunks.
@@ -28,28 +30,28 @@ pub(crate) struct Archived {
     pub bytes: u64,
 }
 
-/// The op with which a chunk ends, as its head says.
+/// Returns the last op of a chunk, according to its header.
 ///
 /// # Errors
-/// When it has none.
+/// If the file is too short to hold a header.
 pub(crate) fn last_op(file: &[u8]) -> Result<u64, String> {
     let head = Fields(file);
     Ok(head.u64(56)? + u64::from(head.u32(44)?) - 1)
 }
 
-/// Reads a whole chunk; where a payload should be there may be zeros.
+/// Decodes and verifies a chunk. A lost payload may be replaced by zeros.
 ///
 /// # Errors
-/// What of the page it breaks.
+/// A description of how the file violates the layout.
 pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     let head = Fields(file);
     if head.array::<8>(0)? != MAGIC {
-        return Err("it does not begin as a chunk does".to_owned());
+        return Err("the file does not start with CHRNARCH".to_owned());
     }
     let hash = head.hash(8)?;
-    let hashed = file.get(40..BLOCK).ok_or("it has no head")?;
+    let hashed = file.get(40..BLOCK).ok_or("the file is too short for a header")?;
     if blake3::hash(hashed).as_bytes() != hash.as_bytes() {
-        return Err("its head does not hash to its name".to_owned());
+        return Err("the header does not match its hash".to_owned());
     }
     let (group, count, number) = (GroupId::new(head.u32(40)?), head.usize(44)?, head.u64(48)?);
     let (first, parent, last, index_hash) = (head.u64(56)?, head.hash(64)?, head.hash(96)?, head.hash(128)?);
@@ -57,9 +59,9 @@ pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     let name = |at: usize| Ok::<_, String>((head.u64(at)?, head.hash(at + 32)?));
     let earlier = (0..names).map(|nth| name(176 + 64 * nth)).collect::<Result<_, _>>()?;
     let index_end = BLOCK + 16 * count;
-    let index = file.get(BLOCK..index_end).ok_or("its index goes beyond its end")?;
+    let index = file.get(BLOCK..index_end).ok_or("the index runs past the end of the file")?;
     if blake3::hash(index).as_bytes() != index_hash.as_bytes() {
-        return Err("its index does not hash to what its head says".to_owned());
+        return Err("the index does not match the hash in the header".to_owned());
     }
 
     let (mut at, mut below) = (index_end, parent);
@@ -67,24 +69,25 @@ pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     for nth in 0..count {
         let op = first + nth as u64;
         let (time, from) = (head.u64(BLOCK + 16 * nth)?, head.u64(BLOCK + 16 * nth + 8)?);
-        let layout = file.get(at..at + HEADER).ok_or("its entries go beyond its end")?;
+        let layout = file.get(at..at + HEADER).ok_or("an entry header runs past the end of the file")?;
         let header = Fields(layout);
         let (hash, payload_bytes) = (header.hash(0)?, header.usize(156)?);
-        let payload =
-            file.get(at + HEADER..at + HEADER + payload_bytes).ok_or("an entry goes beyond its end")?;
-        let is_whole = blake3::hash(&layout[32..]).as_bytes() == hash.as_bytes();
+        let payload = file
+            .get(at + HEADER..at + HEADER + payload_bytes)
+            .ok_or("a payload runs past the end of the file")?;
+        let is_intact = blake3::hash(&layout[32..]).as_bytes() == hash.as_bytes();
         let is_there = blake3::hash(payload).as_bytes() == header.hash(64)?.as_bytes();
         let is_hole = payload.iter().all(|byte| *byte == 0);
         let is_next = (header.u64(136)?, header.u64(144)?, header.hash(32)?) == (op, time, below);
-        if !(is_whole && is_next && from == at as u64 && (is_there || is_hole)) {
-            return Err(format!("what lies where op {op} should is not that entry, or does not follow"));
+        if !(is_intact && is_next && from == at as u64 && (is_there || is_hole)) {
+            return Err(format!("the entry for op {op} is corrupt, misplaced or out of sequence"));
         }
         let bytes = (HEADER + payload_bytes) as u64;
         entries.push(Archived { op, hash, time, bytes });
         (at, below) = (at + bytes as usize, hash);
     }
     if below != last || at.next_multiple_of(BLOCK) != file.len() || file[at..].iter().any(|byte| *byte != 0) {
-        return Err("it does not end with its last entry".to_owned());
+        return Err("the file does not end with the last entry that its header names".to_owned());
     }
     Ok(Chunk { hash, group, number, parent, entries, earlier })
 }

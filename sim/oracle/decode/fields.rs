@@ -1,15 +1,15 @@
-//! Little-endian fields of what lies on a disk, for decoders that share nothing with the engine's.
+//! Reads little-endian fields of on-disk structures, without using the engine's code.
 
 use chronon_core::types::Hash;
 
-/// Bytes whose fields are read by their place.
+/// A byte slice whose fields are read by offset.
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Fields<'a> {
     #[inline]
     pub(crate) fn array<const N: usize>(&self, at: usize) -> Result<&'a [u8; N], String> {
         let rest = self.0.get(at..).and_then(|rest| rest.first_chunk());
-        rest.ok_or_else(|| format!("it ends before byte {}", at + N))
+        rest.ok_or_else(|| format!("the data ends before byte {}", at + N))
     }
 
     pub(crate) fn u32(&self, at: usize) -> Result<u32, String> {

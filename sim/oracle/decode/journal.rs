@@ -1,5 +1,8 @@
-//! A decoder of the journal, written from the page on its layout at the top of the engine's `flush.rs` (of snapshots, at
-//! that of `snapshot_file.rs`) and from nothing else of the engine's: what the engine writes is judged by what the page says.
+//! An independent decoder of the journal and of snapshot headers.
+//!
+//! It follows the layouts documented in `src/core/engine/journal/flush.rs` and
+//! `src/core/engine/snapshot/file.rs` and shares no code with the engine. The engine's output is
+//! thus checked against its documentation.
 
 use std::ops::Range;
 
@@ -10,22 +13,23 @@ use chronon_core::types::{GroupId, Hash, Op};
 use crate::env::disk::DiskImage;
 use crate::oracle::decode::fields::Fields;
 
-/// A flush as it lies on a disk.
+/// A decoded flush.
 #[derive(Clone, Debug)]
 pub(crate) struct Flush {
     pub generation: u64,
-    /// Length of the head.
+    /// Length of the header.
     pub head: usize,
-    /// Length of head and body: what lies behind them is padding, without which it is as whole.
-    pub meant: usize,
-    /// Zeros before long payloads and before the second copies of records, in their order: they say nothing either.
+    /// Length of the header and body. The rest is padding, whose loss does not damage the flush.
+    pub used_bytes: usize,
+    /// The zero padding before long payloads and before second copies of records, in ascending
+    /// order. It carries no information either.
     pub between: Vec<Range<usize>>,
     pub number: u64,
     pub hash: Hash,
     pub previous: Hash,
-    /// The flush says that every one up to this number was durable when it was built.
+    /// Every flush up to this number was durable when this one was built.
     pub barrier: u64,
-    /// In the order of the directory; a hard state's second copy is left out.
+    /// The records in directory order, without the second copy of a hard state.
     pub records: Vec<Record>,
 }
 
@@ -40,17 +44,17 @@ pub(crate) struct Record {
 #[derive(Clone, Debug)]
 pub(crate) enum RecordKind {
     Entry(EntryRecord),
-    /// An entry with this op, hash and parent was here, and its payload is lost.
+    /// A placeholder for an entry whose payload is lost.
     FaultyEntry {
         op: u64,
         hash: Hash,
         parent: Hash,
     },
-    /// Everything above this op left the log.
+    /// Removes every entry after this op from the log.
     Truncation(u64),
-    /// View and log view were promised; every op up to `commit` was known to be committed then.
-    Promise {
-        promise: Promise,
+    /// A hard state: the view, the log view, and the highest op then known to be committed.
+    HardState {
+        hard_state: HardState,
         commit: u64,
     },
 }
@@ -61,109 +65,120 @@ pub(crate) struct EntryRecord {
     pub hash: Hash,
     pub parent: Hash,
     pub payload: Payload,
-    /// Where the payload begins in the flush.
+    /// Offset of the payload in the flush.
     pub at: usize,
 }
 
-/// What an entry holds.
+/// The payload of an entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
-    /// Whether it is a batch of commands.
+    /// True if the payload is a batch of commands.
     pub is_commands: bool,
     pub bytes: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Promise {
+pub(crate) struct HardState {
     pub view: u64,
     pub log_view: u64,
 }
 
-/// Entries that hashed to what they say. Each is written by every replica, and the same bytes hash to the same.
+/// A cache of entries whose hashes were verified. Every replica writes the same bytes, so each
+/// entry needs hashing only once.
 #[derive(Clone, Debug)]
-pub(crate) struct Proven(Vec<ProvenEntry>);
+pub(crate) struct VerifiedEntries(Vec<VerifiedEntry>);
 
 #[derive(Clone, Debug, Default)]
-struct ProvenEntry {
+struct VerifiedEntry {
     header: Bytes,
     payload: Bytes,
 }
 
-impl ProvenEntry {
+impl VerifiedEntry {
     fn is(&self, header: &[u8], payload: &[u8]) -> bool {
         self.header == header && self.payload == payload
     }
 }
 
-/// Entries that are remembered: replicas write the same one within a short time.
-const PROVEN_MAX: usize = 64;
+/// Size of the cache. It can be small because replicas write an entry at about the same time.
+const VERIFIED_MAX: usize = 64;
 
-impl Default for Proven {
+impl Default for VerifiedEntries {
     fn default() -> Self {
-        Self(vec![ProvenEntry::default(); PROVEN_MAX])
+        Self(vec![VerifiedEntry::default(); VERIFIED_MAX])
     }
 }
 
-impl Proven {
-    /// The place of the entries with this hash.
-    fn place(&mut self, hash: Hash) -> &mut ProvenEntry {
-        &mut self.0[usize::from(hash.as_bytes()[0]) % PROVEN_MAX]
+impl VerifiedEntries {
+    /// Returns the cache slot for `hash`.
+    fn place(&mut self, hash: Hash) -> &mut VerifiedEntry {
+        &mut self.0[usize::from(hash.as_bytes()[0]) % VERIFIED_MAX]
     }
 }
 
 impl Flush {
-    /// Whether `found` says all that this flush does, which was written as `data`.
+    /// Returns true if `found` equals `data`, the bytes written for this flush, apart from padding.
     pub(crate) fn is_in(&self, found: &[u8], data: &[u8]) -> bool {
         let starts = std::iter::once(0).chain(self.between.iter().map(|zeros| zeros.end));
-        let ends = self.between.iter().map(|zeros| zeros.start).chain([self.meant]);
+        let ends = self.between.iter().map(|zeros| zeros.start).chain([self.used_bytes]);
         starts.zip(ends).all(|(start, end)| found[start..end] == data[start..end])
     }
 }
 
-/// The generation of a flush or of a segment's footer, in clear; zero where there is none.
+/// Returns the generation of a flush or segment footer without verifying it, or zero if `data` is
+/// too short.
 pub(crate) fn generation(data: &[u8]) -> u64 {
     data.get(8..16).and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes)
 }
 
-/// Reads what was written into a segment at `offset`: a flush, or the footer of a sealed segment (`None`).
+/// Decodes the data written to a segment at `offset`. Returns `None` for the footer of a sealed
+/// segment.
 ///
 /// # Errors
-/// What of the page it breaks.
-pub(crate) fn read(data: &Bytes, offset: u64, proven: &mut Proven) -> Result<Option<Flush>, String> {
+/// A description of how the data violates the layout.
+pub(crate) fn read(
+    data: &Bytes,
+    offset: u64,
+    verified: &mut VerifiedEntries,
+) -> Result<Option<Flush>, String> {
     let head = Fields(data);
     match head.array::<8>(0)? {
         b"CHRNSEAL" => return Ok(None),
         b"CHRNFLSH" => {}
-        other => return Err(format!("it begins with {:?}", String::from_utf8_lossy(other))),
+        other => {
+            return Err(format!("it starts with the unknown magic {:?}", String::from_utf8_lossy(other)));
+        }
     }
     let generation = head.u64(8)?;
     let hash = head.hash(16)?;
     let (length, head_bytes, body_bytes) = (head.usize(112)?, head.usize(116)?, head.usize(120)?);
     if length != data.len() || !length.is_multiple_of(BLOCK) {
-        return Err(format!("it says that it has {length} bytes, and has {}", data.len()));
+        return Err(format!("its length field is {length} and its size is {} bytes", data.len()));
     }
     if !(FIXED..=length).contains(&head_bytes) || body_bytes > length - head_bytes {
-        return Err(format!("a head of {head_bytes} and a body of {body_bytes} bytes do not fit {length}"));
+        return Err(format!(
+            "a header of {head_bytes} bytes and a body of {body_bytes} do not fit in {length}"
+        ));
     }
     if blake3::hash(&data[48..CHECKED_FROM]).as_bytes() != hash.as_bytes() {
         return Err("its hash is wrong".to_owned());
     }
     if crc32c::crc32c(&data[CHECKED_FROM..head_bytes]) != head.u32(108)? {
-        return Err("its head's checksum is wrong".to_owned());
+        return Err("its header checksum is wrong".to_owned());
     }
     if head.u64(48)? != generation {
-        return Err("its two generations differ".to_owned());
+        return Err("the two copies of its generation differ".to_owned());
     }
     let body = head_bytes..head_bytes + body_bytes;
     let (commits, records) = (head.usize(124)?, head.usize(128)?);
     if head.usize(104)? as u64 * BLOCK as u64 != offset {
-        return Err(format!("it says that it lies at block {}", head.usize(104)?));
+        return Err(format!("its header places it at another block, {}", head.usize(104)?));
     }
     let mut line = FIXED + commits * COMMIT;
     let mut flush = Flush {
         generation,
         head: head_bytes,
-        meant: head_bytes + body_bytes,
+        used_bytes: head_bytes + body_bytes,
         between: Vec::new(),
         number: head.u64(56)?,
         hash,
@@ -173,10 +188,10 @@ pub(crate) fn read(data: &Bytes, offset: u64, proven: &mut Proven) -> Result<Opt
     };
     let mut said_to = body.start;
     for _ in 0..records {
-        let (record, bytes) = read_line(data, line, &body, &flush.records, proven)?;
+        let (record, bytes) = read_line(data, line, &body, &flush.records, verified)?;
         let begins = body.start + head.usize(line + 16)?;
         if data.get(said_to..begins).is_some_and(|between| between.iter().any(|byte| *byte != 0)) {
-            return Err(format!("there is something between its records, before byte {begins}"));
+            return Err(format!("the padding before byte {begins} is not zero"));
         }
         if said_to < begins {
             flush.between.push(said_to..begins);
@@ -188,14 +203,14 @@ pub(crate) fn read(data: &Bytes, offset: u64, proven: &mut Proven) -> Result<Opt
     Ok(Some(flush))
 }
 
-/// The record that the directory's line at `at` describes, `None` for the second copy of one that was read; and the
+/// Decodes the directory line at `at`. Returns its record, or `None` for a second copy, and the
 /// length of the line.
 fn read_line(
     data: &Bytes,
     at: usize,
     body: &Range<usize>,
     before: &[Record],
-    proven: &mut Proven,
+    verified: &mut VerifiedEntries,
 ) -> Result<(Option<Record>, usize), String> {
     let head = Fields(data);
     let (group, ordinal) = (GroupId::new(head.u32(at + 4)?), head.u64(at + 8)?);
@@ -207,9 +222,9 @@ fn read_line(
     let rest = at + LINE;
     let (kind, line) = match head.u32(at)? {
         1 => {
-            let entry = read_entry(data, rest, place, proven)?;
+            let entry = read_entry(data, rest, place, verified)?;
             if head.u32(rest + 152)? != group.get() {
-                return Err(format!("the directory calls the entry of op {} one of {group}", entry.op));
+                return Err(format!("the directory wrongly assigns op {} to group {group}", entry.op));
             }
             (RecordKind::Entry(entry), LINE + ENTRY_HEADER)
         }
@@ -217,95 +232,98 @@ fn read_line(
         3 => {
             let (bytes, line) = (&data[place], LINE + 32);
             if blake3::hash(bytes).as_bytes() != head.hash(rest)?.as_bytes() {
-                return Err(format!("the hard state with ordinal {ordinal} has another hash"));
+                return Err(format!("the hard state with ordinal {ordinal} does not match its hash"));
             }
             if before.iter().any(|record| record.ordinal == ordinal) {
                 return Ok((None, line));
             }
             let state = Fields(bytes);
-            let promise = Promise { view: state.u64(0)?, log_view: state.u64(8)? };
-            (RecordKind::Promise { promise, commit: state.u64(16)? }, line)
+            let hard_state = HardState { view: state.u64(0)?, log_view: state.u64(8)? };
+            (RecordKind::HardState { hard_state, commit: state.u64(16)? }, line)
         }
         4 => {
             let header = data.get(rest..rest + ENTRY_HEADER);
-            let header = header.ok_or_else(|| format!("it ends before byte {}", rest + ENTRY_HEADER))?;
+            let header =
+                header.ok_or_else(|| format!("the data ends before byte {}", rest + ENTRY_HEADER))?;
             let (fields, hash) = (Fields(header), Fields(header).hash(0)?);
             if blake3::hash(&header[32..]).as_bytes() != hash.as_bytes() {
-                return Err(format!("the faulty entry with ordinal {ordinal} does not hash to what it says"));
+                return Err(format!("the lost-entry record with ordinal {ordinal} does not match its hash"));
             }
             let (op, parent) = (fields.u64(136)?, fields.hash(32)?);
             (RecordKind::FaultyEntry { op, hash, parent }, LINE + ENTRY_HEADER)
         }
-        other => return Err(format!("the record with ordinal {ordinal} is of kind {other}")),
+        other => return Err(format!("the record with ordinal {ordinal} has unknown kind {other}")),
     };
     Ok((Some(Record { group, ordinal, kind }), line))
 }
 
-/// An entry: its header of 176 bytes in the directory, its payload in the body.
+/// Decodes an entry, whose 176-byte header is in the directory and whose payload is in the body.
 fn read_entry(
     data: &Bytes,
     at: usize,
     place: Range<usize>,
-    proven: &mut Proven,
+    verified: &mut VerifiedEntries,
 ) -> Result<EntryRecord, String> {
     let bytes = data
         .get(at..at + ENTRY_HEADER)
-        .ok_or_else(|| format!("it ends before byte {}", at + ENTRY_HEADER))?;
+        .ok_or_else(|| format!("the data ends before byte {}", at + ENTRY_HEADER))?;
     let header = Fields(bytes);
     let (hash, parent, payload_hash) = (header.hash(0)?, header.hash(32)?, header.hash(64)?);
     let op = header.u64(136)?;
     let payload_bytes = header.usize(156)?;
     let is_commands = header.array::<1>(160)? == &[COMMANDS];
     if place.len() != payload_bytes {
-        return Err(format!("the entry of op {op} says {payload_bytes} bytes, and has {}", place.len()));
+        return Err(format!("op {op} declares {payload_bytes} payload bytes and has {}", place.len()));
     }
     let at_in_flush = place.start;
     let payload = data.slice(place);
-    let known = proven.place(hash);
+    let known = verified.place(hash);
     if !known.is(bytes, &payload) {
         if blake3::hash(&bytes[32..]).as_bytes() != hash.as_bytes()
             || blake3::hash(&payload).as_bytes() != payload_hash.as_bytes()
         {
-            return Err(format!("the entry of op {op} does not hash to what it says"));
+            return Err(format!("the entry for op {op} does not match its hash"));
         }
-        *known = ProvenEntry { header: data.slice(at..at + ENTRY_HEADER), payload: payload.clone() };
+        *known = VerifiedEntry { header: data.slice(at..at + ENTRY_HEADER), payload: payload.clone() };
     }
     let payload = Payload { is_commands, bytes: payload };
     Ok(EntryRecord { op, hash, parent, payload, at: at_in_flush })
 }
 
-/// A flush in its place on a disk, by its head alone.
+/// A flush found on a disk. Only its header has been decoded.
 #[derive(Clone, Debug)]
-pub(crate) struct Placed {
+pub(crate) struct LocatedFlush {
     pub file: FileId,
     pub offset: u64,
     pub generation: u64,
     pub number: u64,
     pub barrier: u64,
-    /// All of it.
+    /// The bytes of the entire flush.
     pub data: Bytes,
 }
 
-/// The flushes of the last use of each segment of a disk.
-pub(crate) fn on_disk(disk: &DiskImage) -> Vec<Placed> {
+/// Returns the flushes of the latest generation of each segment on a disk.
+pub(crate) fn on_disk(disk: &DiskImage) -> Vec<LocatedFlush> {
     let segments = disk.files().filter(|(file, _)| matches!(file, FileId::Segment(_)));
     segments.flat_map(|(file, length)| in_file(file, disk.read(file, 0, length as usize))).collect()
 }
 
-fn in_file(file: FileId, bytes: Option<Bytes>) -> Vec<Placed> {
+fn in_file(file: FileId, bytes: Option<Bytes>) -> Vec<LocatedFlush> {
     let bytes = bytes.unwrap_or_default();
     let flush_at = |offset: usize| {
         let head = Fields(bytes.get(offset..)?);
         let is_flush = head.array::<8>(0).ok()? == b"CHRNFLSH";
         let data = bytes.get(offset..offset.checked_add(head.usize(112).ok()?)?).filter(|_| is_flush)?;
-        // It stands there twice. Where rot has raised one, all flushes behind this one would pass for ghosts.
+        // The generation is stored twice. Take the lower copy: if corruption raised one, all later
+        // flushes would look stale.
         let generation = head.u64(8).ok()?.min(head.u64(48).ok()?);
         let (number, barrier) = (head.u64(56).ok()?, head.u64(96).ok()?);
         let (offset, data) = (offset as u64, bytes.slice_ref(data));
-        Some(Placed { file, offset, generation, number, barrier, data })
+        Some(LocatedFlush { file, offset, generation, number, barrier, data })
     };
-    let mut flushes: Vec<Placed> = (0..bytes.len()).step_by(BLOCK).filter_map(flush_at).collect();
-    // A later use goes on behind the end of an earlier one, or begins the file anew: what lies behind a later one is a ghost.
+    let mut flushes: Vec<LocatedFlush> = (0..bytes.len()).step_by(BLOCK).filter_map(flush_at).collect();
+    // A new generation either appends to the previous one or restarts at the beginning of the file.
+    // So a flush that follows one of a higher generation is stale.
     let mut newest = 0;
     flushes.retain(|flush| {
         newest = newest.max(flush.generation);
@@ -314,7 +332,7 @@ fn in_file(file: FileId, bytes: Option<Bytes>) -> Vec<Placed> {
     flushes
 }
 
-/// Which snapshot a file with these bytes holds chunks of, and up to which op it goes.
+/// Returns the group and the last op of the snapshot whose chunk starts with `bytes`.
 pub(crate) fn snapshot_named(bytes: &[u8]) -> Option<(GroupId, Op)> {
     let head = Fields(bytes);
     let is_chunk = head.array::<8>(0).ok()? == b"CHRNSNAP";
@@ -322,18 +340,18 @@ pub(crate) fn snapshot_named(bytes: &[u8]) -> Option<(GroupId, Op)> {
     is_chunk.then_some(named)
 }
 
-/// The hash of the whole snapshot that these bytes begin a chunk of.
+/// Returns the hash of the entire snapshot whose chunk starts with `bytes`.
 pub(crate) fn snapshot_hash(bytes: &[u8]) -> Option<[u8; 32]> {
     Fields(bytes).array(8).ok().copied()
 }
 
-/// The sequence of the manifest that these bytes begin with.
+/// Returns the sequence number of the manifest that starts with `bytes`.
 pub(crate) fn manifest_sequence(bytes: &[u8]) -> Option<u64> {
     let head = Fields(bytes);
     head.u64(16).ok().filter(|_| bytes.starts_with(b"CHRNMANI"))
 }
 
-/// A command of a batch: whose, and which.
+/// The identity of a command in a batch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct CommandId {
     pub client: u128,
@@ -341,7 +359,7 @@ pub(crate) struct CommandId {
     pub number: u64,
 }
 
-/// The commands of a payload, in order; `None` when it is not a batch.
+/// Returns the commands of a payload in order, or `None` if it is not a batch.
 pub(crate) fn commands(payload: &[u8]) -> Option<Vec<CommandId>> {
     let batch = Fields(payload);
     let mut commands = Vec::new();
@@ -357,12 +375,12 @@ pub(crate) fn commands(payload: &[u8]) -> Option<Vec<CommandId>> {
 
 const BLOCK: usize = 4096;
 const FIXED: usize = 136;
-/// What is under the hash ends here, and what is under the head's checksum begins.
+/// Offset at which the hashed part of the header ends and the checksummed part begins.
 const CHECKED_FROM: usize = 112;
 const COMMIT: usize = 16;
-/// A line of a directory before what differs by kind.
+/// Length of the part of a directory line that all record kinds share.
 const LINE: usize = 24;
 const ENTRY_HEADER: usize = 176;
 const COMMAND: usize = 36;
-/// The code of an entry that holds a batch of commands.
+/// The entry kind of a batch of commands.
 const COMMANDS: u8 = 1;

@@ -1,10 +1,10 @@
-//! A promise about events that broke, before it is known where.
+//! A violation of an event invariant, before its node and group are attached.
 
 use std::panic::Location;
 
 use crate::oracle::Violation;
 
-/// A promise that broke.
+/// A violated invariant, its message and the source line that detected it.
 #[derive(Debug)]
 pub(super) struct Broken {
     pub invariant: &'static str,

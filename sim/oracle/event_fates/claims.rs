@@ -1,13 +1,15 @@
-//! What a consumer group has said of how far it was: that stays true.
+//! Tracks the progress that a consumer group has reported. A delivery reported as finished must
+//! stay finished.
 
 use chronon_core::events::GrantId;
 
-/// All that it has said, but for what follows from the rest.
+/// The reported progress marks, without those that another mark implies.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims(Vec<GrantId>);
 
 impl Claims {
-    /// It says that of what lies below this place, all that was granted up to this op is over.
+    /// Records that all deliveries below `claim.seq` that were granted up to `claim.op` are
+    /// finished.
     pub(super) fn hear(&mut self, claim: GrantId) {
         let follows = |less: &GrantId, from: &GrantId| less.op <= from.op && less.seq <= from.seq;
         if !self.0.iter().any(|known| follows(&claim, known)) {
@@ -16,7 +18,7 @@ impl Claims {
         }
     }
 
-    /// Whether it has said that this delivery is over.
+    /// Returns true if this delivery was reported as finished.
     pub(super) fn cover(&self, grant: GrantId) -> bool {
         self.0.iter().any(|claim| grant.op <= claim.op && grant.seq < claim.seq)
     }

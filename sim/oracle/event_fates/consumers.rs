@@ -1,4 +1,4 @@
-//! What is known of a consumer group: who its members are, what they were told, and how they said it ended.
+//! A reference model of one consumer group: its members, their deliveries and their settlements.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,59 +14,63 @@ use super::claims::Claims;
 use super::fate::EventFate;
 use super::pauses::Pauses;
 
-/// The group.
+/// The model of one consumer group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Consumers {
     pub is_ordered: bool,
     attempts_max: Option<u32>,
     members: BTreeMap<MemberId, Member>,
-    /// The latest grant of each event that somebody was told of, and which attempt that was.
+    /// The latest grant of each event that a member received, with the member and the attempt
+    /// number.
     granted: BTreeMap<u64, (GrantId, MemberId, u32)>,
-    /// Attempts that a member has said to be over.
+    /// Attempts that a member has settled.
     ended: BTreeSet<(u64, u32)>,
-    /// Attempts that had not begun when they were given back: the same attempt comes again.
+    /// Attempts that were released before they began. The next delivery reuses the attempt number.
     unbegun: BTreeSet<(u64, u32)>,
-    /// Of these, the latest of each event that a member has named, and by which op.
+    /// The latest attempt of each event that a member released explicitly, with the op of the
+    /// release.
     released: BTreeMap<u64, (Op, u32)>,
     acked: BTreeSet<u64>,
-    /// What it was done with before a backup.
+    /// Events that the group had finished before they were backed up.
     had: BTreeSet<u64>,
-    /// Dead letters that somebody ordered to be none: how they go on is not followed.
+    /// Dead letters that an operator redrove or discarded. The model does not follow them further.
     revived: BTreeSet<u64>,
-    /// What is done with for this group, and nobody has said so: dead letters of which there were too many.
+    /// Events that are finished without an acknowledgement: dead letters dropped because there were
+    /// too many.
     dropped: BTreeSet<u64>,
-    /// Such of earlier generations.
+    /// Number of such events from before the last seek.
     dropped_before: u64,
     pauses: Pauses,
-    /// The op by which it was set to another place, or deleted: what was granted before never counts.
+    /// The op of the last seek or deletion. Earlier grants are void.
     since: Op,
-    /// And its place in the ready sequence. What is delivered of before it was redriven.
+    /// The ready sequence position of that seek. An event before it is delivered only if redriven.
     start: u64,
     is_deleted: bool,
-    /// What it has told whoever forwards its events.
+    /// The progress that the group has reported to the forwarder of its events.
     said: Claims,
 }
 
 #[derive(Clone, Debug)]
 struct Member {
     credits: u32,
-    /// So many may be open with it, those among them that were granted when it had more credits, or asked for them.
+    /// Limit on the member's open deliveries. Includes those that it claimed, or received while it
+    /// had more credits.
     open_max: u32,
-    /// It is one until then, if it says nothing more.
+    /// Time at which the member's lease expires, unless renewed.
     until: u64,
-    /// It came then.
+    /// Time at which the member joined.
     since: u64,
     lease: u64,
 }
 
-/// How far a group has come in time.
+/// A partition's current time and progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Times {
     pub now: u64,
     pub op: Op,
-    /// Everything that was due by then has happened.
+    /// Time up to which all timers have fired.
     pub woken: u64,
-    /// When the states were looked at before.
+    /// Time of the previous audit.
     pub audited: u64,
 }
 
@@ -80,14 +84,14 @@ impl Consumers {
         compared: &mut Compared,
     ) {
         let known = self.comes(options, (member, lease), times, compared);
-        // What was granted to it while it had more credits stays with it.
+        // A member keeps the deliveries that it received while it had more credits.
         (known.credits, known.open_max) = (credits, open.max(credits));
         if credits == 0 {
             compared.fate(EventFate::HeldOff);
         }
     }
 
-    /// A member has asked for so many deliveries, and has none coming.
+    /// Records and checks a claim for `count` deliveries. A claiming member has no credits.
     pub(super) fn claimed(
         &mut self,
         options: &GroupOptions,
@@ -100,14 +104,17 @@ impl Consumers {
         (known.credits, known.open_max) = (0, known.open_max.saturating_add(granted));
         compared.credit += 1;
         if granted > count {
-            let what = format!("{member:?} has asked for {count} deliveries, and got {granted}");
+            let what = format!(
+                "expected {member:?} to get no more deliveries than the {count} that it claimed, but it \
+                 got {granted}"
+            );
             return Err(Broken::new("CreditRespected", what));
         }
         (0..granted).for_each(|_| compared.fate(EventFate::Claimed));
         Ok(())
     }
 
-    /// A member comes, or goes on.
+    /// Adds a member or renews its lease.
     fn comes(
         &mut self,
         options: &GroupOptions,
@@ -125,8 +132,10 @@ impl Consumers {
         known
     }
 
-    /// What was granted before it had other options is tried once more, however often it was; also what nobody was told of. None
-    /// are as many as one likes.
+    /// Returns the attempt limit after a change of options. Zero means unlimited.
+    ///
+    /// The limit never falls. A delivery granted under earlier options, even one that no member
+    /// received, is retried once more whatever its attempt count.
     fn attempts_of(&self, options: &GroupOptions) -> u32 {
         match (self.attempts_max, options.attempts_max) {
             (None, most) => most,
@@ -135,15 +144,15 @@ impl Consumers {
         }
     }
 
-    /// It pauses or not, and has these options.
+    /// Records the group's new options and pause state.
     pub(super) fn changed(&mut self, op: Op, options: &GroupOptions, pauses: bool, compared: &mut Compared) {
         self.attempts_max = Some(self.attempts_of(options));
-        if self.pauses.is_to_pause(op, pauses) {
+        if self.pauses.set_paused(op, pauses) {
             compared.fate(EventFate::Paused);
         }
     }
 
-    /// It begins anew with this place. Who is a member stays one.
+    /// Restarts the group at position `start` after a seek. Its members remain.
     pub(super) fn sought(&mut self, op: Op, start: u64) {
         self.dropped_before += self.dropped.len() as u64;
         (self.since, self.start) = (op, start);
@@ -157,23 +166,24 @@ impl Consumers {
         self.dropped.clear();
     }
 
-    /// It was done with an event when that was backed up.
+    /// Records that the group had finished an event before it was backed up.
     pub(super) fn had(&mut self, seq: u64, compared: &mut Compared) {
         self.had.insert(seq);
         compared.fate(EventFate::Restored);
     }
 
-    /// There was no other one of its name, and it was never set to another place.
+    /// Returns true if no group of this name was ever deleted or moved by a seek.
     pub(super) fn is_the_first(&self) -> bool {
         self.since == Op::default() && !self.is_deleted
     }
 
-    /// There is none any more, and what was granted never counts for another one of its name.
+    /// Returns the model of a deleted group. Its grants are void for any later group of the same
+    /// name.
     pub(super) fn deleted(op: Op) -> Self {
         Self { since: op, is_deleted: true, ..Self::default() }
     }
 
-    /// A member goes. What was granted to it later than `begun` had not begun.
+    /// Removes a member. Its deliveries after `begun` had not started.
     pub(super) fn detached(&mut self, member: MemberId, begun: GrantId, compared: &mut Compared) {
         self.members.remove(&member);
         let of_it = self.granted.iter().filter(|(_, (grant, of, _))| *of == member && *grant > begun);
@@ -181,14 +191,14 @@ impl Consumers {
         compared.fate(EventFate::Left);
     }
 
-    /// Who has said nothing for as long as it may is none any more.
+    /// Removes the members whose leases expired by `woken`.
     pub(super) fn lose(&mut self, woken: u64, compared: &mut Compared) {
         let before = self.members.len();
         self.members.retain(|_, known| known.until > woken);
         (self.members.len()..before).for_each(|_| compared.fate(EventFate::Lost));
     }
 
-    /// So many of these letters were dead, and are no more.
+    /// Records that `count` of these dead letters were redriven or discarded.
     pub(super) fn revived(&mut self, letters: &[u64], count: u32, compared: &mut Compared) {
         if count > 0 {
             self.revived.extend(letters);
@@ -200,12 +210,12 @@ impl Consumers {
         self.revived.contains(&seq)
     }
 
-    /// So many deliveries may be open with a member.
+    /// Returns the limit on a member's open deliveries.
     pub(super) fn open_max(&self, member: MemberId) -> u32 {
         self.members.get(&member).map_or(0, |known| known.open_max)
     }
 
-    /// A member is told of a delivery.
+    /// Records and checks a delivery to a member.
     pub(super) fn told(
         &mut self,
         member: MemberId,
@@ -217,26 +227,32 @@ impl Consumers {
         compared.paused += 1;
         if self.pauses.hold(grant.op) {
             let what = format!(
-                "event {seq} was granted at op {}, and the group paused then: {:?}",
-                grant.op, self.pauses
+                "expected no delivery while the consumer group is paused, but event {seq} was granted at \
+                 op {}, during a pause",
+                grant.op
             );
             return Err(Broken::new("PauseHolds", what));
         }
         compared.generation += 1;
         if grant.op > self.since && seq < self.start && !self.is_revived(seq) {
             let what = format!(
-                "event {seq} is granted at op {}, and the group was set to {} at op {}",
+                "expected no delivery from before a seek's position, but event {seq} was granted at op \
+                 {} after a seek to {} at op {}",
                 grant.op, self.start, self.since
             );
             return Err(Broken::new("GenerationHolds", what));
         }
         if self.had.contains(&seq) && !self.is_revived(seq) {
-            let what =
-                format!("event {seq} was done with when it was backed up, and is delivered after that");
+            let what = format!(
+                "expected event {seq} not to be delivered, because it was settled before its backup, but \
+                 it was delivered after the restore"
+            );
             return Err(Broken::new("TerminalStays", what));
         }
         if let Some(most) = self.attempts_max.filter(|most| *most > 0 && attempt > *most) {
-            let what = format!("event {seq} is delivered, attempt {attempt} of {most}");
+            let what = format!(
+                "expected event {seq} to stop at attempt {most}, but attempt {attempt} was delivered"
+            );
             return Err(Broken::new("TerminalStays", what));
         }
         compared.unbegun += 1;
@@ -246,7 +262,8 @@ impl Consumers {
             && !self.is_revived(seq)
         {
             let what = format!(
-                "attempt {before} of event {seq} had not begun when it was given back at op {op}, and attempt {attempt} follows"
+                "expected attempt {before} of event {seq} to be repeated after its release at op {op}, \
+                 but attempt {attempt} was delivered"
             );
             return Err(Broken::new("UnbegunIsFree", what));
         }
@@ -260,7 +277,7 @@ impl Consumers {
         Ok(())
     }
 
-    /// A member has said how deliveries ended, and was answered.
+    /// Records and checks a member's settlements and their results.
     pub(super) fn settled(
         &mut self,
         member: MemberId,
@@ -299,12 +316,13 @@ impl Consumers {
         Ok(())
     }
 
-    /// The group tells whoever forwards its events how far it is.
+    /// Records the progress that the group reports to the forwarder of its events.
     pub(super) fn says(&mut self, in_hand: GrantId) {
         self.said.hear(in_hand);
     }
 
-    /// An attempt was taken for the open one: it has not ended, nor is there a later one, nor is it somebody else's.
+    /// Checks an accepted settlement: its attempt must be open, be the latest, and belong to
+    /// `member`.
     fn check_open(
         &self,
         member: MemberId,
@@ -315,27 +333,31 @@ impl Consumers {
         compared.generation += 1;
         if granted < self.since {
             let what = format!(
-                "attempt {attempt} of event {seq} was granted at op {granted} and is settled; the group is another one since op {}",
+                "expected the seek or deletion at op {} to void attempt {attempt} of event {seq}, \
+                 granted at op {granted}, but its settlement was accepted",
                 self.since
             );
             return Err(Broken::new("GenerationHolds", what));
         }
         if self.said.cover(GrantId { op: granted, seq }) {
             let what = format!(
-                "event {seq}, granted at op {granted}, is settled, and was said to be over: {:?}",
-                self.said
+                "expected no settlement of event {seq}, granted at op {granted}, after the group \
+                 reported it finished, but one was accepted"
             );
             return Err(Broken::new("ForwardedOnce", what));
         }
         compared.owner_only += 1;
         if let Some((op, _)) = self.released.get(&seq).filter(|(op, _)| *op > granted) {
-            let what =
-                format!("event {seq}, granted at op {granted}, was given back at op {op}, and is settled");
+            let what = format!(
+                "expected the release at op {op} to void the grant of event {seq} from op {granted}, but \
+                 its settlement was accepted"
+            );
             return Err(Broken::new("OwnerOnly", what));
         }
         if let Some((grant, ..)) = self.granted.get(&seq).filter(|(grant, ..)| grant.op > granted) {
             let what = format!(
-                "event {seq} was granted at op {}, and its grant of op {granted} is settled",
+                "expected the grant of event {seq} at op {} to void the one from op {granted}, but a \
+                 settlement of the old grant was accepted",
                 grant.op
             );
             return Err(Broken::new("OwnerOnly", what));
@@ -344,7 +366,10 @@ impl Consumers {
             return Ok(());
         }
         if self.ended.contains(&(seq, attempt)) {
-            let what = format!("attempt {attempt} of event {seq} is settled twice");
+            let what = format!(
+                "expected attempt {attempt} of event {seq} to be settled once, but a second settlement \
+                 was accepted"
+            );
             return Err(Broken::new("TerminalStays", what));
         }
         match self.granted.get(&seq) {
@@ -353,7 +378,8 @@ impl Consumers {
                     || *open == attempt && *owner != member && !self.unbegun.contains(&(seq, attempt)) =>
             {
                 let what = format!(
-                    "{member:?} settles attempt {attempt} of event {seq}, and attempt {open} is open with {owner:?}"
+                    "expected only {owner:?} to settle event {seq}, with its open attempt {open}, but \
+                     {member:?} settled attempt {attempt}"
                 );
                 Err(Broken::new("OwnerOnly", what))
             }
@@ -361,7 +387,7 @@ impl Consumers {
         }
     }
 
-    /// The event at this place was seen in a state, after another one.
+    /// Checks the transition of the delivery at position `seq` from `before` to `state`.
     pub(super) fn judge(
         &mut self,
         seq: u64,
@@ -377,7 +403,10 @@ impl Consumers {
         if let Some(before) = before
             && !may_follow(before, state)
         {
-            let what = format!("event {seq} was {before:?}, and is {state:?}");
+            let what = format!(
+                "expected the delivery of event {seq} only to move forward, but it went from {before:?} \
+                 to {state:?}"
+            );
             return Err(Broken::new("TerminalStays", what));
         }
         if matches!(state, DeliveryState::FailedTerminal(_)) && before != Some(state) {
@@ -394,53 +423,70 @@ impl Consumers {
         let has_expired = *state == DeliveryState::Expired;
         if !goes_on && !is_over && !has_expired {
             let what = format!(
-                "attempt {attempt} of event {seq} was to be settled by {until}, nobody has, and it is {state:?}"
+                "expected unsettled attempt {attempt} of event {seq} to stay open until {until}, but it \
+                 is {state:?}"
             );
             return Err(Broken::new("OwnerOnly", what));
         }
         Ok(())
     }
 
-    /// The group has nothing more to do with an event.
+    /// Records that the group has finished with an event.
     pub(super) fn is_done_with(&mut self, seq: u64) {
         if !self.acked.contains(&seq) && !self.had.contains(&seq) && !self.is_revived(seq) {
             self.dropped.insert(seq);
         }
     }
 
-    /// What a group is shown to be is what it was told.
-    pub(super) fn judge_view(&self, view: &GroupView, compared: &mut Compared) -> Result<(), Broken> {
+    /// Checks that the reported group reflects the deletions, pauses and seeks in the log.
+    pub(super) fn check_view(&self, view: &GroupView, compared: &mut Compared) -> Result<(), Broken> {
         (compared.paused, compared.generation) = (compared.paused + 1, compared.generation + 1);
         if self.is_deleted {
-            let what = format!("group {} was deleted at op {}, and is there", view.name, self.since);
+            let what = format!(
+                "expected consumer group {} to be gone since its deletion at op {}, but it still exists",
+                view.name, self.since
+            );
             return Err(Broken::new("GenerationHolds", what));
         }
         if view.is_paused != self.pauses.pauses() {
-            let what =
-                format!("group {} is paused: {}; it was told {:?}", view.name, view.is_paused, self.pauses);
+            let what = format!(
+                "expected consumer group {} to report paused = {}, but it reports {}",
+                view.name,
+                self.pauses.pauses(),
+                view.is_paused
+            );
             return Err(Broken::new("PauseHolds", what));
         }
         if view.floor < self.start {
-            let what =
-                format!("group {} has its floor at {}, and was set to {}", view.name, view.floor, self.start);
+            let what = format!(
+                "expected the floor to respect a seek, but consumer group {} has its floor at {} after a \
+                 seek to {}",
+                view.name, view.floor, self.start
+            );
             return Err(Broken::new("GenerationHolds", what));
         }
         Ok(())
     }
 
-    /// Holds the group's counts against what is known.
-    pub(super) fn judge_counts(&self, view: &GroupView, compared: &mut Compared) -> Result<(), Broken> {
+    /// Compares the group's reported counts with the model.
+    pub(super) fn check_counts(&self, view: &GroupView, compared: &mut Compared) -> Result<(), Broken> {
         compared.never_silent += 1;
         if self.dropped_before + self.dropped.len() as u64 > view.dead_dropped {
             let what = format!(
-                "group {} is done with {:?}, which nobody has acknowledged; it has dropped {} dead letters",
+                "expected each finished event to be acknowledged or counted as a dropped dead letter, \
+                 but consumer group {} finished {:?} unacknowledged and its count is {}",
                 view.name, self.dropped, view.dead_dropped
             );
             return Err(Broken::new("NeverSilent", what));
         }
         if self.members.len() as u64 != u64::from(view.members) {
-            let what =
-                format!("group {} has {} members, and not {:?}", view.name, view.members, self.members);
+            let what = format!(
+                "expected only members with a live lease, but consumer group {} reports a member count \
+                 of {} instead of {}",
+                view.name,
+                view.members,
+                self.members.len()
+            );
             return Err(Broken::new("NeverSilent", what));
         }
         if view.lag >= FAR_BEHIND {
@@ -450,8 +496,9 @@ impl Consumers {
     }
 }
 
-/// Of each key one event is in hand at most, and none before it waits. By key, in the order of the ready sequence.
-pub(super) fn judge_keys(
+/// Checks that each ordering key has at most one delivery in progress, with no earlier event
+/// waiting. `keys` is sorted by key, then by ready sequence.
+pub(super) fn check_keys(
     group: &str,
     keys: &BTreeMap<(&str, u64), &DeliveryState>,
     compared: &mut Compared,
@@ -459,31 +506,33 @@ pub(super) fn judge_keys(
     let mut waiting: BTreeMap<&str, u64> = BTreeMap::new();
     for ((key, seq), state) in keys {
         compared.key_order += 1;
-        if is_in_hand(state)
+        if is_in_progress(state)
             && let Some(earlier) = waiting.get(key)
         {
             let what = format!(
-                "of key {key} in group {group} event {seq} is {state:?}, and {earlier} is not settled"
+                "expected event {earlier} of ordering key {key} to be settled first in consumer group \
+                 {group}, but the later event {seq} is {state:?}"
             );
             return Err(Broken::new("KeyOrder", what));
         }
-        if is_in_hand(state) || **state == DeliveryState::Buffered {
+        if is_in_progress(state) || **state == DeliveryState::Buffered {
             waiting.insert(key, *seq);
         }
     }
     Ok(())
 }
 
-/// How many deliveries these are; whoever has more than are told has more credits.
+/// Returns the number of listed deliveries. A member with more open deliveries than one reply lists
+/// also has more credits than that.
 pub(super) fn count(deliveries: &Deliveries) -> u32 {
     u32::try_from(deliveries.deliveries.len()).unwrap_or(u32::MAX)
 }
 
-pub(super) fn is_in_hand(state: &DeliveryState) -> bool {
+pub(super) fn is_in_progress(state: &DeliveryState) -> bool {
     matches!(state, DeliveryState::Processing { .. } | DeliveryState::FailedRetryable { .. })
 }
 
-/// Whether a delivery that nobody redrove may be in the one state after it was in the other.
+/// Returns true if a delivery may go from `before` to `after` without a redrive.
 fn may_follow(before: &DeliveryState, after: &DeliveryState) -> bool {
     let attempts = |state: &DeliveryState| match state {
         DeliveryState::Processing { attempt, .. } => Some(*attempt),
@@ -511,5 +560,5 @@ fn may_follow(before: &DeliveryState, after: &DeliveryState) -> bool {
     }
 }
 
-/// So many events before a group are counted as far behind.
+/// The lag, in events, at which a group counts as far behind.
 const FAR_BEHIND: u64 = 50;

@@ -1,76 +1,77 @@
-//! What became of events, in words: how often a run came by each.
+//! The outcomes of events, deliveries and consumers that a run counts. Scenarios can require them
+//! by name.
 
-/// What became of an event, a delivery, or a member.
+/// An outcome of an event, a delivery or a consumer group member.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum EventFate {
-    /// It was accepted.
+    /// An event was accepted.
     Accepted,
-    /// Its name was known already.
+    /// An event's message id was already known.
     Duplicate,
-    /// It waited for its time, and became ready then.
+    /// A scheduled event became ready at its due time.
     Fired,
-    /// A wake-up came a second or more after the entry before it.
+    /// A wake-up came a second or more after the previous entry.
     Quiet,
-    /// Its publisher took it back.
+    /// A publisher cancelled an event.
     Cancelled,
-    /// It was to be taken back, or put off, when it was ready already.
+    /// A cancel or reschedule was rejected because the event was already ready.
     TooLate,
-    /// It was put off.
+    /// An event was rescheduled to a future time.
     Rescheduled,
-    /// It was put off to a time that was over.
+    /// An event was rescheduled to a past time.
     RescheduledToThePast,
-    /// It was ready while its topic had no consumer, when somebody looked.
+    /// An audit found ready events in a topic without consumers.
     Unattended,
-    /// A consumer group had fifty events and more before it, when somebody looked.
+    /// An audit found a consumer group that lags by 50 events or more.
     Behind,
-    /// A consumer has processed it.
+    /// A consumer acknowledged an event.
     Acknowledged,
-    /// It was delivered once more.
+    /// An event was redelivered.
     Retried,
-    /// An answer to another attempt than the open one was refused.
+    /// A settlement was rejected because its attempt was not the open one.
     Stale,
-    /// A member gave it back before it had begun.
+    /// A member released a delivery before processing it.
     GivenBack,
-    /// It was given up by a consumer group.
+    /// A consumer group dead-lettered an event.
     Dead,
-    /// A dead letter was redriven, or discarded.
+    /// A dead letter was redriven or discarded.
     Revived,
-    /// A member was one no more, for it had said nothing.
+    /// A member was removed because its lease expired.
     Lost,
-    /// A member went.
+    /// A member detached.
     Left,
-    /// It was of no use any more before it was settled.
+    /// An event reached its expiry time before it was settled.
     Expired,
-    /// The next occurrences of a recurring schedule were taken.
+    /// The next occurrences of a recurring schedule were accepted.
     Planned,
-    /// A consumer asked for a delivery, and got one.
+    /// A consumer claimed a delivery and received it.
     Claimed,
-    /// A member wanted nothing more for a while.
+    /// A member attached with zero credits, to stop deliveries for a while.
     HeldOff,
-    /// It was let go although somebody had not settled it.
+    /// Retention deleted an event that some consumer group had not settled.
     LetGo,
-    /// A consumer group paused, or a topic.
+    /// A consumer group or a topic was paused.
     Paused,
-    /// A consumer group was set to another place.
+    /// A seek moved a consumer group.
     Sought,
     /// A consumer group was deleted.
     GroupDeleted,
     /// A topic was deleted.
     TopicDeleted,
-    /// It came back from a backup, and a consumer group had been done with it.
+    /// An event that a consumer group had already finished was restored from a backup.
     Restored,
-    /// Its name was known from a backup, and nothing else of it.
+    /// An event duplicated a message id that was restored from a backup without its event.
     DuplicateOfABackup,
-    /// It came from another topic.
+    /// An event was forwarded from another topic.
     Forwarded,
-    /// It came from there once more, and was known.
+    /// An event was forwarded again and recognized as a duplicate.
     ForwardedAgain,
-    /// It was written to the log once more, for it lay in the oldest part.
+    /// Compaction re-appended an event from the oldest part of the log.
     Carried,
 }
 
 impl EventFate {
-    /// Each with its word.
+    /// Every outcome with its name.
     pub const WORDS: [(Self, &'static str); 32] = [
         (Self::Accepted, "accepted"),
         (Self::Duplicate, "duplicate"),
@@ -106,7 +107,7 @@ impl EventFate {
         (Self::Carried, "carried"),
     ];
 
-    /// For people, and for what a scenario expects.
+    /// Returns the name used in reports and in a scenario's expectations.
     pub fn word(self) -> &'static str {
         Self::WORDS.into_iter().find(|(fate, _)| *fate == self).map_or("", |(_, word)| word)
     }

@@ -1,14 +1,17 @@
-//! Events (56-58, 62-67, 69, 70): every event that was accepted is in exactly one state, gets there by its owner's hand and no other,
-//! and is never early, twice, or silent.
+//! Checks the life cycle of events (invariants 56-58, 62-67, 69 and 70).
 //!
-//! It executes the committed log of each group of partitions once more, keeps a book of its own about what the log was asked and
-//! answered, and holds the states that events are shown in against it.
+//! Every accepted event is in exactly one state, and only the party that owns the event may change
+//! that state. No event becomes ready early or twice, and none disappears silently.
+//!
+//! The oracle re-executes the committed log of each partition and builds a reference model from the
+//! commands and their results. It then compares the states that the application reports with that
+//! model.
 
-mod book;
 mod broken;
 mod claims;
 mod consumers;
 mod fate;
+mod model;
 mod pauses;
 mod plans;
 mod reports;
@@ -31,22 +34,24 @@ use chronon_core::types::{
 
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;
+use crate::oracle::summary;
 use crate::record::tally::Tally;
 use crate::time::WorldTime;
-use book::Book;
+use crate::workload::variant_name;
 use broken::Broken;
 pub use fate::EventFate;
+use model::Model;
 
-/// The oracle.
+/// Oracle that checks the life cycle of events against a reference model.
 #[derive(Clone, Default)]
 pub struct EventFates {
     groups: BTreeMap<GroupId, Ledger>,
-    /// Questions that are open.
+    /// Pending queries.
     asked: BTreeMap<u64, BuiltinQuery>,
     compared: Compared,
 }
 
-/// How often each invariant was held against something.
+/// Number of checks made for each invariant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Compared {
     pub fire_once: u64,
@@ -79,17 +84,18 @@ impl Compared {
     }
 }
 
-/// One group.
+/// The re-executed state and the reference model of one partition.
 #[derive(Clone)]
 struct Ledger {
     executor: Executor<Builtin>,
-    book: Book,
-    /// Its last states, by op.
+    model: Model,
+    /// The latest states, each with its op.
     states: VecDeque<(Op, EventsState)>,
-    /// What became of each request, and at which op. A copy of one that comes when its client's session was evicted is refused, or
-    /// registers the client anew; of the first time the client may hear after that.
+    /// The outcomes of each request, with their ops. A request can have several: a retry after its
+    /// session was evicted is rejected or registers the client again, and the client may still
+    /// receive the first reply later.
     outcomes: BTreeMap<(ClientId, RequestNumber), Vec<(Op, Outcome)>>,
-    /// With which op each chunk of the archive ends.
+    /// The last op of each archive chunk.
     chunks: BTreeMap<u64, u64>,
     rests: u32,
 }
@@ -111,8 +117,14 @@ impl Oracle for EventFates {
                 if let Some(executed) = ledger.outcomes.get(&(command.client, command.number)) {
                     self.compared.as_of += 1;
                     if !executed.iter().any(|(at, what)| (at, what) == (op, outcome)) {
-                        let what =
-                            format!("a client heard {outcome:?} of op {op}, and the log gives {executed:?}");
+                        let logged =
+                            |(at, what): &(Op, Outcome)| format!("{} at op {at}", summary::outcome(what));
+                        let executed = executed.iter().map(logged).collect::<Vec<_>>().join(" or ");
+                        let outcome = summary::outcome(outcome);
+                        let what = format!(
+                            "expected a reply that matches the log ({executed}), but the client received \
+                             {outcome} at op {op}"
+                        );
                         found.push(Violation::new("ReplyOnlyCommitted", what).of(*group));
                     }
                 }
@@ -131,8 +143,13 @@ impl Oracle for EventFates {
                 let ctx = &mut QueryContext { op: *op };
                 let view = Builtin.query(&BuiltinState::Events(state.clone()), question.clone(), ctx);
                 if codec::encode(&view) != body.as_slice() {
+                    let question = match &question {
+                        BuiltinQuery::Events(query) => variant_name(query),
+                        other => variant_name(other),
+                    };
                     let what = format!(
-                        "asked {question:?} as of op {op}, the state says {view:?}, and not what was told"
+                        "expected the {question} query to return the state as of op {op}, but its result \
+                         differs from that state"
                     );
                     found.push(Violation::new("ReadAsOf", what).at(*node).of(*group));
                 }
@@ -143,7 +160,7 @@ impl Oracle for EventFates {
             } => {
                 if let Some(ledger) = self.groups.get_mut(group) {
                     let ends = ledger.chunks.entry(*number);
-                    // What cannot be read is for another oracle.
+                    // `ArchiveAgree` reports chunks that do not decode.
                     ends.or_insert_with(|| archive::last_op(data.as_slice()).unwrap_or_default());
                 }
             }
@@ -152,12 +169,12 @@ impl Oracle for EventFates {
                 op: DiskOp::Allocate { file: FileId::Archive { group, number }, bytes: 0, .. },
             } => {
                 let Some(ledger) = self.groups.get(group) else { return };
-                let judged = ledger.lets_go(*number, &mut self.compared);
+                let judged = ledger.check_chunk_unreferenced(*number, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.violation().at(*node).of(*group)));
             }
             Observed::End => {
                 for (group, ledger) in &mut self.groups {
-                    ledger.book.healed();
+                    ledger.model.healed();
                     let judged = ledger.audit(&mut self.compared);
                     found.extend(judged.err().map(|broken| broken.violation().of(*group)));
                 }
@@ -234,13 +251,13 @@ impl Oracle for EventFates {
 impl Ledger {
     fn new(init: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, init.clone());
-        let (book, states, outcomes, chunks) = Default::default();
-        Self { executor, book, states, outcomes, chunks, rests: 0 }
+        let (model, states, outcomes, chunks) = Default::default();
+        Self { executor, model, states, outcomes, chunks, rests: 0 }
     }
 
     fn apply(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
         if entry.op() != self.executor.applied().next() {
-            // Nobody had an entry any more: what comes behind it says nothing to who does not know it.
+            // An earlier entry was lost on every node, so later ones cannot be interpreted.
             return Ok(());
         }
         let (now, kind) = (entry.header().timestamp(), entry.header().kind());
@@ -248,20 +265,20 @@ impl Ledger {
         if self.executor.apply(entry, &mut executed, &mut NoMarks).is_err() {
             return Ok(());
         }
-        self.book.entry(entry.op(), now, kind == EntryKind::Wakeup, compared);
+        self.model.entry(entry.op(), now, kind == EntryKind::Wakeup, compared);
         if kind == EntryKind::Activation {
-            self.book.activated();
+            self.model.activated();
         }
         if kind == EntryKind::Commands {
             let commands = commands(entry.payload()).map_while(Result::ok);
             for (index, (command, done)) in (0..).zip(commands.zip(executed)) {
                 let known = self.outcomes.entry((done.client, done.number)).or_default();
-                // A retry is answered with what was done before, by this entry or an earlier one.
+                // A retry gets the outcome of the first execution, in this entry or an earlier one.
                 if known.iter().any(|(op, _)| *op == done.op) {
                     continue;
                 }
                 known.push((done.op, done.outcome.clone()));
-                self.book.command(index, command.body.as_slice(), &done.outcome, compared)?;
+                self.model.command(index, command.body.as_slice(), &done.outcome, compared)?;
             }
         }
         if let BuiltinState::Events(state) = self.executor.state() {
@@ -270,33 +287,34 @@ impl Ledger {
                 self.states.pop_front();
             }
         }
-        self.judge_wakeup(entry, now, compared)?;
+        self.check_wakeup(entry, now, compared)?;
         self.rests += 1;
         if self.rests.is_multiple_of(AUDITED_EACH) { self.audit(compared) } else { Ok(()) }
     }
 
-    /// One entry sees to all that is due, unless that is more than one may.
-    fn judge_wakeup(&mut self, entry: &Entry, now: Timestamp, compared: &mut Compared) -> Result<(), Broken> {
+    /// Checks that a wake-up entry fires every due timer, unless it reaches the limit per entry.
+    fn check_wakeup(&mut self, entry: &Entry, now: Timestamp, compared: &mut Compared) -> Result<(), Broken> {
         if entry.header().kind() != EntryKind::Wakeup {
             return Ok(());
         }
         compared.bounded += 1;
         let next = Builtin.next_wakeup(self.executor.state());
         let left = next.filter(|at| *at <= now && *at > Timestamp::default());
-        self.book.woken(left);
+        self.model.woken(left);
         let Some(at) = left else { return Ok(()) };
         let became_ready = self.ready_by_the_last_entry();
         if became_ready >= u64::from(ALARMS_MAX) / 2 {
             return Ok(());
         }
         let what = format!(
-            "op {} woke it at {now}, {became_ready} events became ready, and what was due at {at} is not done",
+            "expected the wake-up at op {} (time {now}) to fire the timer due at {at}, but it stopped \
+             below its limit, with a ready count of {became_ready}",
             entry.op()
         );
         Err(Broken::new("FireBounded", what))
     }
 
-    /// How many events became ready by the last entry that was executed.
+    /// Counts the events that the last executed entry made ready.
     fn ready_by_the_last_entry(&self) -> u64 {
         let ready = |(op, state): &(Op, EventsState)| {
             let state = BuiltinState::Events(state.clone());
@@ -307,7 +325,7 @@ impl Ledger {
                     _ => 0,
                 }
             };
-            self.book.topics().map(of_topic).sum::<u64>()
+            self.model.topics().map(of_topic).sum::<u64>()
         };
         let mut last = self.states.iter().rev().map(ready);
         let (after, before) = (last.next().unwrap_or_default(), last.next().unwrap_or_default());
@@ -316,20 +334,23 @@ impl Ledger {
 
     fn audit(&mut self, compared: &mut Compared) -> Result<(), Broken> {
         let executor = &self.executor;
-        self.book.audit(|question| ask(executor, question), compared)?;
+        self.model.audit(|question| ask(executor, question), compared)?;
         let BuiltinState::Events(state) = executor.state() else { return Ok(()) };
-        self.book.audit_fates(|question| state.fates(question), compared)
+        self.model.audit_fates(|question| state.fates(question), compared)
     }
 
-    /// A node lets a chunk of its archive go. This state is no older than the node's, and what is needed later is needed now.
-    fn lets_go(&self, chunk: u64, compared: &mut Compared) -> Result<(), Broken> {
+    /// Checks that no event needs a chunk that a node deletes. The oracle's state is at least as
+    /// new as the node's, and a chunk that is needed later is also needed earlier.
+    fn check_chunk_unreferenced(&self, chunk: u64, compared: &mut Compared) -> Result<(), Broken> {
         let Some(last) = self.chunks.get(&chunk) else { return Ok(()) };
         compared.payloads += 1;
         match ask(&self.executor, EventsQuery::Held { below: Op::new(last + 1), after: None }) {
             EventsView::Held { held, .. } if held.is_empty() => Ok(()),
-            view => {
-                let what =
-                    format!("chunk {chunk}, which ends with op {last}, is let go, and is needed: {view:?}");
+            _ => {
+                let what = format!(
+                    "expected archive chunk {chunk}, which ends at op {last}, to be retained while \
+                     events refer to it, but the node deleted it"
+                );
                 Err(Broken::new("PayloadKept", what))
             }
         }
@@ -348,7 +369,7 @@ fn ask(executor: &Executor<Builtin>, question: EventsQuery) -> EventsView {
     }
 }
 
-/// Between two audits, entries.
+/// Number of entries between two audits.
 const AUDITED_EACH: u32 = 16;
-/// A read is held against one of so many last states.
+/// Number of recent states retained for checking queries.
 const STATES_KEPT: usize = 32;

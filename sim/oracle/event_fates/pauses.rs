@@ -1,19 +1,19 @@
-//! When something paused, by op.
+//! The pause history of a topic or consumer group, by op.
 
 use chronon_core::types::Op;
 
-/// Its pauses.
+/// The current pause and all finished ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pauses {
-    /// It pauses since then.
+    /// The op at which the current pause began.
     since: Option<Op>,
-    /// Those that are over, each with the op that ended it.
+    /// The start and end op of each finished pause.
     over: Vec<(Op, Op)>,
 }
 
 impl Pauses {
-    /// From this op on it pauses, or does not; whether that is new.
-    pub(super) fn is_to_pause(&mut self, op: Op, pauses: bool) -> bool {
+    /// Records the pause state from `op` on. Returns true if a new pause begins.
+    pub(super) fn set_paused(&mut self, op: Op, pauses: bool) -> bool {
         if !pauses {
             self.over.extend(self.since.take().map(|since| (since, op)));
             return false;
@@ -27,7 +27,8 @@ impl Pauses {
         self.since.is_some()
     }
 
-    /// Whether nothing may have been granted by this op. At the op of an order there may be something before it, and behind it.
+    /// Returns true if a pause forbids grants at op `granted`. The entry that starts or ends a
+    /// pause is exempt, because it may hold other commands before and after that one.
     pub(super) fn hold(&self, granted: Op) -> bool {
         self.since.is_some_and(|since| granted > since)
             || self.over.iter().any(|(since, until)| granted > *since && granted < *until)

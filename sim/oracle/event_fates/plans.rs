@@ -1,4 +1,5 @@
-//! What is known of recurring schedules: up to where each is planned, and when it wants the next plan.
+//! A reference model of recurring schedules: how far each is planned, and when it needs its next
+//! plan.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +19,14 @@ struct Schedule {
     revision: Op,
     until_ms: i64,
     is_paused: bool,
-    /// It wants a plan from then on, in nanoseconds.
+    /// Time from which the schedule needs a new plan, in nanoseconds.
     wants_from: u64,
-    /// When which occurrence is due, in nanoseconds, by offset.
+    /// The due time of each occurrence in nanoseconds, by offset.
     planned: BTreeMap<u64, u64>,
 }
 
 impl Plans {
-    /// A command about a schedule was executed, at `now`.
+    /// Records and checks a schedule command that was executed at `now`.
     pub(super) fn told(
         &mut self,
         command: &EventsCommand,
@@ -47,7 +48,8 @@ impl Plans {
                     wants_from: 0,
                     planned: BTreeMap::new(),
                 });
-                // Whoever orders what is so already changes nothing. One entry may change a schedule twice.
+                // A redundant pause or resume changes nothing. The revision alone does not show
+                // this, because one entry may change a schedule twice.
                 let pauses = matches!(command, EventsCommand::Pause { .. }).then_some(is_paused);
                 if known.revision == *revision && pauses == Some(known.is_paused) {
                     return Ok(());
@@ -79,16 +81,21 @@ impl Plans {
                             Published::Accepted { offset, due_ms } => Some((*offset, nanos(*due_ms))),
                             Published::Duplicate { .. } | Published::Refused(_) => None,
                         }));
-                        // What is over already is asked for by the next wake-up.
+                        // If that time has passed, the next wake-up requests the plan.
                         known.wants_from = half_of(events, published, *until_ms).max(now + 1);
                         Ok(())
                     }
-                    other => Err(Broken::new(
-                        "PlannedOnce",
-                        format!(
-                            "{schedule} is planned behind {after_ms} of revision {revision}, and is {other:?}"
-                        ),
-                    )),
+                    other => {
+                        let other = other.map(|known| (known.revision, known.until_ms, known.is_paused));
+                        Err(Broken::new(
+                            "PlannedOnce",
+                            format!(
+                                "expected a plan to continue an active schedule, but one for {schedule} \
+                                 after {after_ms} ms at revision {revision} was accepted while the \
+                                 schedule's (revision, planned until, paused) is {other:?}"
+                            ),
+                        ))
+                    }
                 }
             }
             (EventsCommand::Forget { topic, schedule }, EventsAnswer::Forgotten { withdrawn }) => {
@@ -109,12 +116,12 @@ impl Plans {
         self.0.entry((topic.to_owned(), schedule.to_owned())).and_modify(|known| known.is_paused = true);
     }
 
-    /// The topic is no more.
+    /// Drops the schedules of a deleted topic.
     pub(super) fn forget(&mut self, topic: &str) {
         self.0.retain(|(of, _), _| of != topic);
     }
 
-    /// Every schedule whose plan is half over wants the next one.
+    /// Checks that every schedule whose plan is half used requests the next one.
     pub(super) fn audit(
         &self,
         unplanned: &[RecurringView],
@@ -127,7 +134,12 @@ impl Plans {
             let must = !known.is_paused && known.wants_from <= woken && known.until_ms < i64::MAX;
             let may = !known.is_paused && known.until_ms < i64::MAX;
             if must && row.is_none() || !may && row.is_some() {
-                let what = format!("{name} of {topic} is {known:?}, and told as {row:?} at {woken}");
+                let (expected, actual) =
+                    if must { ("to request", "does not") } else { ("not to request", "does") };
+                let what = format!(
+                    "expected schedule {name} of topic {topic} {expected} a plan at time {woken}, but it \
+                     {actual}"
+                );
                 return Err(Broken::new("PlannedOnce", what));
             }
         }
@@ -136,13 +148,14 @@ impl Plans {
 }
 
 impl Schedule {
-    /// Whoever changes a schedule takes back everything of it that is still to come.
+    /// Checks that a change of the schedule withdrew all its future occurrences.
     fn check_withdrawn(&self, name: &str, withdrawn: &[u64], now: u64) -> Result<(), Broken> {
         let stays = |(offset, due): &(&u64, &u64)| **due > now && !withdrawn.contains(offset);
         match self.planned.iter().find(stays) {
             Some((offset, due)) => {
                 let what = format!(
-                    "{name} is changed at {now}, and occurrence {offset}, which is due at {due}, is not taken back"
+                    "expected the change of schedule {name} at {now} to withdraw occurrence {offset}, \
+                     due at {due}, but it remains scheduled"
                 );
                 Err(Broken::new("PlannedOnce", what))
             }
@@ -151,7 +164,7 @@ impl Schedule {
     }
 }
 
-/// When half of a plan's occurrences are over.
+/// Returns the time at which half of a plan's occurrences are due.
 fn half_of(events: &[NewEvent], published: &[Published], until_ms: i64) -> u64 {
     let mut dues: Vec<i64> = events
         .iter()

@@ -1,8 +1,9 @@
-//! `FateIsTrue`: the status that users are told equals what the log's commands and answers show.
+//! Checks that the status reported for an event matches the commands and results in the log
+//! (`FateIsTrue`).
 //!
-//! The model follows every accepted event by its offset, including those that share a name. It
-//! reads from the state under test only an event's position in the ready sequence, which `FireOnce`
-//! checks.
+//! The model follows every accepted event by its offset, including events that share a message id.
+//! It reads from the state under test only an event's position in the ready sequence, which
+//! `FireOnce` checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,13 +30,14 @@ struct Event {
     accepted_at: u64,
     due: u64,
     is_cancelled: bool,
-    /// False for an event of schema 1, which recorded too little to be judged.
+    /// False for an event of schema 1, which recorded too little to be checked.
     is_tracked: bool,
     /// The statuses that a backup gave it, by consumer group. `None` is a dead letter.
     restored: BTreeMap<String, Option<EventStatus>>,
 }
 
-/// The actions of consumers and operators on one event in one consumer group, across seeks and deletions.
+/// The actions of consumers and operators on one event in one consumer group, across seeks and
+/// deletions.
 #[derive(Clone, Debug, Default)]
 struct Delivery {
     acknowledged: bool,
@@ -94,7 +96,7 @@ impl History {
             (_, EventsAnswer::Rescheduled { offset, due_ms }) => {
                 self.events.entry(*offset).and_modify(|event| event.due = nanos(*due_ms));
             }
-            // A recurring schedule frees the names of the occurrences that it withdraws.
+            // A recurring schedule frees the message ids of the occurrences that it withdraws.
             (_, EventsAnswer::Recurs { withdrawn, .. } | EventsAnswer::Forgotten { withdrawn }) => {
                 for offset in withdrawn {
                     self.events
@@ -147,7 +149,7 @@ impl History {
         }
     }
 
-    /// Checks that a cancel or a replacement has left no other event of its name scheduled.
+    /// Checks that a cancel or a replacement has left no other event with its message id scheduled.
     pub(super) fn check_none_left(
         &self,
         (command, answer): (&ExtendedCommand, &ExtendedAnswer),
@@ -167,17 +169,20 @@ impl History {
         compared.fate_is_true += 1;
         let own = |offset: &&u64| self.offsets.get(name).is_some_and(|offsets| offsets.contains(offset));
         if let Some(offset) = cancelled.iter().find(|offset| !own(offset)) {
-            return Err(untrue(format!("cancelling {name:?} took event {offset}, which has another name")));
+            return Err(untrue(format!(
+                "expected cancelling {name:?} to affect only that message id, but it cancelled event \
+                 {offset}, which has another id"
+            )));
         }
         match self.of(name).find(|(offset, event)| event.waits(now) && Some(*offset) != spared) {
-            Some((offset, _)) => {
-                Err(untrue(format!("{name:?} was cancelled, and its event {offset} is still scheduled")))
-            }
+            Some((offset, _)) => Err(untrue(format!(
+                "expected all events of {name:?} to be cancelled, but event {offset} is still scheduled"
+            ))),
             None => Ok(()),
         }
     }
 
-    /// Compares the report for every name with the history.
+    /// Compares the report for every message id with the history.
     pub(super) fn audit(
         &mut self,
         (name, topic): (&str, &Topic),
@@ -190,7 +195,9 @@ impl History {
             let FateView::Named(named) =
                 ask(&FateQuery::Named { topic: name.to_owned(), event: event_name.clone() })
             else {
-                return Err(untrue(format!("topic {name} reports no fates")));
+                return Err(untrue(format!(
+                    "expected topic {name} to report event statuses, but it reports none"
+                )));
             };
             for (offset, event) in self.of(event_name) {
                 let window = topic.config.dedup_window.as_nanos();
@@ -200,12 +207,17 @@ impl History {
                     Some(report) if event.is_tracked => {
                         compared.fate_is_true += 1;
                         let checked = self.check(event, report, (topic, now));
-                        checked.map_err(|why| untrue(format!("{event_name:?}, event {offset}, {why}")))?;
+                        let expected = "expected its status to match the log";
+                        checked.map_err(|why| {
+                            untrue(format!("{event_name:?}, event {offset}: {expected}, but it {why}"))
+                        })?;
                     }
                     Some(_) => {}
                     None if named.more => {}
                     None if is_owed => {
-                        return Err(untrue(format!("{event_name:?} does not report its event {offset}")));
+                        return Err(untrue(format!(
+                            "expected the report for {event_name:?} to list event {offset}, but it does not"
+                        )));
                     }
                     None => forgotten.push((event_name.clone(), offset)),
                 }
@@ -227,7 +239,7 @@ impl History {
             _ => !event.is_cancelled && !event.waits(now),
         };
         if !is_true {
-            return Err(format!("is reported as {}, and is {event:?}", status.word()));
+            return Err(format!("is reported as {} while the log shows {event:?}", status.word()));
         }
         let seq = match report.view.state {
             EventState::Ready { seq } | EventState::Expired { seq } => Some(seq),
@@ -244,14 +256,15 @@ impl History {
             let delivery = groups.get(group).cloned().unwrap_or_default();
             if !delivery.explains(*status) || delivery.settled_as.is_some_and(|settled| settled != *status) {
                 return Err(format!(
-                    "is reported as {} in group {group}, and is {delivery:?}",
+                    "is reported as {} in consumer group {group} while the log shows {delivery:?}",
                     status.word()
                 ));
             }
         }
         let was_acknowledged = groups.values().any(|delivery| delivery.acknowledged);
         let is_true = match status {
-            // A discard names a ready sequence number, and no answer or audit has shown this event's.
+            // A discard names a ready sequence number, and no answer or audit has shown this
+            // event's.
             EventStatus::Discarded if seq.is_none() => true,
             EventStatus::Processed => was_acknowledged,
             EventStatus::Filtered => !was_acknowledged && groups.values().any(|delivery| delivery.filtered),
@@ -263,7 +276,10 @@ impl History {
             matches!(status, EventStatus::Dead | EventStatus::Dropped | EventStatus::Discarded)
         });
         if !is_true || status == EventStatus::Processed && is_lost {
-            return Err(format!("is reported as {}, and its deliveries were {groups:?}", status.word()));
+            return Err(format!(
+                "is reported as {} while the log shows the deliveries {groups:?}",
+                status.word()
+            ));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What has come to a topic from another one.
+//! Checks that each event is forwarded from one topic to another exactly once (`ForwardedOnce`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,22 +10,24 @@ use super::broken::Broken;
 use super::claims::Claims;
 use super::fate::EventFate;
 
-/// By partition and consumer group: what has come from there.
+/// The forwarded events that have arrived, by source partition and consumer group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sources(BTreeMap<(u32, String), Arrived>);
 
 #[derive(Clone, Debug, Default)]
 struct Arrived {
-    /// Places in the ready sequence of the source.
+    /// Positions in the source's ready sequence.
     seqs: BTreeSet<u64>,
-    /// The last delivery by which an event was refused: those before it are over.
+    /// The grant op of each event's last rejected delivery. Earlier deliveries of that event are
+    /// finished.
     refused: BTreeMap<u64, Op>,
-    /// All that the source has said of how far it was.
+    /// The progress that the source has reported.
     said: Claims,
 }
 
 impl Sources {
-    /// A delivery was brought from `source`, which has said how far it is; none is the result of one that was known.
+    /// Records and checks a delivery forwarded from `source`, whose progress is `settled`. `result`
+    /// is `None` if the target treated it as already forwarded.
     pub(super) fn came(
         &mut self,
         source: &Source,
@@ -42,16 +44,23 @@ impl Sources {
                 compared.fate(EventFate::ForwardedAgain);
                 let is_over = known.refused.get(&grant.seq).is_some_and(|last| grant.op < *last);
                 if !known.seqs.contains(&grant.seq) && !known.said.cover(grant) && !is_over {
-                    let what =
-                        format!("event {} of {source:?} never came, and is said to be known", grant.seq);
+                    let what = format!(
+                        "expected event {} from {source:?} to be accepted on its first arrival, but it \
+                         was dropped as already forwarded",
+                        grant.seq
+                    );
                     return Err(Broken::new("ForwardedOnce", what));
                 }
             }
-            // Its name was an earlier one's: that is as good.
+            // A duplicate of an earlier message id counts as forwarded too.
             Some(Published::Accepted { .. } | Published::Duplicate { .. }) => {
                 compared.fate(EventFate::Forwarded);
                 if !known.seqs.insert(grant.seq) {
-                    let what = format!("event {} of {source:?} is accepted twice", grant.seq);
+                    let what = format!(
+                        "expected event {} from {source:?} to be forwarded once, but it was accepted \
+                         twice",
+                        grant.seq
+                    );
                     return Err(Broken::new("ForwardedOnce", what));
                 }
             }

@@ -1,4 +1,4 @@
-//! What is known of a topic: its events, in what state each was seen, and its consumer groups.
+//! A reference model of one topic: its events, their last observed states, and its consumer groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
-use super::consumers::{Consumers, Times, is_in_hand, judge_keys};
+use super::consumers::{Consumers, Times, check_keys, is_in_progress};
 use super::fate::EventFate;
 use super::pauses::Pauses;
 use super::sources::Sources;
@@ -20,35 +20,38 @@ pub(super) struct Topic {
     pub(super) config: TopicConfig,
     pub(super) accepted: u64,
     pub(super) names: BTreeMap<EventName, Known>,
-    /// Names of backups, whose events are not here: the offsets that they have, and when these were accepted.
+    /// Message ids restored from a backup without their events, each with its offset and acceptance
+    /// time.
     past: BTreeMap<NameHash, (u64, u64)>,
-    /// Offsets that were given to these.
+    /// Number of offsets assigned to those ids.
     remembered: u64,
-    /// Names that were published with leave to be duplicates: which of their events has the name is not followed here.
+    /// Message ids published with `allow_duplicate`. The model does not track which event owns such
+    /// an id.
     pub(super) unsure: BTreeSet<EventName>,
-    /// Offsets by their place in the ready sequence, and the other way about.
+    /// Offsets by ready sequence position. `seqs` is the inverse.
     pub(super) ready: BTreeMap<u64, u64>,
     pub(super) seqs: BTreeMap<u64, u64>,
     pub(super) due: BTreeMap<u64, u64>,
-    /// Events that were not due when they were accepted, or put off last.
+    /// Events that were not yet due when they were accepted or last rescheduled.
     pub(super) waited: BTreeSet<u64>,
     pub(super) cancelled: BTreeSet<u64>,
-    /// Of those that are of no use from some time on: since when.
+    /// The expiry time of each event that has one.
     pub(super) expires: BTreeMap<u64, u64>,
-    /// Where the log has what was published.
+    /// The log position of each published event.
     pub(super) stored: BTreeMap<u64, Stored>,
-    /// Of what was written to the log once more when it was ready, where that is; by place in the ready sequence.
+    /// The new log position of each ready event that compaction relocated, by ready sequence
+    /// position.
     pub(super) carried: BTreeMap<u64, Stored>,
-    /// Of events of a backup that have not been seen ready: who was done with them.
+    /// The consumer groups that had finished each restored event, until the event is seen ready.
     pub(super) endings: BTreeMap<u64, Vec<Ending>>,
-    /// What is below this place of the ready sequence was ordered to go.
-    pub(super) let_go: u64,
+    /// The ready sequence position below which an operator has deleted events.
+    pub(super) deleted_below: u64,
     pub(super) groups: BTreeMap<String, Consumers>,
     pub(super) pauses: Pauses,
     pub(super) sources: Sources,
 }
 
-/// What is known of an event that has a name.
+/// The model of the event that owns a message id.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
     pub(super) offset: u64,
@@ -59,7 +62,8 @@ pub(super) struct Known {
 }
 
 impl Topic {
-    /// A name is known for a window of time, and as long as its event is not due.
+    /// Returns true if the event's message id must still be known: within the deduplication window,
+    /// or while the event is scheduled.
     pub(super) fn remembers(&self, known: &Known, now: u64) -> bool {
         let is_due = self.due.get(&known.offset).is_none_or(|due| *due <= now);
         !self.is_over(known.accepted_at, now) || !is_due && !self.cancelled.contains(&known.offset)
@@ -86,7 +90,10 @@ impl Topic {
         match result {
             Published::Accepted { offset, due_ms } => {
                 if *offset != self.accepted {
-                    let what = format!("event {offset} is accepted, and {} is the next", self.accepted);
+                    let what = format!(
+                        "expected the next event to get offset {}, but it got {offset}",
+                        self.accepted
+                    );
                     return Err(Broken::new("FireOnce", what));
                 }
                 self.accepted += 1;
@@ -104,7 +111,13 @@ impl Topic {
                 let is_past =
                     self.past.get(&NameHash::of(&event.name)).is_some_and(|(_, at)| !self.is_over(*at, now));
                 if is_past || known.is_some_and(|known| self.remembers(&known, now)) {
-                    return Err(Broken::new("DedupHolds", format!("{:?} is accepted twice", event.name)));
+                    return Err(Broken::new(
+                        "DedupHolds",
+                        format!(
+                            "expected {:?} to be reported as a duplicate, but it was accepted again",
+                            event.name
+                        ),
+                    ));
                 }
                 let known = Known {
                     offset: *offset,
@@ -125,7 +138,13 @@ impl Topic {
                 }
                 let is_other = !is_past && known.as_ref().is_none_or(|known| known.offset != *offset);
                 if is_other && !self.unsure.contains(&event.name) {
-                    let what = format!("{:?} is said to be event {offset}, and is {known:?}", event.name);
+                    let original =
+                        known.map_or_else(|| "unknown".to_owned(), |known| format!("event {}", known.offset));
+                    let what = format!(
+                        "expected a duplicate to name the original, but {:?} is reported as event \
+                         {offset} and the original is {original}",
+                        event.name
+                    );
                     return Err(Broken::new("DedupHolds", what));
                 }
                 Ok(())
@@ -134,7 +153,8 @@ impl Topic {
         }
     }
 
-    /// A name of a backup was taken, under this offset, or not.
+    /// Records and checks the restore of a message id. `taken` is its offset, or `None` if it was
+    /// rejected.
     pub(super) fn remembered(
         &mut self,
         past: &PastName,
@@ -146,7 +166,10 @@ impl Topic {
         let accepted_at = past.accepted_at.as_nanos().min(now);
         if let Some(offset) = taken {
             if offset != self.accepted {
-                let what = format!("{past:?} is taken as event {offset}, and {} is the next", self.accepted);
+                let what = format!(
+                    "expected a restored message id to get offset {}, but it got {offset}",
+                    self.accepted
+                );
                 return Err(Broken::new("FireOnce", what));
             }
             (self.accepted, self.remembered) = (self.accepted + 1, self.remembered + 1);
@@ -157,17 +180,23 @@ impl Topic {
         let is_known = self.past.contains_key(&past.name)
             || self.names.keys().chain(&self.unsure).any(|name| is_its(&name));
         if !is_known && !self.is_over(accepted_at, now) {
-            return Err(Broken::new("DedupHolds", format!("{past:?} is not taken, and nobody has the name")));
+            return Err(Broken::new(
+                "DedupHolds",
+                format!(
+                    "expected the unused message id with hash {:?} to be restored, but it was rejected",
+                    past.name
+                ),
+            ));
         }
         Ok(())
     }
 
-    /// Whether what was accepted then is known for so long that another event may have its name.
+    /// Returns true if the deduplication window of an event accepted at `accepted_at` has ended.
     fn is_over(&self, accepted_at: u64, now: u64) -> bool {
         accepted_at.saturating_add(self.config.dedup_window.as_nanos()) <= now
     }
 
-    /// Deliveries that a member is told of.
+    /// Records and checks the deliveries that a member receives.
     pub(super) fn told(
         &mut self,
         (group, member): (&str, MemberId),
@@ -181,20 +210,24 @@ impl Topic {
             let due = self.due.get(&offset).copied().unwrap_or(u64::MAX);
             let granted = times.get(&delivery.grant.op).copied().unwrap_or_default();
             if granted < due {
-                let what = format!("event {offset} is due at {due}, and was granted at {granted}");
+                let what =
+                    format!("expected event {offset} to wait until {due}, but it was granted at {granted}");
                 return Err(Broken::new("NeverEarly", what));
             }
             compared.expiry += 1;
             if let Some(expires) = self.expires.get(&offset).filter(|expires| **expires <= granted) {
-                let what =
-                    format!("event {offset} is of no use since {expires}, and was granted at {granted}");
+                let what = format!(
+                    "expected no delivery of event {offset} after its expiry at {expires}, but it was \
+                     granted at {granted}"
+                );
                 return Err(Broken::new("ExpiryHolds", what));
             }
             compared.paused += 1;
             if self.pauses.hold(delivery.grant.op) {
                 let what = format!(
-                    "event {offset} was granted at op {}, and the topic paused then: {:?}",
-                    delivery.grant.op, self.pauses
+                    "expected no delivery while the topic is paused, but event {offset} was granted at \
+                     op {}, during a pause",
+                    delivery.grant.op
                 );
                 return Err(Broken::new("PauseHolds", what));
             }
@@ -210,7 +243,10 @@ impl Topic {
     fn check_not_cancelled(&self, offset: u64, compared: &mut Compared) -> Result<(), Broken> {
         compared.cancel_wins += 1;
         if self.cancelled.contains(&offset) {
-            return Err(Broken::new("CancelWins", format!("event {offset} was cancelled, and is ready")));
+            return Err(Broken::new(
+                "CancelWins",
+                format!("expected cancelled event {offset} never to become ready, but it did"),
+            ));
         }
         Ok(())
     }
@@ -222,7 +258,8 @@ impl Topic {
             (*self.ready.entry(seq).or_insert(offset), *self.seqs.entry(offset).or_insert(seq));
         if (of_seq, of_offset) != (offset, seq) {
             let what = format!(
-                "event {offset} is ready as {seq}; it was as {of_offset}, and {seq} was event {of_seq}"
+                "expected one ready position per event, but event {offset} is at position {seq}; earlier \
+                 it was at {of_offset}, and position {seq} held event {of_seq}"
             );
             return Err(Broken::new("FireOnce", what));
         }
@@ -236,7 +273,7 @@ impl Topic {
         Ok(())
     }
 
-    /// Those that waited are ready in the order in which they were due, and in that of their offsets at one time.
+    /// Checks that scheduled events become ready in order of due time, then of offset.
     fn check_order(&self, seq: u64, offset: u64, compared: &mut Compared) -> Result<(), Broken> {
         let rank = |offset: u64| (self.due.get(&offset), offset);
         let waited = |(_, other): &(&u64, &u64)| self.waited.contains(other);
@@ -246,7 +283,8 @@ impl Topic {
         let is_late = before.is_some_and(|before| rank(before) > rank(offset));
         if is_late || after.is_some_and(|after| rank(after) < rank(offset)) {
             let what = format!(
-                "event {offset} is ready between {before:?} and {after:?}; they were due {:?}",
+                "expected events to become ready in order of due time, but event {offset} is between \
+                 events {before:?} and {after:?}, and their due times are {:?}",
                 [before, Some(offset), after].map(|offset| offset.and_then(|offset| self.due.get(&offset)))
             );
             return Err(Broken::new("FireBounded", what));
@@ -264,7 +302,10 @@ impl Topic {
             }
         };
         if expires <= due {
-            let what = format!("event {offset} is accepted, and of no use from {expires} on, due at {due}");
+            let what = format!(
+                "expected event {offset} to be rejected, because it expires at {expires} and is due at \
+                 {due}, but it was accepted"
+            );
             return Err(Broken::new("ExpiryHolds", what));
         }
         self.expires.insert(offset, expires);
@@ -278,7 +319,8 @@ impl Topic {
         self.expires.entry(offset).and_modify(|expires| *expires = moved);
     }
 
-    /// An event that has expired is of no use any more, or its topic or an operator lets it go.
+    /// Checks that an expired event has reached its expiry time, or was deleted by retention or by
+    /// an operator.
     fn check_expired(
         &self,
         seq: u64,
@@ -296,32 +338,41 @@ impl Topic {
         }
         let ready_at = self.due.get(&known.offset).copied().unwrap_or_default().max(known.accepted_at);
         let is_old = self.config.retain_age.is_some_and(|age| ready_at.saturating_add(age.as_nanos()) <= now);
-        if !is_old && self.config.retain_bytes.is_none() && seq >= self.let_go {
-            let what = format!("event {} has expired at {now} for no reason: {known:?}", known.offset);
+        if !is_old && self.config.retain_bytes.is_none() && seq >= self.deleted_below {
+            let what = format!(
+                "expected event {} to remain, because neither its expiry time nor a retention limit \
+                 applies, but it expired at {now}",
+                known.offset
+            );
             return Err(Broken::new("ExpiryHolds", what));
         }
         if is_news {
             compared.fate(EventFate::LetGo);
-            self.check_held_up_by_none(known)?;
+            self.check_settled_before_deletion(known)?;
         }
         Ok(())
     }
 
-    /// What is for a consumer group is kept until it has settled it, unless the topic says otherwise.
-    fn check_held_up_by_none(&self, known: &Known) -> Result<(), Broken> {
+    /// Checks that retention deletes no unsettled event, unless the topic sets `expires_unsettled`.
+    fn check_settled_before_deletion(&self, known: &Known) -> Result<(), Broken> {
         let is_for = |(name, state): &(&String, &DeliveryState)| {
             **state != DeliveryState::Skipped && self.groups.get(*name).is_some_and(Consumers::is_the_first)
         };
         match known.seen.iter().find(is_for) {
             Some((group, state)) if !self.config.expires_unsettled => {
-                let what = format!("event {} was let go, and was {state:?} for group {group}", known.offset);
+                let what = format!(
+                    "expected event {} to be retained until consumer group {group} settled it, but it \
+                     was deleted in state {state:?}",
+                    known.offset
+                );
                 Err(Broken::new("ExpiryHolds", what))
             }
             _ => Ok(()),
         }
     }
 
-    /// What is kept is what became ready, in that order, and is found by its time as by its place.
+    /// Checks that the retained events are listed in ready order, and that lookups by time and by
+    /// position agree.
     pub(super) fn audit_kept(
         &mut self,
         ask: impl Fn(KeptFrom) -> EventsView,
@@ -330,7 +381,7 @@ impl Topic {
     ) -> Result<(), Broken> {
         let broken = |what| Err(Broken::new("KeptInOrder", what));
         let EventsView::Kept { rows, .. } = ask(KeptFrom::Seq(0)) else {
-            return broken("nothing is told of what is kept".to_owned());
+            return broken("expected a list of retained events, but the query returned none".to_owned());
         };
         compared.kept += 1;
         for row in &rows {
@@ -339,35 +390,48 @@ impl Topic {
             let stored = self.carried.get(&row.seq).or_else(|| self.stored.get(&row.offset));
             if stored != Some(&row.stored) {
                 return broken(format!(
-                    "event {} is at {stored:?} of the log, and is said to be at {:?}",
+                    "expected event {} at log position {stored:?}, but it is listed at {:?}",
                     row.offset, row.stored
                 ));
             }
             if row.at.as_nanos() < due {
                 return broken(format!(
-                    "event {} became ready at {}, and is due at {due}",
+                    "expected event {} to wait until {due}, but it is listed as ready since {}",
                     row.offset, row.at
                 ));
             }
         }
         if let Some(pair) = rows.windows(2).find(|pair| pair[0].seq >= pair[1].seq || pair[0].at > pair[1].at)
         {
-            return broken(format!("{:?} is told before {:?}", pair[0], pair[1]));
+            return broken(format!(
+                "expected retained events in ready order, but position {} (ready at {}) is listed before \
+                 position {} (ready at {})",
+                pair[0].seq, pair[0].at, pair[1].seq, pair[1].at
+            ));
         }
         if rows.first().is_some_and(|row| row.seq != partition.first_seq) {
             return broken(format!(
-                "the oldest is said to be {}, and is {:?}",
-                partition.first_seq,
-                rows.first()
+                "expected the oldest retained event at the reported position {}, but the list starts at \
+                 {}",
+                partition.first_seq, rows[0].seq
             ));
         }
         let Some(middle) = rows.get(rows.len() / 2) else { return Ok(()) };
         let EventsView::Kept { rows: found, .. } = ask(KeptFrom::Time(middle.at)) else {
-            return broken("nothing is told of what is kept since a time".to_owned());
+            return broken(
+                "expected a list of the events retained since a given time, but the query returned none"
+                    .to_owned(),
+            );
         };
         let since = rows.iter().find(|row| row.at >= middle.at);
         if found.first() != since {
-            return broken(format!("since {} it is {since:?}, and {:?} was told", middle.at, found.first()));
+            return broken(format!(
+                "expected the events retained since {} to start at position {:?}, but they start at \
+                 {:?}",
+                middle.at,
+                since.map(|row| row.seq),
+                found.first().map(|row| row.seq)
+            ));
         }
         Ok(())
     }
@@ -376,7 +440,10 @@ impl Topic {
         if self.seqs.contains_key(&offset) || self.cancelled.contains(&offset) {
             return Err(Broken::new(
                 "TerminalStays",
-                format!("event {offset} is {what}, and waited no more"),
+                format!(
+                    "expected only a scheduled event to be {what}, but event {offset} was already ready \
+                     or cancelled"
+                ),
             ));
         }
         Ok(())
@@ -395,15 +462,20 @@ impl Topic {
         let cancelled = self.cancelled.len() as u64;
         if partition.next_offset != self.accepted || waited != partition.scheduled + cancelled {
             let what = format!(
-                "of {} events {} are names of a backup, {} became ready, {cancelled} were cancelled and {} are scheduled",
-                self.accepted, self.remembered, partition.next_seq, partition.scheduled
+                "expected the event counts to add up, but of {} accepted (next offset {}), {} are \
+                 restored message ids, {} became ready, {cancelled} were cancelled and {} are scheduled",
+                self.accepted,
+                partition.next_offset,
+                self.remembered,
+                partition.next_seq,
+                partition.scheduled
             );
             return Err(Broken::new("NeverSilent", what));
         }
         Ok(())
     }
 
-    /// Holds the state of an event against the one in which it was seen last.
+    /// Checks an event's reported state against the model and its last observed state.
     pub(super) fn judge(
         &mut self,
         event: &EventName,
@@ -421,7 +493,7 @@ impl Topic {
             EventState::Ready { seq } => {
                 compared.never_early += 1;
                 if !is_due {
-                    let what = format!("{event:?} is ready at {now}, and due at {due}");
+                    let what = format!("expected {event:?} to wait until {due}, but it is ready at {now}");
                     return Err(Broken::new("NeverEarly", what));
                 }
                 self.check_not_cancelled(known.offset, compared)?;
@@ -437,17 +509,25 @@ impl Topic {
             }
         };
         if !may_be {
-            let what = format!("{event:?} is {:?}, was {:?}, and is due at {due}", view.state, known.state);
+            let what = format!(
+                "expected a valid state change for {event:?}, due at {due}, but it is {:?} after {:?}",
+                view.state, known.state
+            );
             return Err(Broken::new("OwnerOnly", what));
         }
         if view.state == EventState::Scheduled && due <= woken {
-            let what = format!("{event:?} was due at {due}, and is scheduled after a wake-up at {woken}");
+            let what = format!(
+                "expected {event:?} to become ready at {due}, but it is still scheduled after a wake-up \
+                 at {woken}"
+            );
             return Err(Broken::new("NeverSilent", what));
         }
         let is_over = self.expires.get(&known.offset).is_some_and(|expires| *expires <= woken);
-        let in_hand = |state: &DeliveryState| is_in_hand(state) || *state == DeliveryState::Buffered;
+        let in_hand = |state: &DeliveryState| is_in_progress(state) || *state == DeliveryState::Buffered;
         if let Some((group, state)) = view.deliveries.iter().find(|(_, state)| is_over && in_hand(state)) {
-            let what = format!("{event:?} was to expire before {woken}, and is {state:?} for group {group}");
+            let what = format!(
+                "expected {event:?} to expire by {woken}, but it is {state:?} in consumer group {group}"
+            );
             return Err(Broken::new("ExpiryHolds", what));
         }
         known.state = Some(view.state);
@@ -477,8 +557,8 @@ impl Topic {
         Ok(())
     }
 
-    /// Holds what each group has open against what it may have.
-    pub(super) fn judge_groups(
+    /// Checks each consumer group's open deliveries against its floor, credits and key order.
+    pub(super) fn check_groups(
         &self,
         names: &BTreeMap<EventName, Known>,
         partition: &PartitionView,
@@ -486,10 +566,10 @@ impl Topic {
     ) -> Result<(), Broken> {
         for view in &partition.groups {
             let Some(group) = self.groups.get(&view.name) else { continue };
-            group.judge_view(view, compared)?;
-            group.judge_counts(view, compared)?;
+            group.check_view(view, compared)?;
+            group.check_counts(view, compared)?;
             let mut open: BTreeMap<MemberId, u32> = BTreeMap::new();
-            // By key, in the order of the ready sequence.
+            // Sorted by key, then by ready sequence.
             let mut keys: BTreeMap<(&str, u64), &DeliveryState> = BTreeMap::new();
             for known in names.values() {
                 let Some(EventState::Ready { seq }) = known.state else { continue };
@@ -499,10 +579,11 @@ impl Topic {
                 }
                 let revived = group.is_revived(seq);
                 compared.floor += 1;
-                let in_hand = is_in_hand(state) || *state == DeliveryState::Buffered;
+                let in_hand = is_in_progress(state) || *state == DeliveryState::Buffered;
                 if seq < view.floor && in_hand && !revived {
                     let what = format!(
-                        "group {} has its floor at {}, and {seq} is {state:?}",
+                        "expected all events below the floor to be finished, but consumer group {} has \
+                         its floor at {} and event {seq} is {state:?}",
                         view.name, view.floor
                     );
                     return Err(Broken::new("FloorContiguous", what));
@@ -516,14 +597,15 @@ impl Topic {
                 let most = group.open_max(member);
                 if count > most {
                     let what = format!(
-                        "{count} deliveries are open with {member:?} of group {}, and {most} may be",
+                        "expected the open deliveries of {member:?} in consumer group {} to stay within \
+                         {most}, but it has {count}",
                         view.name
                     );
                     return Err(Broken::new("CreditRespected", what));
                 }
             }
             if group.is_ordered {
-                judge_keys(&view.name, &keys, compared)?;
+                check_keys(&view.name, &keys, compared)?;
             }
         }
         Ok(())
@@ -531,7 +613,8 @@ impl Topic {
 }
 
 impl Topic {
-    /// What lies behind is another generation of the group: in what state it was seen before says nothing about that.
+    /// Forgets the delivery states observed for a group, which a seek or deletion has made
+    /// irrelevant.
     pub(super) fn forget_states(&mut self, group: &str) {
         for known in self.names.values_mut() {
             known.seen.remove(group);
@@ -548,14 +631,20 @@ impl Known {
     }
 }
 
-/// What an event was told to be due at is what its publisher said.
+/// Checks that the due time in a reply is no earlier than the publisher requested.
 pub(super) fn check_due(due: Due, due_ms: i64, now: u64) -> Result<(), Broken> {
     let least = match due {
         Due::At(at) => nanos(at),
         Due::In(delay) => now.saturating_add(delay.saturating_mul(NANOS_PER_MS)).saturating_sub(NANOS_PER_MS),
     };
     if nanos(due_ms) < least {
-        return Err(Broken::new("NeverEarly", format!("{due:?} at {now} is taken for {due_ms}")));
+        return Err(Broken::new(
+            "NeverEarly",
+            format!(
+                "expected a due time no earlier than the requested {due:?} (at time {now}), but the \
+                 reply says {due_ms} ms"
+            ),
+        ));
     }
     Ok(())
 }

@@ -1,21 +1,23 @@
-//! The digests that replicas of one group showed, by the op up to which they had applied.
+//! Records the state digests that a group's replicas report, so that they can be compared at each
+//! applied op.
 
 use std::collections::BTreeMap;
 
 use chronon_core::types::Hash;
 
-/// Of each op, the digest that was shown first.
+/// The first digest reported for each op.
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct Digests {
-    /// By op, from op 0, as far as ops are committed: these follow each other.
+    /// Digests of committed ops, indexed from op 0.
     dense: Vec<Option<Hash>>,
-    /// Of ops that nobody had shown to be committed, which may be any numbers.
+    /// Digests of ops that were not known to be committed. These op numbers can be arbitrarily
+    /// large.
     ahead: BTreeMap<u64, Hash>,
 }
 
 impl Digests {
-    /// The digest that was shown at `op` before, if one was; if not, `digest` is from here on. `commit` is the highest
-    /// op known to be committed.
+    /// Returns the digest first reported at `op`, or records `digest` as the first and returns
+    /// `None`. `commit` is the highest op known to be committed.
     pub(in crate::oracle) fn first(&mut self, op: u64, digest: Hash, commit: u64) -> Option<Hash> {
         let Some(place) = usize::try_from(op).ok().filter(|_| op <= commit) else {
             let before = self.ahead.get(&op).copied();

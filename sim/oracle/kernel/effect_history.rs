@@ -1,9 +1,9 @@
-//! What became of each side effect of a group, as its committed log tells it.
+//! Reconstructs the history of each side effect of a group from its committed log.
 //!
 //! ```text
-//! ends, done -> nothing more
-//! ends, given up -> dead -> redriven -> ends ..
-//!                     |---> discarded, or dropped: nothing more
+//! ends in success -> final
+//! ends in failure -> dead letter -> redriven -> ends again ..
+//!                        |--------> discarded or dropped: final
 //! ```
 
 use std::collections::BTreeMap;
@@ -14,53 +14,54 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Entry, EntryKind, Op};
 
-/// The courses of all side effects that were begun.
+/// The histories of all side effects that have been attempted.
 #[derive(Clone, Debug, Default)]
-pub(in crate::oracle) struct Courses {
-    /// The log is known up to here.
+pub(in crate::oracle) struct EffectHistories {
+    /// The last op of the log that has been processed.
     known: Op,
-    courses: BTreeMap<SideEffectId, Course>,
-    /// Those that are dead, by the op at which they were given up, and the bytes of each.
+    histories: BTreeMap<SideEffectId, EffectHistory>,
+    /// The dead letters and their sizes in bytes, by the op at which they were dead-lettered.
     dead: BTreeMap<(Op, Place), (SideEffectId, u64)>,
     dead_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
-struct Course {
+struct EffectHistory {
     place: Place,
     attempts_max: u32,
     bytes: u64,
-    turns: Vec<(Op, Turn)>,
-    /// By the number of the attempt: those that the log knows to have ended.
+    transitions: Vec<(Op, Transition)>,
+    /// The results that the log has recorded, by attempt number.
     reports: BTreeMap<u32, AttemptResult>,
 }
 
-/// A turn that a side effect takes.
+/// A state change of a side effect.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(in crate::oracle) enum Turn {
-    /// It ends, with its last report.
+pub(in crate::oracle) enum Transition {
+    /// The side effect ended with this report.
     Ended(Report),
-    /// It was dead, and is tried again.
+    /// The dead letter was redriven.
     Redriven,
-    /// It was dead, and an operator has it forgotten, or there were too many.
+    /// The dead letter was discarded by an operator, or dropped because there were too many.
     Forgotten,
 }
 
-impl Courses {
-    /// A side effect is begun, for the first time or once more.
+impl EffectHistories {
+    /// Records the start of an attempt.
     pub(in crate::oracle) fn begin(&mut self, id: SideEffectId, place: Place, side_effect: &SideEffect) {
         let bytes = (side_effect.target().len() + side_effect.body().as_slice().len()) as u64;
         let attempts_max = side_effect.retry().attempts_max;
-        self.courses.entry(id).or_insert(Course {
+        self.histories.entry(id).or_insert(EffectHistory {
             place,
             attempts_max,
             bytes,
-            turns: Vec::new(),
+            transitions: Vec::new(),
             reports: BTreeMap::new(),
         });
     }
 
-    /// The next entry of the committed log; `key` gives the key of what was emitted at a place.
+    /// Processes the next committed entry. `key` returns the idempotency key of the side effect
+    /// emitted at a position.
     pub(in crate::oracle) fn learn(&mut self, entry: &Entry, key: impl Fn(Place) -> SideEffectId) {
         let op = entry.op();
         self.known = op;
@@ -71,8 +72,8 @@ impl Courses {
                     self.report(op, key(report.place), report);
                 }
             }
-            EntryKind::Redrive => self.order(op, entry, Turn::Redriven),
-            EntryKind::Discard => self.order(op, entry, Turn::Forgotten),
+            EntryKind::Redrive => self.order(op, entry, Transition::Redriven),
+            EntryKind::Discard => self.order(op, entry, Transition::Forgotten),
             EntryKind::Genesis
             | EntryKind::Commands
             | EntryKind::Wakeup
@@ -83,16 +84,16 @@ impl Courses {
     }
 
     fn report(&mut self, op: Op, id: SideEffectId, report: Report) {
-        let Some(course) = self.courses.get_mut(&id) else { return };
-        course.reports.insert(report.attempt, report.result.clone());
-        let counted = report.attempt.saturating_sub(course.attempts_before());
+        let Some(history) = self.histories.get_mut(&id) else { return };
+        history.reports.insert(report.attempt, report.result.clone());
+        let counted = report.attempt.saturating_sub(history.attempts_before());
         let why = match &report.result {
             AttemptResult::Done(_) => None,
-            AttemptResult::Failed { .. } if counted < course.attempts_max => return,
+            AttemptResult::Failed { .. } if counted < history.attempts_max => return,
             AttemptResult::Failed { why, .. } | AttemptResult::Refused(why) => Some(why.as_slice().len()),
         };
-        let (place, bytes) = (course.place, course.bytes);
-        course.turns.push((op, Turn::Ended(report)));
+        let (place, bytes) = (history.place, history.bytes);
+        history.transitions.push((op, Transition::Ended(report)));
         if let Some(why) = why {
             let bytes = bytes + why as u64;
             self.dead.insert((op, place), (id, bytes));
@@ -101,81 +102,89 @@ impl Courses {
         while self.dead.len() as u64 > DEAD_MAX || self.dead_bytes > DEAD_BYTES_MAX {
             let Some((_, (oldest, bytes))) = self.dead.pop_first() else { return };
             self.dead_bytes -= bytes;
-            self.turn(op, oldest, Turn::Forgotten);
+            self.transition(op, oldest, Transition::Forgotten);
         }
     }
 
-    /// What an operator wants: it changes nothing where the side effect is dead no more.
-    fn order(&mut self, op: Op, entry: &Entry, turn: Turn) {
+    /// Applies an operator's redrive or discard. Does nothing unless the side effect is a dead
+    /// letter.
+    fn order(&mut self, op: Op, entry: &Entry, transition: Transition) {
         let Ok(id) = codec::decode(entry.payload()) else { return };
-        let Some(place) = self.courses.get(&id).map(|course| course.place) else { return };
+        let Some(place) = self.histories.get(&id).map(|history| history.place) else { return };
         let since = self.dead_since(id, op);
         if let Some((_, bytes)) = since.and_then(|since| self.dead.remove(&(since, place))) {
             self.dead_bytes -= bytes;
-            self.turn(op, id, turn);
+            self.transition(op, id, transition);
         }
     }
 
-    fn turn(&mut self, op: Op, id: SideEffectId, turn: Turn) {
-        if let Some(course) = self.courses.get_mut(&id) {
-            course.turns.push((op, turn));
+    fn transition(&mut self, op: Op, id: SideEffectId, transition: Transition) {
+        if let Some(history) = self.histories.get_mut(&id) {
+            history.transitions.push((op, transition));
         }
     }
 
-    /// Whether the log is known up to `op`.
+    /// Returns true if the log has been processed up to `op`.
     pub(in crate::oracle) fn is_known(&self, op: Op) -> bool {
         op <= self.known
     }
 
-    /// How an attempt ended, as the log knows.
+    /// Returns the result that the log records for an attempt.
     pub(in crate::oracle) fn end_of(&self, id: SideEffectId, attempt: u32) -> Option<&AttemptResult> {
-        self.courses.get(&id)?.reports.get(&attempt)
+        self.histories.get(&id)?.reports.get(&attempt)
     }
 
-    /// Its last turn up to `op`, and when that was.
-    pub(in crate::oracle) fn last_turn(&self, id: SideEffectId, op: Op) -> Option<(Op, &Turn)> {
-        self.courses.get(&id)?.until(op).map(|(at, turn)| (*at, turn)).next()
+    /// Returns the last state change up to `op`, and its op.
+    pub(in crate::oracle) fn last_transition(&self, id: SideEffectId, op: Op) -> Option<(Op, &Transition)> {
+        self.histories.get(&id)?.until(op).map(|(at, transition)| (*at, transition)).next()
     }
 
-    /// Its last end up to `op`.
+    /// Returns the report with which the side effect last ended, as of `op`.
     pub(in crate::oracle) fn last_end(&self, id: SideEffectId, op: Op) -> Option<&Report> {
-        self.courses.get(&id)?.until(op).find_map(|(_, turn)| turn.end())
+        self.histories.get(&id)?.until(op).find_map(|(_, transition)| transition.end())
     }
 
-    /// Since when it has been dead, as of `op`.
+    /// Returns the op at which the side effect was dead-lettered, if it is a dead letter as of
+    /// `op`.
     fn dead_since(&self, id: SideEffectId, op: Op) -> Option<Op> {
-        let (at, turn) = self.last_turn(id, op)?;
-        turn.end().filter(|report| !matches!(report.result, AttemptResult::Done(_))).map(|_| at)
+        let (at, transition) = self.last_transition(id, op)?;
+        transition.end().filter(|report| !matches!(report.result, AttemptResult::Done(_))).map(|_| at)
     }
 
-    /// Those that are dead as of `op`: since when, and the last report.
+    /// Returns the dead letters as of `op`, each with the op at which it failed and its last
+    /// report.
     pub(in crate::oracle) fn dead(&self, op: Op) -> impl Iterator<Item = (SideEffectId, Op, &Report)> {
-        self.courses.keys().filter_map(move |id| {
+        self.histories.keys().filter_map(move |id| {
             let since = self.dead_since(*id, op)?;
             Some((*id, since, self.last_end(*id, op)?))
         })
     }
 
-    /// One that was redriven and has not ended.
+    /// Returns a side effect that was redriven and has not ended since.
     pub(in crate::oracle) fn is_tried_again(&self) -> Option<SideEffectId> {
-        let is_last = |course: &Course| matches!(course.turns.last(), Some((_, Turn::Redriven)));
-        self.courses.iter().find(|(_, course)| is_last(course)).map(|(id, _)| *id)
+        let is_last =
+            |history: &EffectHistory| matches!(history.transitions.last(), Some((_, Transition::Redriven)));
+        self.histories.iter().find(|(_, history)| is_last(history)).map(|(id, _)| *id)
     }
 }
 
-impl Course {
-    /// Its turns up to `op`, the last one first.
-    fn until(&self, op: Op) -> impl Iterator<Item = &(Op, Turn)> {
-        self.turns.iter().rev().filter(move |(at, _)| *at <= op)
+impl EffectHistory {
+    /// Returns the state changes up to `op`, newest first.
+    fn until(&self, op: Op) -> impl Iterator<Item = &(Op, Transition)> {
+        self.transitions.iter().rev().filter(move |(at, _)| *at <= op)
     }
 
-    /// Attempts that were made before it was redriven.
+    /// Returns the number of attempts made before the last redrive.
     fn attempts_before(&self) -> u32 {
-        self.turns.iter().rev().find_map(|(_, turn)| turn.end()).map_or(0, |report| report.attempt)
+        self.transitions
+            .iter()
+            .rev()
+            .find_map(|(_, transition)| transition.end())
+            .map_or(0, |report| report.attempt)
     }
 }
 
-impl Turn {
+impl Transition {
     fn end(&self) -> Option<&Report> {
         match self {
             Self::Ended(report) => Some(report),

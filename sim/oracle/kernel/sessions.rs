@@ -1,8 +1,8 @@
-//! Sessions, as told from committed entries and from the replies that leave nodes: ApplyOnce (46), SameReply (47),
-//! EvictDeterministic (48), ReplyOnlyCommitted (49).
+//! Checks client sessions against committed entries and replies: `ApplyOnce` (46), `SameReply`
+//! (47), `EvictDeterministic` (48) and `ReplyOnlyCommitted` (49).
 //!
-//! A command may be in the log more than once, because its client asked again. It is executed at one of these ops
-//! alone, which follows from the log: every reply names that op and brings the same outcome.
+//! A retried command may be in the log more than once. The log determines the single op at which it
+//! is executed. Every reply must name that op and carry the same outcome.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,19 +12,20 @@ use chronon_core::types::GroupInit;
 
 use crate::oracle::decode::journal::CommandId;
 use crate::oracle::storage::shadow::Broken;
+use crate::oracle::summary;
 
 /// The sessions of one group.
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Sessions {
     sessions_max: usize,
     open: BTreeMap<u128, Session>,
-    /// The same sessions by last use.
+    /// The open sessions, ordered by last use.
     by_use: BTreeSet<(u64, usize, u128)>,
     clients: BTreeMap<u128, Asked>,
     pub compared: Compared,
 }
 
-/// How often each invariant was held against something.
+/// Number of checks made for each invariant.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::oracle) struct Compared {
     pub apply_once: u64,
@@ -40,16 +41,16 @@ struct Session {
     used: (u64, usize),
 }
 
-/// What a client had executed lately.
+/// The commands that were recently executed for one client.
 #[derive(Clone, Debug, Default)]
 struct Asked {
     /// By op, ascending.
     executed: VecDeque<Executed>,
-    /// Commands at this op and below are no longer remembered.
+    /// Commands up to this op are no longer retained.
     forgotten: u64,
 }
 
-/// A command that the log executes: where, and what was replied.
+/// An executed command, with its op and the outcome in its first reply.
 #[derive(Clone, Debug)]
 struct Executed {
     number: u64,
@@ -60,8 +61,9 @@ struct Executed {
 }
 
 impl Asked {
-    /// Whether what was executed under `number` at `op` may be among what is no longer remembered. A session that was
-    /// open by then and is still remembered executes each of its numbers once.
+    /// Returns true if request `number` at `op` may be among the commands that are no longer
+    /// retained. Returns false if a session opened before `op` has that number on record, because a
+    /// session executes each number once.
     fn has_forgotten(&self, number: u64, op: u64) -> bool {
         let known = |executed: &Executed| executed.number == number && executed.session < op;
         op <= self.forgotten && !self.executed.iter().any(known)
@@ -79,7 +81,8 @@ impl Sessions {
         }
     }
 
-    /// Takes the command at place `index` of the entry `op`, which was just committed; whether it is executed there.
+    /// Records the command at position `index` of the newly committed entry `op`. Returns true if
+    /// it is executed there.
     pub(in crate::oracle) fn commit(&mut self, op: u64, index: usize, command: CommandId) -> bool {
         let CommandId { client, session, number } = command;
         let executes = match self.open.get(&client) {
@@ -101,7 +104,7 @@ impl Sessions {
         true
     }
 
-    /// A session is used, or opened: the one that was used least recently makes room for it.
+    /// Marks a session as used, or opens it. A full table evicts the least recently used session.
     fn touch(&mut self, op: u64, index: usize, client: u128, number: u64) {
         if let Some(session) = self.open.get_mut(&client) {
             self.by_use.remove(&(session.used.0, session.used.1, client));
@@ -117,21 +120,25 @@ impl Sessions {
         self.by_use.insert((op, index, client));
     }
 
-    /// A node replies. `commit` is the highest op committed.
+    /// Checks a reply. `commit` is the highest committed op.
     pub(in crate::oracle) fn reply(&mut self, reply: &Reply, commit: u64) -> Result<(), Broken> {
         let Answer::Committed { op, outcome } = &reply.answer else { return Ok(()) };
         let (op, number) = (op.get(), reply.number.get());
         self.compared.reply_only_committed += 1;
         if op > commit {
-            let what = format!("client {} hears of op {op}, and only op {commit} is committed", reply.client);
+            let what = format!(
+                "expected replies only for committed ops, but client {} got one for op {op} while the \
+                 commit is at op {commit}",
+                reply.client
+            );
             return Err(Broken::new("ReplyOnlyCommitted", what));
         }
-        // An operator hears that what it asked for is in the log.
+        // Replies to admin requests use client 0, which has no session.
         if reply.client.get() == 0 {
             return Ok(());
         }
         let asked = self.clients.get_mut(&reply.client.get());
-        // A primary that stood still for long tells late what the others told long ago.
+        // A primary that was paused for long may send a very old reply.
         if asked.as_ref().is_some_and(|asked| asked.has_forgotten(number, op)) {
             return Ok(());
         }
@@ -142,7 +149,8 @@ impl Sessions {
             return match executed {
                 Some(executed) if executed.op == op => {
                     let what = format!(
-                        "client {} hears {outcome} for request {number}, which op {op} executes",
+                        "expected client {} to get the result of request {number}, which op {op} \
+                         executed, but it got {outcome}",
                         reply.client
                     );
                     Err(Broken::new("EvictDeterministic", what))
@@ -152,7 +160,8 @@ impl Sessions {
         }
         let Some(asked) = executed else {
             let what = format!(
-                "client {} hears that its request {number} was executed at op {op}, and no committed entry executes it",
+                "expected replies only for executed requests, but client {} was told that request \
+                 {number} ran at op {op}, and no committed entry executes it",
                 reply.client
             );
             return Err(Broken::new("ReplyOnlyCommitted", what));
@@ -160,7 +169,8 @@ impl Sessions {
         self.compared.apply_once += 1;
         if asked.op != op {
             let what = format!(
-                "request {number} of client {} is executed at op {}, and a reply says that it was at op {op}",
+                "expected request {number} of client {} to be executed only at op {}, but a reply names \
+                 op {op}",
                 reply.client, asked.op
             );
             return Err(Broken::new("ApplyOnce", what));
@@ -171,13 +181,18 @@ impl Sessions {
         };
         self.compared.same_reply += 1;
         if first != outcome {
-            let what = format!("request {number} of client {}: {first}, then {outcome}", reply.client);
+            let (first, outcome) = (summary::outcome(first), summary::outcome(outcome));
+            let what = format!(
+                "expected the same reply to each retry of request {number} of client {}, but it got \
+                 {first} and then {outcome}",
+                reply.client
+            );
             return Err(Broken::new("SameReply", what));
         }
         Ok(())
     }
 }
 
-/// Commands remembered of a client. It has one open at a time, so that a reply is of one of the last, unless the primary
-/// that sends it was paused.
+/// Number of commands retained per client. A client has one request pending at a time, so a reply
+/// is for a recent command unless its primary was paused.
 const COMMANDS_KEPT: usize = 256;

@@ -1,8 +1,11 @@
-//! Side effects (50-57): what is executed was committed, by whom it may be, under one key; and it takes effect once. What is given up
-//! is kept, and tried again when an operator says so.
+//! Checks the execution of side effects (invariants 50-57).
 //!
-//! It watches every application that emits side effects. Of a post office it knows more: each letter has a body of its own, which a
-//! client has asked for.
+//! Only a committed side effect is executed, only by the primary or its workers, and always under
+//! the same idempotency key. It takes effect once. A failed one is retained as a dead letter until
+//! an operator redrives or discards it.
+//!
+//! The oracle covers every application that emits side effects. For the `post` demo it also checks
+//! that each letter has a unique body that a client submitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,17 +19,18 @@ use chronon_core::kernel::{
 use chronon_core::node::{Answer, Effect, NodeStatus, Role, WorkAnswer};
 use chronon_core::types::{Blob, GroupId, GroupInit, Hash, NodeId, Op};
 
-use super::effect_history::{Courses, Turn};
+use super::effect_history::{EffectHistories, Transition};
 use crate::env::sink::Verdict;
+use crate::oracle::summary;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks the execution, fencing and dead-lettering of side effects.
 #[derive(Clone, Debug, Default)]
 pub struct SideEffects {
-    groups: BTreeMap<GroupId, Facts>,
+    groups: BTreeMap<GroupId, GroupModel>,
     boots: BTreeMap<NodeId, u64>,
-    /// Questions for letters that are open.
+    /// Pending queries for the status of a letter.
     asked: BTreeMap<u64, SideEffectId>,
     compared: Compared,
 }
@@ -44,33 +48,33 @@ struct Compared {
     once: u64,
 }
 
-/// What is known of one group.
+/// The oracle's model of one group.
 #[derive(Clone, Debug)]
-struct Facts {
+struct GroupModel {
     init: GroupInit,
     is_post: bool,
-    /// The bodies that clients have asked to be sent, of a post office.
+    /// The bodies that clients have submitted to a `post` group.
     bodies: BTreeSet<Bytes>,
-    /// Letters whose clients were told that they are under way.
+    /// Letters that were acknowledged to their clients.
     acknowledged: BTreeSet<SideEffectId>,
-    /// Each token, and the process that acts under it.
+    /// The process that uses each fencing token.
     holders: BTreeMap<FencingToken, (NodeId, u64)>,
     letters: BTreeMap<SideEffectId, Seen>,
     by_body: BTreeMap<Bytes, SideEffectId>,
-    courses: Courses,
-    /// What workers were granted.
+    histories: EffectHistories,
+    /// The attempts granted to workers.
     granted: BTreeSet<(Place, u32, FencingToken)>,
     /// The highest token that a sink has accepted.
     accepted: FencingToken,
-    /// How often each took effect, under whatever key.
+    /// Number of times that each side effect took effect, under any key.
     took_effect: BTreeMap<Place, u64>,
 }
 
-/// What was seen of one side effect.
+/// Observations of one side effect.
 #[derive(Clone, Debug)]
 struct Seen {
     attempts_max: u32,
-    /// The attempt with the highest number.
+    /// The highest attempt number.
     attempts: u32,
     effects: u64,
     refusals: u64,
@@ -80,7 +84,7 @@ impl Oracle for SideEffects {
     fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         match seen {
             Observed::Begin { groups, .. } => {
-                self.groups = groups.iter().map(|init| (init.group, Facts::new(init))).collect();
+                self.groups = groups.iter().map(|init| (init.group, GroupModel::new(init))).collect();
             }
             Observed::Start { node, boot } => {
                 self.boots.insert(*node, *boot);
@@ -91,10 +95,10 @@ impl Oracle for SideEffects {
                 }
             }
             Observed::Invoke { group, command, .. } => {
-                if let Some(facts) = self.groups.get_mut(group).filter(|facts| facts.is_post)
+                if let Some(model) = self.groups.get_mut(group).filter(|model| model.is_post)
                     && let Ok(PostCommand::Send { body, .. }) = codec::decode(command.body.as_slice())
                 {
-                    facts.bodies.insert(body.0);
+                    model.bodies.insert(body.0);
                 }
             }
             Observed::Return {
@@ -102,30 +106,30 @@ impl Oracle for SideEffects {
                 answer: Answer::Committed { outcome: Outcome::Done(body), .. },
                 ..
             } => {
-                if let Some(facts) = self.groups.get_mut(group).filter(|facts| facts.is_post)
+                if let Some(model) = self.groups.get_mut(group).filter(|model| model.is_post)
                     && let Ok(PostAnswer::Sent { letter }) = codec::decode(body.as_slice())
                 {
-                    facts.acknowledged.insert(letter);
+                    model.acknowledged.insert(letter);
                 }
             }
             Observed::Applied { group, entry } => {
-                if let Some(Facts { courses, init, .. }) = self.groups.get_mut(group) {
-                    courses.learn(entry, |place| SideEffectId(key_of(init, place)));
+                if let Some(GroupModel { histories, init, .. }) = self.groups.get_mut(group) {
+                    histories.learn(entry, |place| SideEffectId(key_of(init, place)));
                 }
             }
             Observed::ToldOfTheDead { node, group, op, page } => {
-                let Some(facts) = self.groups.get(group) else { return };
-                let judged = facts.told_of_the_dead(*op, page, &mut self.compared);
+                let Some(model) = self.groups.get(group) else { return };
+                let judged = model.check_dead_letters(*op, page, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.at(*node).of(*group)));
             }
             Observed::Recorded { node, group, op, attempt, result } => {
-                let Some(facts) = self.groups.get(group) else { return };
-                let judged = facts.recorded(*op, attempt, result, &mut self.compared);
+                let Some(model) = self.groups.get(group) else { return };
+                let judged = model.recorded(*op, attempt, result, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.at(*node).of(*group)));
             }
             Observed::Executed { node, group, attempt, verdict } => {
-                let Some(facts) = self.groups.get_mut(group) else { return };
-                let judged = facts.executed(attempt, *verdict, &mut self.compared);
+                let Some(model) = self.groups.get_mut(group) else { return };
+                let judged = model.executed(attempt, *verdict, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.at(*node).of(*group)));
             }
             Observed::Asked { read, body, .. } => {
@@ -136,13 +140,13 @@ impl Oracle for SideEffects {
             Observed::Told { node, read, group, body, op } => {
                 let Some(letter) = self.asked.remove(read) else { return };
                 let Ok(BuiltinView::Letter(Some(shown))) = codec::decode(body.as_slice()) else { return };
-                let Some(facts) = self.groups.get(group) else { return };
-                let judged = facts.told(letter, *op, &shown, &mut self.compared);
+                let Some(model) = self.groups.get(group) else { return };
+                let judged = model.told(letter, *op, &shown, &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.at(*node).of(*group)));
             }
             Observed::End => {
-                for (group, facts) in &self.groups {
-                    let judged = facts.all_ended(&mut self.compared);
+                for (group, model) in &self.groups {
+                    let judged = model.all_ended(&mut self.compared);
                     found.extend(judged.err().map(|broken| broken.of(*group)));
                 }
             }
@@ -195,18 +199,18 @@ impl SideEffects {
             _ => return,
         };
         let boot = self.boots.get(&node).copied().unwrap_or_default();
-        let Some(facts) = self.groups.get_mut(&group) else { return };
+        let Some(model) = self.groups.get_mut(&group) else { return };
         let is_grant = matches!(effect, Effect::Worked { .. });
         for attempt in attempts {
-            let judged = facts
+            let judged = model
                 .begins((node, boot), attempt, status, &mut self.compared)
-                .and_then(|()| if is_grant { facts.granted(attempt, &mut self.compared) } else { Ok(()) });
+                .and_then(|()| if is_grant { model.granted(attempt, &mut self.compared) } else { Ok(()) });
             found.extend(judged.err().map(|broken| broken.at(node).of(group)));
         }
     }
 }
 
-impl Facts {
+impl GroupModel {
     fn new(init: &GroupInit) -> Self {
         Self {
             init: init.clone(),
@@ -216,14 +220,14 @@ impl Facts {
             holders: BTreeMap::new(),
             letters: BTreeMap::new(),
             by_body: BTreeMap::new(),
-            courses: Courses::default(),
+            histories: EffectHistories::default(),
             granted: BTreeSet::new(),
             accepted: FencingToken(0),
             took_effect: BTreeMap::new(),
         }
     }
 
-    /// A process begins an attempt.
+    /// Checks the start of an attempt by a process.
     fn begins(
         &mut self,
         process: (NodeId, u64),
@@ -233,71 +237,95 @@ impl Facts {
     ) -> Result<(), Violation> {
         let Attempt { id, place, number, token, side_effect } = attempt;
         let Some(own) = status.groups.iter().find(|status| status.group == self.init.group) else {
-            let what = format!("side effect {place} is executed by a node that has no such group");
+            let what = format!(
+                "expected a replica of the group to execute side effect {place}, but this node has no \
+                 such replica"
+            );
             return Err(Violation::new("EffectFromCommit", what));
         };
         compared.from_commit += 1;
         let body = side_effect.body();
         if place.op > own.commit.op_or_genesis() || (self.is_post && !self.bodies.contains(&body.0)) {
-            let what = format!("side effect {place} is executed, and nothing committed has emitted it");
+            let what = format!(
+                "expected side effect {place} to come from a committed command, but it was executed \
+                 without one"
+            );
             return Err(Violation::new("EffectFromCommit", what));
         }
         compared.fence += 1;
         if own.role != Role::Primary || token.0 != own.view.get() {
-            let what =
-                format!("side effect {place} is executed under token {} by no primary of that view", token.0);
+            let what = format!(
+                "expected side effect {place} to be executed by the primary of view {}, its fencing \
+                 token, but this node is not that primary",
+                token.0
+            );
             return Err(Violation::new("FenceMonotone", what));
         }
         let holder = *self.holders.entry(*token).or_insert(process);
         if holder != process {
-            let what = format!("token {} is used by node {} and by node {}", token.0, holder.0, process.0);
+            let what = format!(
+                "expected one process to use fencing token {}, but a process on node {} and another on \
+                 node {} both did",
+                token.0, holder.0, process.0
+            );
             return Err(Violation::new("FenceMonotone", what));
         }
         compared.key += 1;
         let key = key_of(&self.init, *place);
         let first = if self.is_post { *self.by_body.entry(body.0.clone()).or_insert(*id) } else { *id };
         if id.0 != key || first != *id {
-            let what = format!("side effect {place} has the key {id:?}; its attempts have the key {first:?}");
+            let what = format!(
+                "expected side effect {place} to have the idempotency key {key:?}, but this attempt has \
+                 {id:?} and the first had {first:?}"
+            );
             return Err(Violation::new("KeyStable", what));
         }
         let attempts_max = side_effect.retry().attempts_max;
         let new = Seen { attempts_max, attempts: 0, effects: 0, refusals: 0 };
         let seen = self.letters.entry(*id).or_insert(new);
         seen.attempts = seen.attempts.max(*number);
-        self.courses.begin(*id, *place, side_effect);
-        if !self.courses.is_known(own.applied) {
+        self.histories.begin(*id, *place, side_effect);
+        if !self.histories.is_known(own.applied) {
             return Ok(());
         }
         compared.start_after_ack += 1;
-        let what = match self.courses.last_turn(*id, own.applied) {
+        let what = match self.histories.last_transition(*id, own.applied) {
             None => return Ok(()),
-            Some((op, Turn::Ended(_))) => format!("ended at op {op}, and attempt {number} begins after that"),
-            Some((op, Turn::Forgotten)) => {
-                format!("was forgotten at op {op}, and attempt {number} begins after that")
+            Some((op, Transition::Ended(_))) => {
+                format!("to stay finished after it ended at op {op}, but attempt {number} started")
             }
-            Some((op, Turn::Redriven)) => {
-                let before = self.courses.last_end(*id, own.applied).map_or(0, |report| report.attempt);
+            Some((op, Transition::Forgotten)) => {
+                format!("to stay finished after it was dropped at op {op}, but attempt {number} started")
+            }
+            Some((op, Transition::Redriven)) => {
+                let before = self.histories.last_end(*id, own.applied).map_or(0, |report| report.attempt);
                 if *number > before {
                     return Ok(());
                 }
-                format!("was redriven at op {op} after {before} attempts, and attempt {number} begins again")
+                format!(
+                    "to continue after attempt {before} when it was redriven at op {op}, but attempt \
+                     {number} started again"
+                )
             }
         };
-        Err(Violation::new("NoStartAfterAck", format!("side effect {place} {what}")))
+        Err(Violation::new("NoStartAfterAck", format!("expected side effect {place} {what}")))
     }
 
-    /// A worker is granted an attempt.
+    /// Checks the grant of an attempt to a worker.
     fn granted(&mut self, attempt: &Attempt, compared: &mut Compared) -> Result<(), Violation> {
         let Attempt { place, number, token, .. } = *attempt;
         compared.granted += 1;
         if self.granted.insert((place, number, token)) {
             return Ok(());
         }
-        let what = format!("attempt {number} at side effect {place} is granted twice under token {token}");
+        let what = format!(
+            "expected attempt {number} of side effect {place} to be granted once under token {token}, \
+             but it was granted twice"
+        );
         Err(Violation::new("GrantedOnce", what))
     }
 
-    /// A worker is told that how an attempt ended is recorded.
+    /// Checks a confirmation to a worker that its attempt's result is recorded.
     fn recorded(
         &self,
         op: Op,
@@ -305,23 +333,25 @@ impl Facts {
         result: &AttemptResult,
         compared: &mut Compared,
     ) -> Result<(), Violation> {
-        if !self.courses.is_known(op) {
+        if !self.histories.is_known(op) {
             return Ok(());
         }
         compared.recorded += 1;
         let Attempt { id, place, number, .. } = *attempt;
-        let noted = self.courses.end_of(id, number);
+        let noted = self.histories.end_of(id, number);
         if noted == Some(result) {
             return Ok(());
         }
+        let noted = noted.map_or_else(|| "no result".to_owned(), summary::attempt_result);
+        let result = summary::attempt_result(result);
         let what = format!(
-            "a worker is told that the end of attempt {number} at side effect {place} is recorded, {result:?}; the log says \
-             {noted:?}"
+            "expected the log to hold {result} for attempt {number} of side effect {place} once the \
+             worker was told so, but it holds {noted}"
         );
         Err(Violation::new("EndRecorded", what))
     }
 
-    /// An attempt reached its sink.
+    /// Checks an attempt that reached its sink.
     fn executed(
         &mut self,
         attempt: &Attempt,
@@ -330,7 +360,9 @@ impl Facts {
     ) -> Result<(), Violation> {
         let place = attempt.place;
         let Some(seen) = self.letters.get_mut(&attempt.id) else {
-            let what = format!("side effect {place} reaches its sink, and no node has begun it");
+            let what = format!(
+                "expected a node to start side effect {place} before it reached its sink, but none did"
+            );
             return Err(Violation::new("EffectFromCommit", what));
         };
         seen.refusals += u64::from(verdict == Verdict::Refused);
@@ -339,8 +371,10 @@ impl Facts {
             compared.fence += 1;
             if attempt.token < self.accepted {
                 let (token, later) = (attempt.token, self.accepted);
-                let what =
-                    format!("a sink accepts side effect {place} under token {token}, after token {later}");
+                let what = format!(
+                    "expected the sink to reject tokens below {later}, but it accepted side effect \
+                     {place} under token {token}"
+                );
                 return Err(Violation::new("FenceMonotone", what));
             }
             self.accepted = attempt.token;
@@ -349,13 +383,13 @@ impl Facts {
         let times = self.took_effect.entry(place).or_default();
         *times += u64::from(verdict == Verdict::TookEffect);
         if *times > 1 {
-            let what = format!("side effect {place} took effect {times} times");
+            let what = format!("expected side effect {place} to take effect once, but it did {times} times");
             return Err(Violation::new("EffectOnce", what));
         }
         Ok(())
     }
 
-    /// A replica shows a letter, as of `op`.
+    /// Checks the status that a replica reports for a letter as of `op`.
     fn told(
         &self,
         letter: SideEffectId,
@@ -363,73 +397,92 @@ impl Facts {
         shown: &Letter,
         compared: &mut Compared,
     ) -> Result<(), Violation> {
-        if !self.courses.is_known(op) {
+        if !self.histories.is_known(op) {
             return Ok(());
         }
         compared.eventually += 1;
-        // One that is tried again is shown as given up until it ends once more.
-        let expected = self.courses.last_end(letter, op).map_or(Letter::UnderWay, letter_of);
+        // A redriven letter is reported as given up until it ends again.
+        let expected = self.histories.last_end(letter, op).map_or(Letter::UnderWay, letter_of);
         if *shown == expected {
             return Ok(());
         }
-        let seen = self.letters.get(&letter);
-        let what =
-            format!("as of op {op} letter {letter:?} is shown as {shown:?}, not as {expected:?}: {seen:?}");
+        let seen = progress(self.letters.get(&letter));
+        let what = format!(
+            "expected letter {letter:?} to be {expected:?} as of op {op}, but it is reported as \
+             {shown:?} ({seen})"
+        );
         Err(Violation::new("EffectEventually", what))
     }
 
-    /// A replica shows what was given up, as of `op`.
-    fn told_of_the_dead(&self, op: Op, page: &DeadPage, compared: &mut Compared) -> Result<(), Violation> {
-        if !self.courses.is_known(op) {
+    /// Checks the dead letters that a replica lists as of `op`.
+    fn check_dead_letters(&self, op: Op, page: &DeadPage, compared: &mut Compared) -> Result<(), Violation> {
+        if !self.histories.is_known(op) {
             return Ok(());
         }
         let mut shown: BTreeMap<SideEffectId, &DeadRow> = page.rows.iter().map(|row| (row.id, row)).collect();
         let mut count = 0;
-        for (id, since, report) in self.courses.dead(op) {
+        for (id, since, report) in self.histories.dead(op) {
             count += 1;
             let Some(row) = shown.remove(&id) else {
                 if page.next.is_some() {
                     continue;
                 }
                 let what = format!(
-                    "as of op {op} side effect {id:?} has been dead since op {since}, and is not shown"
+                    "expected side effect {id:?}, dead-lettered at op {since}, to be listed as of op \
+                     {op}, but it is missing"
                 );
                 return Err(Violation::new("DeadKept", what));
             };
             compared.dead_kept += 1;
             let told = (row.place, row.since, row.attempts, Some(&row.why));
-            if told != (report.place, since, report.attempt, why_of(report)) {
+            let logged = (report.place, since, report.attempt, why_of(report));
+            if told != logged {
                 let what = format!(
-                    "as of op {op} a dead side effect is shown as {row:?}; its end at op {since}: {report:?}"
+                    "expected dead letter {id:?} to be listed as of op {op} with (position, op, \
+                     attempts, reason) {logged:?}, but it has {told:?}"
                 );
                 return Err(Violation::new("DeadKept", what));
             }
         }
         if let Some((id, row)) = shown.first_key_value() {
-            let what = format!("as of op {op} side effect {id:?} is shown as dead, and is not: {row:?}");
+            let what = format!(
+                "expected side effect {id:?} not to be a dead letter as of op {op}, but it is listed as \
+                 one since op {}",
+                row.since
+            );
             return Err(Violation::new("DeadKept", what));
         }
         if count != page.count {
-            let what =
-                format!("as of op {op} {count} side effects are dead, and {} are said to be", page.count);
+            let what = format!(
+                "expected a dead letter count of {count} as of op {op}, but the replica reports {}",
+                page.count
+            );
             return Err(Violation::new("DeadKept", what));
         }
         Ok(())
     }
 
-    /// The healed world is at rest: nothing that was promised is still to come.
+    /// Checks at the end of the run that every acknowledged, attempted or redriven side effect has
+    /// ended.
     fn all_ended(&self, compared: &mut Compared) -> Result<(), Violation> {
         for letter in self.acknowledged.iter().chain(self.letters.keys()) {
             compared.eventually += 1;
             let seen = self.letters.get(letter);
             if !seen.is_some_and(Seen::has_ended) {
-                let what = format!("letter {letter:?} was accepted, and came to no end: {seen:?}");
+                let what = format!(
+                    "expected side effect {letter:?} to succeed or be dead-lettered by the end of the \
+                     run, but it is still pending ({})",
+                    progress(seen)
+                );
                 return Err(Violation::new("EffectEventually", what));
             }
         }
-        if let Some(id) = self.courses.is_tried_again() {
-            let what =
-                format!("side effect {id:?} was redriven, and came to no end: {:?}", self.letters.get(&id));
+        if let Some(id) = self.histories.is_tried_again() {
+            let what = format!(
+                "expected redriven side effect {id:?} to succeed or be dead-lettered by the end of the \
+                 run, but it is still pending ({})",
+                progress(self.letters.get(&id))
+            );
             return Err(Violation::new("EffectEventually", what));
         }
         Ok(())
@@ -442,7 +495,13 @@ impl Seen {
     }
 }
 
-/// What is to be shown of a letter of which this was the last report.
+/// Describes the attempts that were observed for a side effect.
+fn progress(seen: Option<&Seen>) -> String {
+    let attempted = |seen: &Seen| format!("last attempt: {} of {}", seen.attempts, seen.attempts_max);
+    seen.map_or_else(|| "never attempted".to_owned(), attempted)
+}
+
+/// Returns the expected status of a letter whose last report is `report`.
 fn letter_of(report: &Report) -> Letter {
     let attempts = report.attempt;
     match report.result.clone() {
@@ -451,7 +510,7 @@ fn letter_of(report: &Report) -> Letter {
     }
 }
 
-/// What was said last of one that was given up.
+/// Returns the failure reason in a report.
 fn why_of(report: &Report) -> Option<&Blob> {
     match &report.result {
         AttemptResult::Done(_) => None,
@@ -459,7 +518,7 @@ fn why_of(report: &Report) -> Option<&Blob> {
     }
 }
 
-/// The key of what was emitted at a place, computed here.
+/// Computes the idempotency key of the side effect at `place`, independently of the kernel.
 fn key_of(init: &GroupInit, place: Place) -> Hash {
     let mut bytes = b"chronon side effect".to_vec();
     bytes.extend_from_slice(&init.cluster.get().to_le_bytes());

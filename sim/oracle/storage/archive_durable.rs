@@ -1,7 +1,8 @@
-//! ArchiveDurable: an archive is said to reach an op only when every chunk up to it that the process has written is durable. The
-//! journal lets go of those entries on that word.
+//! Checks that a node reports an op as archived only when the chunks up to it are durable
+//! (`ArchiveDurable`). The journal frees entries based on that report.
 //!
-//! Chunks that a peer keeps no more are excused: a node may skip them.
+//! Only chunks written by the running process are checked. A node may skip chunks that a peer no
+//! longer retains.
 
 use std::collections::BTreeMap;
 
@@ -13,23 +14,24 @@ use crate::oracle::decode::archive;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks that archive chunks are durable before a node relies on them.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiveDurable {
-    /// Of the processes that run.
+    /// The archives of the running processes.
     archives: BTreeMap<(NodeId, GroupId), Archive>,
-    /// The group and the number of each chunk that is on its way to a disk.
+    /// The group and number of each chunk that is being written.
     puts: BTreeMap<(NodeId, DiskOpId), (GroupId, u64)>,
     compared: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Archive {
-    /// The op that it was last said to reach. Nothing is said of a group that waits for its snapshot, whose chunks are repaired all the same.
+    /// The last op reported as archived. `None` for a group that is waiting for its snapshot: it
+    /// reports nothing, but its chunks are still repaired.
     reaches: Option<u64>,
-    /// The chunks beyond that, by number.
+    /// The chunks beyond that op, by number.
     coming: BTreeMap<u64, Coming>,
-    /// Some peer keeps no chunk before this one.
+    /// Some peer retains no chunk below this number.
     gone_below: u64,
 }
 
@@ -57,7 +59,8 @@ impl Oracle for ArchiveDurable {
                 op: DiskOp::Put { id, file: FileId::Archive { group, number }, data },
             } => {
                 let archive = self.archives.entry((*node, *group)).or_default();
-                // What is no chunk breaks ArchiveAgree; and one that is reached already takes the place of what rotted.
+                // `ArchiveAgree` reports invalid chunks. A chunk below the archived op replaces a
+                // corrupt one.
                 let is_beyond = |op: &u64| archive.reaches.is_some_and(|reaches| *op > reaches);
                 let Some(last_op) = archive::last_op(data.as_slice()).ok().filter(is_beyond) else { return };
                 archive.coming.entry(*number).or_insert(Coming { last_op, is_durable: false });
@@ -81,7 +84,8 @@ impl Oracle for ArchiveDurable {
                         self.compared += 1;
                         if !chunk.is_durable && number >= archive.gone_below {
                             let what = format!(
-                                "its archive reaches op {reaches}, and chunk {number} is not durable"
+                                "expected chunk {number} to be durable before the node reported op \
+                                 {reaches} as archived, but it is not"
                             );
                             found.push(Violation::new("ArchiveDurable", what).at(*node).of(status.group));
                         }

@@ -1,6 +1,10 @@
-//! ArchiveAgree: a chunk is the same on every disk, holds what was committed and nothing else, follows the one before it, and ends
-//! where the log says. RetainedReadable (68): what is looked up is the entry that was committed there, and it is gone only when
-//! the archive is long enough, or the application keeps no history and the committed log needs only later entries.
+//! Checks the contents of archives and the lookups served from them.
+//!
+//! * `ArchiveAgree`: a chunk is identical on every disk, holds only committed entries, continues
+//!   the previous chunk, and ends at the configured size.
+//! * `RetainedReadable` (68): a lookup returns the committed entry. An entry may be gone only if
+//!   the archive has reached its chunk limit, or if the application keeps no history and needs only
+//!   later entries.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +16,14 @@ use crate::oracle::decode::archive::{self, Archived, Chunk};
 use crate::oracle::{Counts, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks archive chunks and log lookups against the committed log.
 #[derive(Clone, Debug, Default)]
 pub struct Archives {
     archiving: BTreeMap<GroupId, Option<Archiving>>,
-    /// Each chunk, as whoever was first wrote it.
+    /// Each chunk as it was first written.
     chunks: BTreeMap<(GroupId, u64), Seen>,
     logs: BTreeMap<GroupId, Log>,
-    /// What is being looked up, and how far the node had applied by then.
+    /// Pending lookups, each with the op that the node had applied when it began.
     looks: BTreeMap<(NodeId, Route), Look>,
     applied: BTreeMap<(NodeId, GroupId), u64>,
     written: u64,
@@ -30,11 +34,11 @@ pub struct Archives {
 struct Seen {
     file: Blob,
     hash: Hash,
-    /// It ends with this op.
+    /// The chunk's last op.
     last: u64,
 }
 
-/// What is known of a group's log.
+/// The oracle's model of a group's log.
 #[derive(Clone, Debug, Default)]
 struct Log {
     /// The highest commit that any replica knows.
@@ -52,17 +56,17 @@ struct Look {
 }
 
 impl Archives {
-    /// A chunk is put on a disk.
+    /// Checks a chunk that is written to a disk.
     fn put(&mut self, (group, number): (GroupId, u64), file: &Blob) -> Result<(), String> {
         self.written += 1;
         if self.chunks.get(&(group, number)).is_some_and(|seen| seen.file == *file) {
             return Ok(());
         }
-        // Where a payload was lost there are zeros, under the same name.
+        // A copy with zeros in place of a lost payload still has the same hash.
         let chunk = archive::read(file.as_slice())?;
         match self.chunks.get(&(group, number)) {
             Some(seen) if seen.hash != chunk.hash => {
-                Err(format!("chunk {number} is not the same on every disk"))
+                Err(format!("expected chunk {number} to be identical on every disk, but this copy differs"))
             }
             Some(_) => Ok(()),
             None => {
@@ -76,23 +80,31 @@ impl Archives {
 
     fn judge(&mut self, (group, number): (GroupId, u64), chunk: &Chunk) -> Result<(), String> {
         if (chunk.group, chunk.number) != (group, number) {
-            return Err(format!("chunk {number} says that it is {} of group {}", chunk.number, chunk.group));
+            return Err(format!(
+                "expected the file of chunk {number} to hold that chunk, but it holds chunk {} of group \
+                 {}",
+                chunk.number, chunk.group
+            ));
         }
         let limit =
             self.archiving.get(&group).copied().flatten().map_or(0, |init| u64::from(init.chunk_bytes));
         let bytes: u64 = chunk.entries.iter().map(|entry| entry.bytes).sum();
         let (Some(first), Some(last)) = (chunk.entries.first(), chunk.entries.last()) else {
-            return Err(format!("chunk {number} is empty"));
+            return Err(format!("expected chunk {number} to hold entries, but it is empty"));
         };
         if limit == 0 || bytes < limit || bytes - last.bytes >= limit {
             return Err(format!(
-                "chunk {number} has {bytes} bytes of entries, the last {}: the limit is {limit}",
+                "expected chunk {number} to end with the entry that reaches {limit} bytes, but it has \
+                 {bytes} bytes, of which the last entry has {}",
                 last.bytes
             ));
         }
         for (earlier, hash) in &chunk.earlier {
             if self.chunks.get(&(group, *earlier)).is_some_and(|known| known.hash != *hash) {
-                return Err(format!("chunk {number} names another chunk {earlier} than there is"));
+                return Err(format!(
+                    "expected chunk {number} to hold the hash of chunk {earlier}, but it holds another \
+                     hash"
+                ));
             }
         }
         let numbers: Vec<u64> = chunk.earlier.iter().map(|(number, _)| *number).collect();
@@ -103,7 +115,9 @@ impl Archives {
             left &= left - 1;
         }
         if numbers != expected {
-            return Err(format!("chunk {number} names {numbers:?}, and should name {expected:?}"));
+            return Err(format!(
+                "expected chunk {number} to link to chunks {expected:?}, but it links to {numbers:?}"
+            ));
         }
         let below = number.checked_sub(1).and_then(|below| self.chunks.get(&(group, below)));
         let log = self.logs.entry(group).or_default();
@@ -111,14 +125,16 @@ impl Archives {
             let known = log.entries.get(&below.last).map(|(hash, _)| *hash);
             if first.op != below.last + 1 || known.is_some_and(|known| known != chunk.parent) {
                 return Err(format!(
-                    "chunk {number} does not follow the one before, which ends with op {}",
+                    "expected chunk {number} to continue the previous chunk, which ends at op {}, but it \
+                     does not",
                     below.last
                 ));
             }
         }
         if last.op > log.commit {
             return Err(format!(
-                "chunk {number} goes to op {}, and no more than {} is committed",
+                "expected only committed entries in chunk {number}, but it ends at op {} and the commit \
+                 is at op {}",
                 last.op, log.commit
             ));
         }
@@ -131,10 +147,11 @@ impl Archives {
         let log = self.logs.entry(group).or_default();
         self.found += 1;
         let judged = match found {
-            LookupResult::Entries(entries) => log.given_out(group, sought, entries),
+            LookupResult::Entries(entries) => log.check_lookup(group, sought, entries),
             LookupResult::Later => match log.op_at(at) {
                 Some(op) if op <= applied => Err(format!(
-                    "{at} was looked up, it is op {op}, {applied} were applied, and it is said to come later"
+                    "expected a lookup of {at} to find op {op}, because op {applied} was applied, but \
+                     the node reports it as not yet written"
                 )),
                 _ => Ok(()),
             },
@@ -152,7 +169,9 @@ impl Archives {
                         });
                         if kept {
                             Err(format!(
-                                "{at} was looked up, it is op {op}, and it is said to be gone: {newest} chunks were sealed, {chunks_max} are to be kept"
+                                "expected a lookup of {at} to find op {op}, but the node reports it as \
+                                 deleted; the newest chunk is {newest} and the archive's chunk limit is \
+                                 {chunks_max}"
                             ))
                         } else {
                             Ok(())
@@ -171,14 +190,21 @@ impl Log {
     fn note(&mut self, entry: Archived) -> Result<(), String> {
         let Archived { op, hash, time, .. } = entry;
         let known = *self.entries.entry(op).or_insert((hash, time));
-        if known == (hash, time) { Ok(()) } else { Err(format!("two entries are given out for op {op}")) }
+        if known == (hash, time) {
+            Ok(())
+        } else {
+            Err(format!("expected one entry for op {op}, but two different ones were archived or returned"))
+        }
     }
 
-    /// What is given out begins with the entry that was sought, and goes on as the log does and as far as there was room.
-    fn given_out(&mut self, group: GroupId, sought: LogLookup, entries: &[Entry]) -> Result<(), String> {
+    /// Checks that a lookup's result starts with the requested entry, follows the log, and fits the
+    /// byte limit.
+    fn check_lookup(&mut self, group: GroupId, sought: LogLookup, entries: &[Entry]) -> Result<(), String> {
         let LogLookup { at, room } = sought;
         let Some(first) = entries.first() else {
-            return Err(format!("{at} was looked up, and nothing was found"));
+            return Err(format!(
+                "expected a successful lookup of {at} to return entries, but it returned none"
+            ));
         };
         let (op, time) = (first.op().get(), first.header().timestamp().as_nanos());
         let is_the_one = match at {
@@ -189,21 +215,32 @@ impl Log {
             }
         };
         if !is_the_one {
-            return Err(format!("{at} was looked up, and op {op} of time {time} was found"));
+            return Err(format!(
+                "expected a lookup of {at} to start at that entry, but it returned op {op} with \
+                 timestamp {time}"
+            ));
         }
         let behind: u64 = entries.iter().skip(1).map(|entry| archived_bytes(entry.header())).sum();
         if behind > u64::from(room) {
-            return Err(format!("{at} was looked up with room for {room} bytes, and {behind} came along"));
+            return Err(format!(
+                "expected a lookup of {at} to return at most {room} bytes after its first entry, but it \
+                 returned {behind}"
+            ));
         }
         for (entry, op) in entries.iter().zip(op..) {
             let header = entry.header();
             if Hash::of(entry.payload()) != header.payload_hash() {
                 return Err(format!(
-                    "{at} was looked up, and what was found under op {op} is not what was committed"
+                    "expected a lookup of {at} to return committed data, but the payload of op {op} does \
+                     not match its hash"
                 ));
             }
             if header.group() != group || header.op().get() != op || op > self.commit {
-                return Err(format!("{at} was looked up, and {} came along as op {op}", header.op()));
+                return Err(format!(
+                    "expected a lookup of {at} to continue with this group's committed op {op}, but its \
+                     op {} is out of sequence, uncommitted or from another group",
+                    header.op()
+                ));
             }
             let (hash, time) = (entry.hash(), header.timestamp().as_nanos());
             self.note(Archived { op, hash, time, bytes: 0 })?;
@@ -211,12 +248,13 @@ impl Log {
         Ok(())
     }
 
-    /// The op that `at` asks for, as far as that is known.
+    /// Returns the op that `at` refers to, if known.
     fn op_at(&self, at: At) -> Option<u64> {
         match at {
             At::Op(op) => Some(op.get()),
             At::Time(at) => {
-                // The first one known is the first one there is where the one below is known to be earlier.
+                // The first known match is certain only if the entry before it is known to be
+                // earlier.
                 let (op, _) = self.entries.iter().find(|(_, (_, time))| *time >= at.as_nanos())?;
                 (*op == 1 || self.entries.contains_key(&(op - 1))).then_some(*op)
             }

@@ -1,7 +1,8 @@
-//! ManifestFresh (38): a start goes on from the newest manifest that was durable, or from a later one.
+//! Checks that a node boots from its newest durable manifest, or a later one (`ManifestFresh`, 38).
 //!
-//! Each start writes a manifest, whose sequence is one more than that of the one it opened. A manifest is durable for sure once its
-//! writer has read it back and does not go on to write it elsewhere: however many copies rot after that, no older one may come back.
+//! Each boot writes a manifest whose sequence number is one more than that of the manifest it
+//! opened. A manifest counts as durable once its writer has read it back and does not then write it
+//! elsewhere. After that no older manifest may be used, however many copies are corrupted.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::oracle::decode::journal;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks that a node never boots from an outdated manifest.
 #[derive(Clone, Debug, Default)]
 pub struct ManifestFresh {
     disks: BTreeMap<NodeId, Manifests>,
@@ -21,13 +22,13 @@ pub struct ManifestFresh {
 
 #[derive(Clone, Debug, Default)]
 struct Manifests {
-    /// The sequence of the newest one that was read back.
+    /// The sequence number of the newest manifest that was read back.
     durable: u64,
-    /// And of the one before.
+    /// The sequence number of the one before it.
     before: u64,
-    /// The one that this process wrote last.
+    /// The manifest that the running process wrote last.
     written: Option<(u64, Blob)>,
-    /// This process has not written any yet.
+    /// True until the running process writes its first manifest.
     is_starting: bool,
 }
 
@@ -51,8 +52,11 @@ impl Oracle for ManifestFresh {
                 }
                 self.compared += 1;
                 if sequence <= disk.durable {
-                    let what =
-                        format!("a start writes manifest {sequence}, and {} was durable", disk.durable);
+                    let what = format!(
+                        "expected the node to boot from durable manifest {} or later, but the first \
+                         manifest that it wrote has sequence number {sequence}",
+                        disk.durable
+                    );
                     found.push(Violation::new("ManifestFresh", what).at(*node));
                 }
             }

@@ -1,7 +1,9 @@
-//! RotRepaired: what a running process has read and found rotten it writes again.
+//! Checks that a running node rewrites the entries that it finds corrupt (`RotRepaired`).
 //!
-//! Twice, for a single read may lie: from then on it knows, and has what rotted in memory, unless every voter's snapshot
-//! covers it, or its log ends before that by now. A start reads everything, and what it cannot read comes from peers: FaultySilent and Heals judge that.
+//! A single read may return wrong data, so the duty starts after the second read. The node then has
+//! the entry in memory, unless every voter's snapshot covers it or its log now ends before it.
+//!
+//! Corruption found at boot is repaired from peers. `FaultySilent` and `Heals` check that case.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,54 +12,55 @@ use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::oracle::decode::journal::{self, Proven, RecordKind};
+use crate::oracle::decode::journal::{self, RecordKind, VerifiedEntries};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::{SECOND, WorldTime};
 
-/// The oracle.
+/// Oracle that checks that a node repairs the journal corruption that it detects while running.
 #[derive(Clone, Debug, Default)]
 pub struct RotRepaired {
     nodes: BTreeMap<NodeId, Disk>,
-    /// Of each replica: the log between what a snapshot in force covers, and its end.
+    /// The last op in each replica's current snapshot, and the last op in its log.
     logs: BTreeMap<(NodeId, GroupId), (u64, u64)>,
     compared: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
-    /// Reads of segments on their way.
+    /// Segment reads in flight.
     reads: BTreeMap<DiskOpId, (FileId, Range<u64>)>,
-    rotten: Vec<Rotten>,
+    corrupt: Vec<CorruptEntry>,
 }
 
-/// An entry whose payload rotted under the process that runs.
+/// An entry whose payload was corrupted while the current process was running.
 #[derive(Clone, Debug)]
-struct Rotten {
+struct CorruptEntry {
     group: GroupId,
     op: u64,
     file: FileId,
     place: Range<u64>,
-    /// Where its flush lies.
+    /// The byte range of the entry's flush.
     flush: Range<u64>,
-    /// How often it was read until the process knew, and when last.
+    /// Number of reads of the entry, up to [`READS`]. `read_at` is the time of the last one
+    /// counted.
     reads: u32,
     read_at: WorldTime,
 }
 
-impl Rotten {
+impl CorruptEntry {
     fn is_known(&self) -> bool {
         self.reads >= READS
     }
 }
 
-/// After so many reads the process knows.
+/// Number of reads after which a process must have detected the corruption.
 const READS: u32 = 2;
-/// So long it may take to write again what it knows of.
+/// Time allowed for rewriting an entry after its corruption is detected.
 const SPAN: u64 = 2 * SECOND;
 
 impl Disk {
     fn rot(&mut self, file: FileId, offset: u64, data: &Bytes, harmed: &Range<usize>) {
-        let Ok(Some(flush)) = journal::read(data, offset, &mut Proven::default()) else { return };
+        let Ok(Some(flush)) = journal::read(data, offset, &mut VerifiedEntries::default()) else { return };
         for record in flush.records {
             let RecordKind::Entry(entry) = record.kind else { continue };
             let payload = entry.at..entry.at + entry.payload.bytes.len();
@@ -65,30 +68,31 @@ impl Disk {
                 let place = offset + payload.start as u64..offset + payload.end as u64;
                 let (group, op, read_at) = (record.group, entry.op, WorldTime::ZERO);
                 let flush = offset..offset + data.len() as u64;
-                self.rotten.push(Rotten { group, op, file, place, flush, reads: 0, read_at });
+                self.corrupt.push(CorruptEntry { group, op, file, place, flush, reads: 0, read_at });
             }
         }
     }
 
     fn submitted(&mut self, op: &DiskOp, compared: &mut u64) {
         match op {
-            DiskOp::Read { id, file, offset, bytes } if !self.rotten.is_empty() => {
+            DiskOp::Read { id, file, offset, bytes } if !self.corrupt.is_empty() => {
                 self.reads.insert(*id, (*file, *offset..offset + u64::from(*bytes)));
             }
-            DiskOp::Write { file: FileId::Segment(_), offset, data, .. } if !self.rotten.is_empty() => {
-                let Ok(Some(flush)) = journal::read(&data.joined(), *offset, &mut Proven::default()) else {
+            DiskOp::Write { file: FileId::Segment(_), offset, data, .. } if !self.corrupt.is_empty() => {
+                let Ok(Some(flush)) = journal::read(&data.joined(), *offset, &mut VerifiedEntries::default())
+                else {
                     return;
                 };
                 for record in flush.records {
-                    let is_gone = |rotten: &Rotten| match &record.kind {
-                        RecordKind::Entry(entry) => rotten.op == entry.op,
-                        RecordKind::FaultyEntry { op, .. } => rotten.op == *op,
-                        RecordKind::Truncation(above) => rotten.op > *above,
-                        RecordKind::Promise { .. } => false,
+                    let is_gone = |corrupt: &CorruptEntry| match &record.kind {
+                        RecordKind::Entry(entry) => corrupt.op == entry.op,
+                        RecordKind::FaultyEntry { op, .. } => corrupt.op == *op,
+                        RecordKind::Truncation(above) => corrupt.op > *above,
+                        RecordKind::HardState { .. } => false,
                     };
-                    self.rotten.retain(|rotten| {
-                        let is_gone = rotten.group == record.group && is_gone(rotten);
-                        *compared += u64::from(is_gone && rotten.is_known());
+                    self.corrupt.retain(|corrupt| {
+                        let is_gone = corrupt.group == record.group && is_gone(corrupt);
+                        *compared += u64::from(is_gone && corrupt.is_known());
                         !is_gone
                     });
                 }
@@ -101,16 +105,16 @@ impl Disk {
         let Some((file, place)) = self.reads.remove(&done.id) else { return };
         let holds =
             |place: &Range<u64>, part: &Range<u64>| place.start <= part.start && part.end <= place.end;
-        for rotten in self.rotten.iter_mut().filter(|rotten| rotten.file == file) {
-            // One that fails does not tell which of several flushes cannot be read.
+        for corrupt in self.corrupt.iter_mut().filter(|corrupt| corrupt.file == file) {
+            // A failed read of several flushes does not show which of them is unreadable.
             let tells = match done.outcome {
                 DiskOutcome::Read(_) => true,
-                DiskOutcome::Failed => holds(&rotten.flush, &place),
+                DiskOutcome::Failed => holds(&corrupt.flush, &place),
                 DiskOutcome::Done | DiskOutcome::Missing | DiskOutcome::Full => false,
             };
-            if tells && holds(&place, &rotten.place) && !rotten.is_known() {
-                rotten.reads += 1;
-                rotten.read_at = at;
+            if tells && holds(&place, &corrupt.place) && !corrupt.is_known() {
+                corrupt.reads += 1;
+                corrupt.read_at = at;
             }
         }
     }
@@ -143,16 +147,16 @@ impl Oracle for RotRepaired {
             }
             Observed::End => {
                 for (node, disk) in &self.nodes {
-                    for rotten in disk.rotten.iter().filter(|rotten| rotten.is_known()) {
-                        let Rotten { group, op, read_at, .. } = rotten;
+                    for corrupt in disk.corrupt.iter().filter(|corrupt| corrupt.is_known()) {
+                        let CorruptEntry { group, op, read_at, .. } = corrupt;
                         let (saved, head) = self.logs.get(&(*node, *group)).copied().unwrap_or_default();
                         if *op <= saved || *op > head || read_at.after(SPAN) > at {
                             continue;
                         }
                         self.compared += 1;
                         let what = format!(
-                            "op {op} rotted on its disk, it read that twice, at last at {read_at}, and has not written \
-                             it again"
+                            "expected the node to rewrite corrupt op {op} after reading it twice, the \
+                             second time at {read_at}, but it never did"
                         );
                         found.push(Violation::new("RotRepaired", what).at(*node).of(*group));
                     }

@@ -1,12 +1,17 @@
-//! The shadow of every node's journal: what was written, and what of it is durable.
+//! A shadow copy of each node's journal that tracks which records are written and which are
+//! durable.
 //!
-//! It sees the disk operations and nothing else. A flush is durable once a barrier completes that was submitted after
-//! it, or once it survives a crash whole with all before it; from then on its records count, in the order of their
-//! ordinals: of two records of an op the higher ordinal is the log's, and a truncation takes away what is below it.
+//! The shadow is built from disk operations. A flush becomes durable when a barrier submitted after
+//! it completes, or when it and all earlier flushes survive a crash intact. Its records then apply
+//! in ordinal order: a later record for an op replaces an earlier one, and a truncation removes
+//! earlier records.
 //!
-//! Asserts what can be told of a disk alone: FlushPrefix (35a), DurableMonotone (8), that no entry is missing up to the
-//! commit that a promise names (NoGap, 44), for the headers of a promise begin there; and that ordinals only rise, on
-//! which OrdinalWins (35b) rests.
+//! The shadow checks the invariants that one disk can show:
+//!
+//! * `FlushPrefix` (35a) and `DurableMonotone` (8).
+//! * `NoGap` (44): no entry is missing up to the commit in a hard state, because its headers begin
+//!   there.
+//! * Ordinals only increase, which `OrdinalWins` (35b) depends on.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -17,10 +22,12 @@ use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
 use chronon_core::types::{GroupId, Hash};
 
 use crate::env::disk::DiskImage;
-use crate::oracle::decode::journal::{self, EntryRecord, Flush, Promise, Proven, Record, RecordKind};
-use crate::oracle::small_map::Few;
+use crate::oracle::decode::journal::{
+    self, EntryRecord, Flush, HardState, Record, RecordKind, VerifiedEntries,
+};
+use crate::oracle::small_map::SmallMap;
 
-/// A broken invariant, before it is known at which node it broke.
+/// A violated invariant, before its node is attached.
 #[derive(Clone, Debug)]
 pub(in crate::oracle) struct Broken {
     pub invariant: &'static str,
@@ -44,29 +51,30 @@ impl Broken {
 /// The shadow of one node's disk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct DiskShadow {
-    /// Counts what was submitted.
+    /// Number of operations submitted.
     submitted: u64,
-    /// Barriers in flight, and how much was submitted before each.
+    /// Barriers in flight, each with the value of `submitted` at its submission.
     barriers: Vec<(DiskOpId, u64)>,
-    /// Writes to segments in flight, and whether one has failed.
+    /// Segment writes in flight. `has_failed` is true once one has failed.
     writes: BTreeSet<DiskOpId>,
     has_failed: bool,
     /// Flushes that are not durable yet, in the order of their numbers.
     pending: VecDeque<Pending>,
-    /// The generation that each segment file is used in, and where its last write in it ended.
+    /// The current generation of each segment file, and the end of its last write.
     ends: BTreeMap<FileId, (u64, u64)>,
-    /// Where the last durable flush in it ended.
+    /// The end of the last durable flush in each segment file.
     durable_ends: BTreeMap<FileId, u64>,
-    /// Number and hash of the last flush written, durable or not; `None` after a start, until one is written.
+    /// Number and hash of the last flush written, durable or not. `None` after a boot until the
+    /// first flush.
     last: Option<(u64, Hash)>,
     durable: Option<(u64, Hash)>,
     last_ordinal: u64,
     durable_ordinal: u64,
-    logs: Few<GroupId, DurableLog>,
+    logs: SmallMap<GroupId, DurableLog>,
     pub compared: Compared,
 }
 
-/// How often each invariant was held against something.
+/// Number of checks made for each invariant.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::oracle) struct Compared {
     pub flush_prefix: u64,
@@ -83,16 +91,16 @@ struct Pending {
     flush: Flush,
 }
 
-/// What is durable of one group.
+/// The durable state of one group on one disk.
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct DurableLog {
-    /// `None` while nothing was ever promised.
-    pub promise: Option<Promise>,
-    /// By op, from op 1.
+    /// The latest hard state, if any was written.
+    pub hard_state: Option<HardState>,
+    /// Indexed by op, starting at op 1.
     entries: Vec<Option<Durable>>,
     /// No op up to this one is missing.
-    whole_to: u64,
-    /// The process that runs has shown a snapshot in force that covers it up to here.
+    contiguous_to: u64,
+    /// The last op in the snapshot that the running process has reported as current.
     saved: u64,
 }
 
@@ -101,71 +109,72 @@ pub(in crate::oracle) struct Durable {
     pub hash: Hash,
     pub parent: Hash,
     ordinal: u64,
-    harm: Harm,
+    corruption: Corruption,
 }
 
-/// What rot did to an entry that was durable.
+/// The corruption state of a durable entry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Harm {
+enum Corruption {
     None,
-    /// The process that runs has not read it since.
-    Unread(Rotten),
-    /// A later process has.
-    Read(Rotten),
-    /// A snapshot in force has what came of it: only an archive misses it.
+    /// Corrupted, and not read by a boot since.
+    Unread(CorruptPart),
+    /// Corrupted, and read by a later boot.
+    Read(CorruptPart),
+    /// Corrupted, but covered by the current snapshot. Only an archive still needs the entry.
     Covered,
 }
 
-/// Which bytes are gone.
+/// The part of an entry that is corrupt.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Rotten {
-    /// Of its payload: it cannot be read.
+enum CorruptPart {
+    /// The payload, so the entry is unreadable.
     Payload,
-    /// Of the head of its flush, or just while it was being read: it may be found nevertheless.
+    /// The header of its flush, or any part while a boot was reading. The entry may still be
+    /// recovered.
     Head,
 }
 
 impl Durable {
-    /// A process found that it cannot read the entry, or may have.
+    /// Returns true if a process has found the entry unreadable, or may have.
     pub(in crate::oracle) fn may_be_faulty(&self) -> bool {
-        matches!(self.harm, Harm::Read(_))
+        matches!(self.corruption, Corruption::Read(_))
     }
 
-    /// Nothing of it rotted, or a snapshot covers it.
-    pub(in crate::oracle) fn is_whole(&self) -> bool {
-        matches!(self.harm, Harm::None | Harm::Covered)
+    /// Returns true if the entry is intact or a snapshot covers it.
+    pub(in crate::oracle) fn is_intact(&self) -> bool {
+        matches!(self.corruption, Corruption::None | Corruption::Covered)
     }
 
-    /// It rotted, and a snapshot covers it.
+    /// Returns true if the entry is corrupt and a snapshot covers it.
     pub(in crate::oracle) fn is_covered(&self) -> bool {
-        self.harm == Harm::Covered
+        self.corruption == Corruption::Covered
     }
 
-    /// It never lay here: a snapshot of a peer stands in its place.
+    /// Returns true if the entry was never written here, because a peer's snapshot replaced it.
     pub(in crate::oracle) fn has_no_record(&self) -> bool {
         self.ordinal == 0
     }
 
-    /// No process that runs now can have read the entry.
+    /// Returns true if the running process cannot have read the entry.
     pub(in crate::oracle) fn is_faulty(&self) -> bool {
-        self.harm == Harm::Read(Rotten::Payload)
+        self.corruption == Corruption::Read(CorruptPart::Payload)
     }
 }
 
 impl DurableLog {
-    /// The durable entry of an op.
+    /// Returns the durable entry for `op`.
     pub(in crate::oracle) fn entry(&self, op: u64) -> Option<&Durable> {
         self.entries.get(usize::try_from(op.checked_sub(1)?).ok()?)?.as_ref()
     }
 
-    /// Whether it goes as far as this op, in a snapshot or behind it.
+    /// Returns true if the snapshot or the log holds `op`.
     pub(in crate::oracle) fn reaches(&self, op: u64) -> bool {
         op <= self.saved || self.entry(op).is_some()
     }
 
-    /// View and log view that a restart finds.
-    pub(in crate::oracle) fn promised(&self) -> Promise {
-        self.promise.unwrap_or_default()
+    /// Returns the view and log view that a restart would find.
+    pub(in crate::oracle) fn durable_state(&self) -> HardState {
+        self.hard_state.unwrap_or_default()
     }
 
     fn put(&mut self, op: u64, durable: Durable) {
@@ -178,66 +187,68 @@ impl DurableLog {
 
     fn cut_above(&mut self, op: u64) {
         self.entries.truncate(usize::try_from(op).unwrap_or(usize::MAX));
-        self.whole_to = self.whole_to.min(op);
+        self.contiguous_to = self.contiguous_to.min(op);
     }
 
-    /// Payloads in `harmed` of the flush that holds this record are gone, or its head is.
+    /// Marks the entry as corrupt if `harmed` overlaps its payload, or if `head` says that the
+    /// header of its flush is damaged.
     fn rot(&mut self, ordinal: u64, entry: &EntryRecord, head: bool, harmed: &Range<usize>) {
         let payload = entry.at..entry.at + entry.payload.bytes.len();
         let place = entry.op.checked_sub(1).and_then(|place| usize::try_from(place).ok());
         let known = place.and_then(|place| self.entries.get_mut(place)?.as_mut());
         let Some(known) = known.filter(|known| known.ordinal == ordinal) else { return };
-        // What is empty, as the payload of a wake-up, cannot rot.
+        // An empty payload, such as a wake-up's, cannot be corrupted.
         if !payload.is_empty() && payload.start < harmed.end && harmed.start < payload.end {
-            known.harm = Harm::Unread(Rotten::Payload);
-        } else if head && known.is_whole() {
-            known.harm = Harm::Unread(Rotten::Head);
+            known.corruption = Corruption::Unread(CorruptPart::Payload);
+        } else if head && known.is_intact() {
+            known.corruption = Corruption::Unread(CorruptPart::Head);
         }
     }
 
-    /// The lowest op up to `op` that has no durable entry.
+    /// Returns the lowest op up to `op` that has no durable entry.
     fn first_gap_to(&mut self, op: u64) -> Option<u64> {
-        while self.whole_to < op && self.entry(self.whole_to + 1).is_some() {
-            self.whole_to += 1;
+        while self.contiguous_to < op && self.entry(self.contiguous_to + 1).is_some() {
+            self.contiguous_to += 1;
         }
-        (self.whole_to < op).then_some(self.whole_to + 1)
+        (self.contiguous_to < op).then_some(self.contiguous_to + 1)
     }
 }
 
 impl DiskShadow {
-    /// What is durable of `group`.
+    /// Returns the durable state of `group`.
     pub(in crate::oracle) fn log(&self, group: GroupId) -> Option<&DurableLog> {
         self.logs.get(group)
     }
 
-    /// A process starts: it will read the disk, and show what snapshots cover.
+    /// Records a boot. The new process will read the disk and report its snapshots again.
     pub(in crate::oracle) fn start(&mut self) {
         self.logs.iter_mut().for_each(|(_, log)| log.saved = 0);
         for entry in self.logs.iter_mut().flat_map(|(_, log)| log.entries.iter_mut().flatten()) {
-            if let Harm::Unread(rotten) = entry.harm {
-                entry.harm = Harm::Read(rotten);
+            if let Corruption::Unread(rotten) = entry.corruption {
+                entry.corruption = Corruption::Read(rotten);
             }
         }
     }
 
-    /// The process has read the disk. What rotted since it began may have been read before, or after.
+    /// Records that the boot has read the disk. Data corrupted during the boot may have been read
+    /// before or after the fault.
     pub(in crate::oracle) fn started(&mut self) {
         for entry in self.logs.iter_mut().flat_map(|(_, log)| log.entries.iter_mut().flatten()) {
-            if let Harm::Unread(_) = entry.harm {
-                entry.harm = Harm::Read(Rotten::Head);
+            if let Corruption::Unread(_) = entry.corruption {
+                entry.corruption = Corruption::Read(CorruptPart::Head);
             }
         }
     }
 
-    /// Bytes of a flush that was durable are no longer what they were.
+    /// Records the corruption of part of a durable flush.
     pub(in crate::oracle) fn rot(
         &mut self,
         offset: u64,
         data: &Bytes,
         harmed: &Range<usize>,
-        proven: &mut Proven,
+        verified: &mut VerifiedEntries,
     ) {
-        let Ok(Some(flush)) = journal::read(data, offset, proven) else { return };
+        let Ok(Some(flush)) = journal::read(data, offset, verified) else { return };
         for Record { group, ordinal, kind } in &flush.records {
             if let (RecordKind::Entry(entry), Some(log)) = (kind, self.logs.get_mut(*group)) {
                 log.rot(*ordinal, entry, harmed.start < flush.head, harmed);
@@ -245,17 +256,21 @@ impl DiskShadow {
         }
     }
 
-    /// A snapshot in force covers everything up to `op`: what of it rotted is not missed.
+    /// Marks the corrupt entries up to `op` as covered by the current snapshot.
     fn cover(&mut self, group: GroupId, op: u64) {
         let log = self.logs.get_mut(group);
         let entries = log.into_iter().flat_map(|log| &mut log.entries);
         for entry in entries.take(usize::try_from(op).unwrap_or(usize::MAX)).flatten() {
-            entry.harm = if entry.harm == Harm::None { Harm::None } else { Harm::Covered };
+            entry.corruption =
+                if entry.corruption == Corruption::None { Corruption::None } else { Corruption::Covered };
         }
     }
 
-    /// A snapshot in force covers everything up to `op`, be it this node's own or one that it got from a peer: what was
-    /// committed there is durable, with a record or without. Records of other entries that lie there do not count any more.
+    /// Records that the current snapshot, written locally or fetched from a peer, covers the ops up
+    /// to `op`.
+    ///
+    /// The committed entries up to there count as durable, with or without a record. Records of
+    /// other entries at those ops no longer count.
     pub(in crate::oracle) fn save(
         &mut self,
         group: GroupId,
@@ -269,18 +284,18 @@ impl DiskShadow {
         for covered in log.saved + 1..=op {
             let (Some(parent), Some(hash)) = (committed(covered - 1), committed(covered)) else { break };
             if log.entry(covered).is_none_or(|entry| entry.hash != hash) {
-                log.put(covered, Durable { hash, parent, ordinal: 0, harm: Harm::None });
+                log.put(covered, Durable { hash, parent, ordinal: 0, corruption: Corruption::None });
             }
         }
         log.saved = op;
         self.cover(group, op);
     }
 
-    /// A disk operation is submitted; the flush that it writes, if it writes one.
+    /// Records a submitted disk operation. Returns the flush that it writes, if any.
     pub(in crate::oracle) fn submit(
         &mut self,
         op: &DiskOp,
-        proven: &mut Proven,
+        verified: &mut VerifiedEntries,
         broken: &mut Vec<Broken>,
     ) -> Option<&Flush> {
         self.submitted += 1;
@@ -292,7 +307,7 @@ impl DiskShadow {
             }
             DiskOp::Write { id, file: file @ FileId::Segment(_), offset, data } => {
                 self.writes.insert(*id);
-                return self.write(*file, *offset, &data.joined(), proven, broken);
+                return self.write(*file, *offset, &data.joined(), verified, broken);
             }
             DiskOp::Write { .. } | DiskOp::Read { .. } => {}
         }
@@ -304,7 +319,7 @@ impl DiskShadow {
         file: FileId,
         offset: u64,
         data: &Bytes,
-        proven: &mut Proven,
+        verified: &mut VerifiedEntries,
         broken: &mut Vec<Broken>,
     ) -> Option<&Flush> {
         let newest = self.ends.values().map(|(generation, _)| *generation).max().unwrap_or_default();
@@ -313,11 +328,12 @@ impl DiskShadow {
         let written_in = journal::generation(data);
         let durable_end = self.durable_ends.get(&file).copied().unwrap_or_default();
         if data.iter().all(|byte| *byte == 0) {
-            // A file that is to be used again, from its beginning or from behind what is durable in it.
+            // Zeros prepare a file for reuse, from its start or after its durable data.
             known.1 = offset + data.len() as u64;
             if offset < durable_end && (offset > 0 || generation == newest) {
                 let what = format!(
-                    "{file}: a block at {offset} of generation {generation} is wiped, and {durable_end} bytes are durable"
+                    "expected the first {durable_end} bytes of {file} to stay durable, but the block at \
+                     offset {offset} of generation {generation} was zeroed"
                 );
                 broken.push(Broken::new("FlushPrefix", what));
             } else if offset == 0 {
@@ -327,28 +343,28 @@ impl DiskShadow {
         }
         if written_in > generation && offset > 0 && offset < durable_end {
             let what = format!(
-                "{file}: generation {written_in} begins at {offset}, and generation {generation} is durable up to \
-                 {durable_end}"
+                "expected generation {written_in} of {file} to start after the {durable_end} durable \
+                 bytes of generation {generation}, but it starts at offset {offset}"
             );
             broken.push(Broken::new("FlushPrefix", what));
         }
         *known = (written_in, offset + data.len() as u64);
         if written_in < generation || (written_in == generation && offset < end) {
             let what = format!(
-                "{file}: a write of generation {written_in} at {offset} goes over blocks that generation {generation} \
-                 wrote up to {end}"
+                "expected writes to {file} to append, but one of generation {written_in} at offset \
+                 {offset} overwrites blocks that generation {generation} wrote up to {end}"
             );
             broken.push(Broken::new("FlushPrefix", what));
         }
-        let flush = match journal::read(data, offset, proven) {
+        let flush = match journal::read(data, offset, verified) {
             Ok(flush) => flush?,
             Err(what) => {
-                let what = format!("{file}: what was written at {offset} is no flush: {what}");
+                let what = format!("expected a valid flush at offset {offset} of {file}, but {what}");
                 broken.push(Broken::new("FlushPrefix", what));
                 return None;
             }
         };
-        self.judge_flush(&flush, broken);
+        self.check_flush(&flush, broken);
         self.last = Some((flush.number, flush.hash));
         for record in &flush.records {
             self.last_ordinal = self.last_ordinal.max(record.ordinal);
@@ -358,34 +374,42 @@ impl DiskShadow {
         self.pending.back().map(|pending| &pending.flush)
     }
 
-    /// A flush continues the one before it, claims no more than is durable, and its ordinals rise.
-    fn judge_flush(&mut self, flush: &Flush, broken: &mut Vec<Broken>) {
+    /// Checks that a flush continues the previous one, claims only durable flushes as durable, and
+    /// has increasing ordinals.
+    fn check_flush(&mut self, flush: &Flush, broken: &mut Vec<Broken>) {
         self.compared.flush_prefix += 1;
         let number = flush.number;
         let (last, hash) = self.last.or(self.durable).unwrap_or((0, Hash::ZERO));
         if number != last + 1 || flush.previous != hash {
-            let what = format!("flush {number} follows flush {last}, and does not continue it");
+            let what = format!(
+                "expected flush {number} to continue flush {last}, but its number or its previous hash \
+                 does not match"
+            );
             broken.push(Broken::new("FlushPrefix", what));
         }
         let durable = self.durable.map_or(0, |(number, _)| number);
         if flush.barrier > durable {
             let (barrier, generation) = (flush.barrier, flush.generation);
             let what = format!(
-                "flush {number} of generation {generation} says that flush {barrier} is durable, and only {durable} is"
+                "expected flush {number} of generation {generation} to claim durability only up to flush \
+                 {durable}, but it claims flush {barrier}"
             );
             broken.push(Broken::new("FlushPrefix", what));
         }
         let mut last = self.last_ordinal;
         for Record { group, ordinal, .. } in &flush.records {
             if *ordinal <= last {
-                let what = format!("flush {number} has ordinal {ordinal} after ordinal {last}");
+                let what = format!(
+                    "expected ordinals to increase, but flush {number} has ordinal {ordinal} after \
+                     {last}"
+                );
                 broken.push(Broken::new("OrdinalWins", what).of(*group));
             }
             last = *ordinal;
         }
     }
 
-    /// A disk operation completed. Hands every record that became durable to `became`.
+    /// Records a completed disk operation. Passes each record that became durable to `became`.
     pub(in crate::oracle) fn complete(
         &mut self,
         done: &DiskDone,
@@ -397,7 +421,8 @@ impl DiskShadow {
         }
         let Some(index) = self.barriers.iter().position(|(id, _)| *id == done.id) else { return };
         let (_, covers) = self.barriers.swap_remove(index);
-        // No barrier makes durable what was not written; what is there all the same is seen at the crash.
+        // A barrier does not cover a failed write. Any data that reached the disk anyway is found
+        // at the crash.
         if done.outcome != DiskOutcome::Done || self.has_failed {
             return;
         }
@@ -409,8 +434,8 @@ impl DiskShadow {
         }
     }
 
-    /// The process died, and its disk holds `disk`. Flushes that survived whole, up to the first that did not, are
-    /// durable; whatever lies behind that is never read again.
+    /// Records a crash that left `disk` behind. The pending flushes before the first damaged one
+    /// become durable. Recovery never reads the rest.
     pub(in crate::oracle) fn crash(
         &mut self,
         disk: &DiskImage,
@@ -430,17 +455,17 @@ impl DiskShadow {
         self.writes.clear();
         self.has_failed = false;
         self.last = None;
-        // Ordinals of records that nobody will ever read are free again.
+        // The ordinals of the lost records may be reused.
         self.last_ordinal = self.durable_ordinal;
     }
 
-    /// A flush is durable where it lies.
+    /// Records the end offset of a flush that became durable.
     fn reached(&mut self, pending: &Pending) {
         let end = pending.offset + pending.data.len() as u64;
         self.durable_ends.insert(pending.file, end);
     }
 
-    /// The records of `flush` are durable.
+    /// Applies the records of a flush that became durable.
     pub(in crate::oracle) fn fold(
         &mut self,
         flush: &Flush,
@@ -454,48 +479,63 @@ impl DiskShadow {
             match &record.kind {
                 RecordKind::Entry(entry) => {
                     let (hash, parent) = (entry.hash, entry.parent);
-                    // What a snapshot in force covers counts as it was committed, whatever comes to lie there later: a copy of
-                    // another entry may have been on its way to the journal's end when the snapshot of a peer took its place.
+                    // An op that the current snapshot covers keeps its committed entry. A copy of
+                    // another entry may have been in flight to the journal when a peer's snapshot
+                    // was installed.
                     let is_another = log.entry(entry.op).is_some_and(|known| known.hash != hash);
                     if !(entry.op <= log.saved && is_another) {
                         log.put(
                             entry.op,
-                            Durable { hash, parent, ordinal: record.ordinal, harm: Harm::None },
+                            Durable { hash, parent, ordinal: record.ordinal, corruption: Corruption::None },
                         );
                     }
                 }
-                // Nothing of it is missed that a snapshot in force covers.
+                // The loss of an entry that the current snapshot covers does not matter.
                 RecordKind::FaultyEntry { op, .. } if *op <= log.saved => {}
                 RecordKind::FaultyEntry { op, hash, parent } => {
                     self.compared.durable_monotone += 1;
-                    if log.entry(*op).is_none_or(|known| known.hash != *hash || known.is_whole()) {
-                        let what =
-                            format!("op {op} ({hash:?}) is given up as faulty, and nothing of it rotted");
+                    if log.entry(*op).is_none_or(|known| known.hash != *hash || known.is_intact()) {
+                        let what = format!(
+                            "expected only corrupt entries to be recorded as lost, but op {op} \
+                             ({hash:?}) was, although no fault corrupted it"
+                        );
                         broken.push(Broken::new("DurableMonotone", what).of(record.group));
                     }
-                    let harm = Harm::Read(Rotten::Payload);
-                    log.put(*op, Durable { hash: *hash, parent: *parent, ordinal: record.ordinal, harm });
+                    let corruption = Corruption::Read(CorruptPart::Payload);
+                    log.put(
+                        *op,
+                        Durable { hash: *hash, parent: *parent, ordinal: record.ordinal, corruption },
+                    );
                 }
-                // Nor does it cut what a snapshot in force covers: it was on its way when the snapshot of a peer took that place.
+                // A truncation that was in flight when a peer's snapshot was installed does not
+                // remove the ops that the snapshot covers.
                 RecordKind::Truncation(above) => log.cut_above((*above).max(log.saved)),
-                RecordKind::Promise { promise, commit } => {
+                RecordKind::HardState { hard_state, commit } => {
                     self.compared.durable_monotone += 1;
                     self.compared.no_gap += 1;
                     if let Some(gap) = log.first_gap_to(*commit) {
-                        let what =
-                            format!("{promise} was made durable with commit {commit}, without op {gap}");
+                        let what = format!(
+                            "expected all ops up to commit {commit} to be durable before the hard state \
+                             for {hard_state}, but op {gap} is missing"
+                        );
                         broken.push(Broken::new("NoGap", what).of(record.group));
                     }
-                    let before = log.promised();
-                    if promise.view < before.view || promise.log_view < before.log_view {
-                        let what = format!("{before} was durable, and is overwritten by {promise}");
+                    let before = log.durable_state();
+                    if hard_state.view < before.view || hard_state.log_view < before.log_view {
+                        let what = format!(
+                            "expected the durable hard state never to go back, but {before} was replaced \
+                             by {hard_state}"
+                        );
                         broken.push(Broken::new("DurableMonotone", what).of(record.group));
                     }
-                    if promise.log_view > promise.view {
-                        let what = format!("{promise} was made durable");
+                    if hard_state.log_view > hard_state.view {
+                        let what = format!(
+                            "expected the log view not to exceed the view, but the durable hard state \
+                             has {hard_state}"
+                        );
                         broken.push(Broken::new("LogView", what).of(record.group));
                     }
-                    log.promise = Some(*promise);
+                    log.hard_state = Some(*hard_state);
                 }
             }
             became(record);
@@ -503,7 +543,7 @@ impl DiskShadow {
     }
 }
 
-impl std::fmt::Display for Promise {
+impl std::fmt::Display for HardState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "view {} with log view {}", self.view, self.log_view)
     }

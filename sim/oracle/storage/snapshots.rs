@@ -1,10 +1,11 @@
-//! SnapshotAtomic (43): a snapshot that a manifest names is complete and as it was written, unless it rotted; and what
-//! snapshots of a replica cover never goes back.
+//! Checks that snapshots are atomic and identical across replicas.
 //!
-//! A start reads every snapshot in force. A node that has to fetch one from a peer could not read it, and must not take part
-//! with one that covers less: it has acknowledged more.
-//!
-//! SnapshotAgree (24): whoever writes a snapshot of a group at one op writes the same one. Chunks of it may come from any peer.
+//! * `SnapshotAtomic` (43): a snapshot that a manifest names is complete and readable, unless a
+//!   fault corrupted it. A boot reads every such snapshot, so a node that must fetch one from a
+//!   peer has failed to read it. A replica's snapshot op never decreases: the replica has
+//!   acknowledged more than an older snapshot covers.
+//! * `SnapshotAgree` (24): all snapshots of a group at one op are identical, because a transfer may
+//!   take chunks from any peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +14,21 @@ use chronon_core::node::Phase;
 use chronon_core::types::{GroupId, NodeId, Op};
 
 use crate::oracle::decode::journal;
-use crate::oracle::small_map::Few;
+use crate::oracle::small_map::SmallMap;
 use crate::oracle::{Counts, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
-/// The oracle.
+/// Oracle that checks that snapshots are complete, never go back, and agree across replicas.
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotAtomic {
-    /// Snapshots that rotted at some time, on which disk.
-    rotten: BTreeSet<(NodeId, GroupId, Op)>,
-    /// Whether a node's process has still to show what it read.
-    starting: Few<NodeId, bool>,
-    /// What a snapshot in force covered of each replica at most.
+    /// The snapshots that a fault has ever corrupted, by node.
+    corrupt: BTreeSet<(NodeId, GroupId, Op)>,
+    /// True for each node whose current process has not yet reported what it read at boot.
+    starting: SmallMap<NodeId, bool>,
+    /// The highest op that each replica's snapshot has covered.
     saved: BTreeMap<(NodeId, GroupId), Op>,
     compared: u64,
-    /// The hash of each snapshot that was written, and by whom first.
+    /// The hash of each snapshot, and the first node that wrote it.
     written: BTreeMap<(GroupId, Op), ([u8; 32], NodeId)>,
     written_again: u64,
 }
@@ -45,20 +46,24 @@ impl Oracle for SnapshotAtomic {
                 let (known, by) = *self.written.entry((group, op)).or_insert((hash, *node));
                 self.written_again += u64::from(by != *node);
                 if known != hash {
-                    let what = format!("its snapshot at op {op} is not the one that node {by} wrote");
+                    let what = format!(
+                        "expected the snapshot at op {op} to equal the one that node {by} wrote, but it \
+                         differs"
+                    );
                     found.push(Violation::new("SnapshotAgree", what).at(*node).of(group));
                 }
             }
             Observed::Rot { node, file: FileId::Snapshot(_), flush, .. } => {
                 let named = journal::snapshot_named(flush);
-                self.rotten.extend(named.map(|(group, op)| (*node, group, op)));
+                self.corrupt.extend(named.map(|(group, op)| (*node, group, op)));
             }
             Observed::Step { node, status, changed, .. } if status.phase == Phase::Running => {
                 for shown in *changed {
                     let most = self.saved.entry((*node, shown.group)).or_default();
                     if shown.saved < *most {
                         let what = format!(
-                            "a snapshot covers it up to op {}, and one up to op {most} did",
+                            "expected the snapshot op never to decrease, but it went from op {most} to \
+                             op {}",
                             shown.saved
                         );
                         found.push(Violation::new("SnapshotAtomic", what).at(*node).of(shown.group));
@@ -69,10 +74,11 @@ impl Oracle for SnapshotAtomic {
                     return;
                 }
                 self.compared += status.groups.iter().filter(|group| group.saved.get() > 0).count() as u64;
-                let rotted = |lost: &&(GroupId, Op)| self.rotten.contains(&(*node, lost.0, lost.1));
+                let rotted = |lost: &&(GroupId, Op)| self.corrupt.contains(&(*node, lost.0, lost.1));
                 for (group, op) in status.waiting.iter().filter(|lost| !rotted(lost)) {
                     let what = format!(
-                        "the snapshot in force, which covers it up to op {op}, cannot be read, and rotted nowhere"
+                        "expected the current snapshot, at op {op}, to be readable because no fault \
+                         corrupted it, but the node cannot read it"
                     );
                     found.push(Violation::new("SnapshotAtomic", what).at(*node).of(*group));
                 }

@@ -1,7 +1,8 @@
-//! SpaceReturned: a node returns the space that nothing refers to, and then accepts writes again.
+//! Checks that a node frees unreferenced disk space and then accepts writes again
+//! (`SpaceReturned`).
 //!
-//! Both rules apply to a node that has run without a restart, a pause or a disk stall for
-//! [`SLACK_NS`]:
+//! Two rules apply to a node that has run for [`SLACK_NS`] without a restart, a pause or a disk
+//! stall:
 //!
 //! * Its disk holds no chunk that was unreferenced at the start of that time, except the newest.
 //!   The references come from the world's own execution of the committed log, at the op that the
@@ -18,13 +19,14 @@ use crate::oracle::decode::archive;
 use crate::oracle::{Counts, Observed, Oracle, Violation};
 use crate::time::{SECOND, WorldTime};
 
-/// The grace period of six seconds at most, and time for head reads, a manifest and the removal.
+/// The grace period of at most six seconds, plus time to read chunk headers, write a manifest and
+/// delete the chunks.
 const SLACK_NS: u64 = 12 * SECOND;
 /// A longer gap between two steps is a pause; a longer disk operation is a stall.
 const DISTURBANCE_NS: u64 = 2 * SECOND;
 const SAMPLE_EVERY_NS: u64 = SECOND;
 
-/// The oracle.
+/// Oracle that checks that nodes free unreferenced archive chunks.
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct SpaceReturned {
     /// The first needed op of each group, by the op from which that holds.
@@ -71,7 +73,7 @@ impl Disk {
     fn submitted(&mut self, at: WorldTime, op: &DiskOp) {
         let change = match op {
             DiskOp::Put { file: FileId::Archive { group, number }, data, .. } => {
-                // A file that is no chunk breaks ArchiveAgree.
+                // `ArchiveAgree` reports files that are not valid chunks.
                 let put = |last_op| Change::Put { chunk: (*group, *number), last_op };
                 archive::last_op(data.as_slice()).map_or(Change::None, put)
             }
@@ -116,11 +118,14 @@ impl SpaceReturned {
         }
         self.compared += 1;
         if status.full && at.since(disk.excused_at) > SLACK_NS {
-            let what =
-                format!("it reports a full disk, and no allocation has failed since {}", disk.excused_at);
+            let what = format!(
+                "expected the node to accept writes again, but it reports a full disk although no \
+                 allocation has failed since {}",
+                disk.excused_at
+            );
             found.push(Violation::new("SpaceReturned", what).at(node));
         }
-        // A halted group has no state that could tell its references.
+        // A halted group has no state to derive its references from.
         let running = || status.groups.iter().filter(|status| status.halted.is_none());
         disk.samples.retain(|sample| running().any(|status| status.group == sample.group));
         for sample in disk.samples.extract_if(.., |sample| at.since(sample.since) > SLACK_NS) {
@@ -134,8 +139,8 @@ impl SpaceReturned {
             let mut chunks = disk.chunks.range((group, 0)..=(group, u64::MAX));
             if let Some(((_, number), last)) = chunks.find(|(_, last)| **last < below.get()) {
                 let what = format!(
-                    "chunk {number}, which ends with op {last}, is still on its disk; nothing has referred \
-                     to an op below {below} since {since}"
+                    "expected chunk {number}, which ends at op {last}, to be deleted because no op below \
+                     {below} has been referenced since {since}, but it is still on disk"
                 );
                 found.push(Violation::new("SpaceReturned", what).at(node).of(group));
             }

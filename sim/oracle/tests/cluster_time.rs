@@ -1,4 +1,4 @@
-//! What the judge of consensus time says of entries that a test makes up.
+//! Tests of the timestamp oracle on constructed entries.
 
 use bytes::Bytes;
 use chronon_core::consensus::VsrMessage;
@@ -11,7 +11,7 @@ use chronon_core::types::{
 use crate::oracle::{ClusterTime, Counts, Observed, Oracle};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// All clocks show this when the test begins.
+/// The wall time at the start of each test.
 const EPOCH: u64 = 1_000 * SECOND;
 
 fn init() -> GroupInit {
@@ -25,7 +25,7 @@ fn init() -> GroupInit {
     }
 }
 
-/// Three nodes, whose clocks are a minute off by what is given.
+/// Three nodes whose clocks have the given offsets.
 struct Stage {
     oracle: ClusterTime,
     head: EntryHeader,
@@ -34,11 +34,11 @@ struct Stage {
 
 impl Stage {
     fn new(offsets_ms: [i64; 3]) -> Self {
-        Self::slow_to_believe(offsets_ms, Nanos::default())
+        Self::with_clock_leap(offsets_ms, Nanos::default())
     }
 
-    /// A leap of a clock must last for so long.
-    fn slow_to_believe(offsets_ms: [i64; 3], clock_leap: Nanos) -> Self {
+    /// Creates nodes that accept a clock jump only after `clock_leap`.
+    fn with_clock_leap(offsets_ms: [i64; 3], clock_leap: Nanos) -> Self {
         let mut oracle = ClusterTime::default();
         let (nodes, groups) = ([1, 2, 3].map(NodeId::new), [init()]);
         let (limits, timeouts) = (Limits::default(), Timeouts { clock_leap, ..Timeouts::default() });
@@ -51,7 +51,7 @@ impl Stage {
         stage
     }
 
-    /// A node's clock shows this many milliseconds more than the world's.
+    /// Sets a node's clock `offset_ms` ahead of world time.
     fn show(&mut self, node: u64, offset_ms: i64) {
         let wall = EPOCH + self.at.as_nanos();
         let now = Now {
@@ -62,7 +62,8 @@ impl Stage {
         self.oracle.observe(self.at, &input, &mut Vec::new());
     }
 
-    /// Node 1 makes an entry, stamped so many milliseconds after the world's time; what breaks.
+    /// Has node 1 create an entry stamped `offset_ms` after world time. Returns the violated
+    /// invariant, if any.
     fn stamp(&mut self, offset_ms: i64) -> Option<&'static str> {
         let now = EPOCH + self.at.as_nanos();
         self.stamp_at(now.saturating_add_signed(offset_ms * MILLISECOND as i64))
@@ -135,7 +136,7 @@ fn what_was_shown_a_while_ago_counts_for_others_and_not_for_ever() {
 #[test]
 fn a_leap_of_all_clocks_bears_nothing_out_until_it_has_lasted() {
     let leapt = |seconds: &[u64]| {
-        let mut stage = Stage::slow_to_believe([0, 0, 0], Nanos::from_secs(30));
+        let mut stage = Stage::with_clock_leap([0, 0, 0], Nanos::from_secs(30));
         for at in seconds {
             stage.at = WorldTime::from_nanos(at * SECOND);
             [1, 2, 3].into_iter().for_each(|node| stage.show(node, 60_000));

@@ -1,4 +1,5 @@
-//! The oracles of rot and of failing disks: each tells what is wrong, and lets what is right be.
+//! Tests that the oracles for corruption and disk failures report violations and accept correct
+//! histories.
 
 use bytes::Bytes;
 use chronon_core::consensus::{DoViewChange, SuffixEntry, VsrMessage};
@@ -8,9 +9,9 @@ use chronon_core::node::{
 };
 use chronon_core::types::{Blob, EntryHeader, GroupId, NodeId, Now, Op, View};
 
-use super::replication::{FILE, init, real_writes};
+use super::fixtures::{FILE, init, real_writes};
 use super::side_effects::primary;
-use crate::oracle::decode::journal::{self, EntryRecord, Proven, RecordKind};
+use crate::oracle::decode::journal::{self, EntryRecord, RecordKind, VerifiedEntries};
 use crate::oracle::{FailStop, Observed, Oracle, Replication, RotRepaired, Stall, Violation};
 use crate::time::WorldTime;
 
@@ -18,7 +19,7 @@ const NODE: NodeId = NodeId::new(1);
 const GROUP: GroupId = GroupId::new(0);
 const VIEW: u64 = 1;
 
-/// The oracle after a node of one voter wrote its journal, and what it wrote.
+/// Returns an oracle that has observed a single voter write its journal, and those writes.
 fn written() -> (Replication, Vec<(u64, Bytes)>) {
     let (mut oracle, writes) = (Replication::default(), real_writes());
     see(
@@ -49,10 +50,10 @@ fn see(oracle: &mut dyn Oracle, seen: &Observed<'_>) -> Vec<&'static str> {
     found.iter().map(|Violation { invariant, .. }| *invariant).collect()
 }
 
-/// The flush with the entry of this op, where it lies, and the entry.
+/// Returns the offset and bytes of the flush that holds `op`, and the entry.
 fn flush_of(op: u64, writes: &[(u64, Bytes)]) -> (u64, Bytes, EntryRecord) {
     let found = writes.iter().find_map(|(offset, data)| {
-        let flush = journal::read(data, *offset, &mut Proven::default()).expect("a flush")?;
+        let flush = journal::read(data, *offset, &mut VerifiedEntries::default()).expect("a flush")?;
         flush.records.into_iter().find_map(|record| match record.kind {
             RecordKind::Entry(entry) if entry.op == op => Some((*offset, data.clone(), entry)),
             _ => None,
@@ -61,7 +62,7 @@ fn flush_of(op: u64, writes: &[(u64, Bytes)]) -> (u64, Bytes, EntryRecord) {
     found.expect("the node wrote it")
 }
 
-/// The payload of op 2 rots.
+/// Corrupts the payload of op 2.
 fn rot(oracle: &mut Replication, writes: &[(u64, Bytes)]) -> EntryRecord {
     let (offset, flush, entry) = flush_of(2, writes);
     let harmed = entry.at..entry.at + 1;
@@ -75,13 +76,13 @@ fn rot(oracle: &mut Replication, writes: &[(u64, Bytes)]) -> EntryRecord {
     entry
 }
 
-/// What the oracle says when the node sends a message.
+/// Returns the invariants that the node violates by sending `body`.
 fn say(oracle: &mut Replication, body: VsrMessage) -> Vec<&'static str> {
     let effects = [Effect::Send { to: NodeId::new(2), message: Message::Group { group: GROUP, body } }];
     see(oracle, &Observed::Step { node: NODE, effects: &effects, status: &idle(), changed: &[] })
 }
 
-/// The status of a node that has not started.
+/// Returns the status of a node that has not booted.
 fn idle() -> NodeStatus {
     let config = NodeConfig {
         cluster: init(1).cluster,
@@ -94,7 +95,7 @@ fn idle() -> NodeStatus {
 }
 
 #[test]
-fn who_acknowledges_a_faulty_entry_is_told() {
+fn a_node_that_acknowledges_a_faulty_entry_is_reported() {
     let (mut oracle, writes) = written();
     let entry = rot(&mut oracle, &writes);
     let (view, op) = (View::new(VIEW), Op::new(2));
@@ -108,7 +109,7 @@ fn who_acknowledges_a_faulty_entry_is_told() {
 }
 
 #[test]
-fn who_calls_a_faulty_entry_present_or_nacks_it_is_told() {
+fn a_node_that_calls_a_faulty_entry_present_or_nacks_it_is_reported() {
     let (mut oracle, writes) = written();
     rot(&mut oracle, &writes);
     let header: EntryHeader = header_of(2, &writes);
@@ -124,7 +125,7 @@ fn who_calls_a_faulty_entry_present_or_nacks_it_is_told() {
     assert_eq!(say(&mut oracle, message(false, false)), [""; 0]);
 }
 
-/// The header of the entry of this op, from its line in the directory of its flush.
+/// Returns the header of `op` from the directory of its flush.
 fn header_of(op: u64, writes: &[(u64, Bytes)]) -> EntryHeader {
     let (_, flush, entry) = flush_of(op, writes);
     let mut found = (0..flush.len()).filter_map(|at| EntryHeader::from_layout(&flush[at..]).ok());
@@ -132,7 +133,7 @@ fn header_of(op: u64, writes: &[(u64, Bytes)]) -> EntryHeader {
 }
 
 #[test]
-fn a_stall_for_want_of_an_entry_that_somebody_has_is_told() {
+fn a_stall_for_want_of_an_entry_that_somebody_has_is_reported() {
     let (mut oracle, writes) = written();
     let stalled = |op, absent: &[NodeId], oracle: &mut Replication| {
         see(
@@ -168,7 +169,7 @@ fn a_snapshot_ends_a_stall_unless_an_archive_wants_the_entry_itself() {
 }
 
 #[test]
-fn who_reads_rot_twice_and_does_not_write_it_again_is_told() {
+fn a_node_that_reads_rot_twice_and_does_not_write_it_again_is_reported() {
     let (_, writes) = written();
     let (offset, flush, entry) = flush_of(2, &writes);
     let told_with = |head: u64, outcomes: &[DiskOutcome], writes_again: bool, ends: u64| {
@@ -181,7 +182,8 @@ fn who_reads_rot_twice_and_does_not_write_it_again_is_told() {
             &Observed::Rot { node: NODE, what: "a flush", file: FILE, offset, flush: &flush, harmed },
         );
         for (id, outcome) in (1..).map(DiskOpId).zip(outcomes) {
-            // Of more than the flush: a read that fails does not tell which part of it cannot be read.
+            // The read spans more than the flush, so a failure does not show which part is
+            // unreadable.
             let op = DiskOp::Read { id, file: FILE, offset: 0, bytes: 1 << 20 };
             see(&mut oracle, &Observed::DiskSubmitted { node: NODE, op: &op });
             let done = DiskDone { id, outcome: outcome.clone() };
@@ -207,7 +209,7 @@ fn who_reads_rot_twice_and_does_not_write_it_again_is_told() {
 }
 
 #[test]
-fn who_stops_for_want_of_space_is_told() {
+fn a_node_that_stops_for_want_of_space_is_reported() {
     let status = idle();
     let halts = [Effect::Halt(HaltReason::Storage { what: "no space is left".into() })];
     let after = |outcome| {
@@ -242,7 +244,7 @@ fn on_a_full_disk_a_node_may_stop_over_rot_alone() {
 }
 
 #[test]
-fn who_goes_on_after_a_disk_operation_failed_is_told() {
+fn a_node_that_goes_on_after_a_disk_operation_failed_is_reported() {
     let status = idle();
     let go_on = [Effect::Disk(DiskOp::Barrier { id: DiskOpId(9) })];
     let after = |failed: &DiskOp, effects: &[Effect]| {

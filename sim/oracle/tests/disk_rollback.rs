@@ -1,3 +1,5 @@
+//! Tests of the oracle for wiped and rolled-back disks.
+
 use chronon_core::engine::Amnesia;
 use chronon_core::node::{Effect, GroupBeat, Heartbeat, Message, NodeStatus, Phase};
 use chronon_core::types::{CommitIndex, GroupId, NodeId, Op, View};
@@ -36,7 +38,8 @@ fn says_something() -> Effect {
     }])
 }
 
-/// Whether these effects of the node, one step each, break the promise, after its disk was lost.
+/// Returns true if a node whose disk was lost violates the invariant with these effects, one per
+/// step.
 fn breaks(steps: &[(Effect, bool)]) -> bool {
     let mut oracle = AmnesiacMute::default();
     let mut found = Vec::new();
@@ -60,7 +63,7 @@ fn a_lost_disk_may_ask_whether_it_is_known_and_say_no_more() {
 }
 
 #[test]
-fn once_it_is_told_it_says_nothing_at_all() {
+fn once_it_is_reported_it_says_nothing_at_all() {
     assert!(!breaks(&[(beat(Vec::new()), true)]), "it learned in that very step");
     assert!(breaks(&[(beat(Vec::new()), true), (beat(Vec::new()), true)]));
 }
@@ -83,4 +86,17 @@ fn what_a_process_knew_from_its_disk_the_next_one_knows() {
     };
     assert!(!forgets(&[false, true, true]));
     assert!(forgets(&[true, false]));
+}
+
+#[test]
+fn the_violation_names_the_kind_sender_and_receiver_of_the_message() {
+    let mut found = Vec::new();
+    let (effects, status) = (&[says_something()], &NodeStatus::default());
+    let step = Observed::Step { node: NODE, effects, status, changed: &[] };
+    AmnesiacMute::default().observe(WorldTime::ZERO, &step, &mut found);
+    assert_eq!(
+        found[0].what,
+        "expected the node to stay silent after its disk was wiped or rolled back, but it emitted a \
+         heartbeat message from node 2 to node 1 that reports on groups"
+    );
 }

@@ -1,7 +1,14 @@
 //! Tests that each oracle reports a violation and accepts a correct history.
 
 mod cluster_time;
+mod commits;
 mod corruption;
 mod disk_rollback;
-mod replication;
+mod disk_shadow;
+mod fixtures;
+mod journal_decoder;
+mod linearizability;
+mod message_claims;
+mod quorums;
+mod sessions;
 mod side_effects;

@@ -1,4 +1,4 @@
-//! The oracle of side effects tells what is wrong, each by its name, and lets what is right be.
+//! Tests that the side effect oracle names each violated invariant and accepts correct histories.
 
 use bytes::Bytes;
 use chronon_core::codec;
@@ -25,7 +25,8 @@ fn init() -> GroupInit {
     GroupInit { cluster, group: GROUP, kind, voters, sessions_max: 2, archive: None }
 }
 
-/// What a node shows that leads view 4 of `group`, whose log ends at `op`, which is committed.
+/// Returns the status of the primary of view 4 of `group`, whose log is committed up to its last
+/// op, `op`.
 pub(in crate::oracle) fn primary(group: GroupId, op: Op) -> GroupStatus {
     GroupStatus {
         group,
@@ -55,16 +56,17 @@ pub(in crate::oracle) fn primary(group: GroupId, op: Op) -> GroupStatus {
     }
 }
 
-/// A world of one post office, told by hand; a client has asked it to send `body`, and was told that it will be.
-struct Told {
+/// A scripted history of one `post` group, in which a client's request to send `body` was
+/// acknowledged.
+struct Script {
     oracle: SideEffects,
-    /// The last entry of the committed log that was shown.
+    /// The last committed entry that the oracle has observed.
     last: EntryHeader,
 }
 
-impl Told {
+impl Script {
     fn new() -> Self {
-        let mut told = Self { oracle: SideEffects::default(), last: init().genesis() };
+        let mut script = Self { oracle: SideEffects::default(), last: init().genesis() };
         let nodes: Vec<NodeId> = (1..=3).map(NodeId::new).collect();
         let begin = Observed::Begin {
             nodes: &nodes,
@@ -72,19 +74,19 @@ impl Told {
             limits: &Limits::default(),
             timeouts: &Timeouts::default(),
         };
-        assert_eq!(told.see(&begin), Vec::<&str>::new());
+        assert_eq!(script.see(&begin), Vec::<&str>::new());
         let (target, body) = ("sink".to_owned(), Blob::from(b"body".to_vec()));
         let send = PostCommand::Send { target, body, retry: Retry::default() };
         let (client, session, number) = (ClientId::new(1), SessionId::new(1), RequestNumber::new(1));
         let command = Command { client, session, number, body: Blob::from(codec::encode(&send)) };
-        told.see(&Observed::Invoke { operation: 1, process: 1, group: GROUP, command: &command });
+        script.see(&Observed::Invoke { operation: 1, process: 1, group: GROUP, command: &command });
         let letter = attempt().id;
         let outcome = Outcome::Done(Blob::from(codec::encode(&PostAnswer::Sent { letter })));
         let answer = Answer::Committed { op: Op::new(5), outcome };
         let heard =
             Observed::Return { operation: 1, process: 1, group: GROUP, command: &command, answer: &answer };
-        told.see(&heard);
-        told
+        script.see(&heard);
+        script
     }
 
     fn see(&mut self, seen: &Observed<'_>) -> Vec<&'static str> {
@@ -93,7 +95,7 @@ impl Told {
         found.iter().map(|violation| violation.invariant).collect()
     }
 
-    /// A node that leads view 4 and knows ops up to `commit` to be committed begins the attempt.
+    /// Starts the attempt on a node that leads view 4 and has committed up to `commit`.
     fn begins(&mut self, node: u64, commit: u64, attempt: Attempt) -> Vec<&'static str> {
         let status = GroupStatus { side_effects: 1, ..primary(GROUP, Op::new(commit)) };
         let status = NodeStatus { groups: vec![status], ..NodeStatus::default() };
@@ -102,7 +104,7 @@ impl Told {
         self.see(&Observed::Step { node, effects: &effects, status: &status, changed: &[] })
     }
 
-    /// The next entry of the log is committed.
+    /// Commits the next entry.
     fn commits(&mut self, kind: EntryKind, payload: Vec<u8>) {
         let time = self.last.timestamp().next();
         let entry = Entry::next(&self.last, kind, View::new(4), time, Bytes::from(payload));
@@ -110,24 +112,25 @@ impl Told {
         assert_eq!(self.see(&Observed::Applied { group: GROUP, entry: &entry }), NOTHING);
     }
 
-    /// Op 5 emits a side effect, whose first attempt is refused as op 6 says.
+    /// Returns a history in which op 5 emits a side effect and op 6 records that its first attempt
+    /// was refused.
     fn refused() -> Self {
-        let mut told = Self::new();
-        (1..=5).for_each(|_| told.commits(EntryKind::Wakeup, Vec::new()));
-        assert_eq!(told.begins(1, 5, attempt()), NOTHING);
-        assert_eq!(told.reaches(&attempt(), Verdict::Refused), NOTHING);
+        let mut script = Self::new();
+        (1..=5).for_each(|_| script.commits(EntryKind::Wakeup, Vec::new()));
+        assert_eq!(script.begins(1, 5, attempt()), NOTHING);
+        assert_eq!(script.reaches(&attempt(), Verdict::Refused), NOTHING);
         let report = Report { place: attempt().place, attempt: 1, result: AttemptResult::Refused(why()) };
-        told.commits(EntryKind::SideEffects, codec::encode(&vec![report]));
-        told
+        script.commits(EntryKind::SideEffects, codec::encode(&vec![report]));
+        script
     }
 
     fn redriven() -> Self {
-        let mut told = Self::refused();
-        told.commits(EntryKind::Redrive, codec::encode(&attempt().id));
-        told
+        let mut script = Self::refused();
+        script.commits(EntryKind::Redrive, codec::encode(&attempt().id));
+        script
     }
 
-    /// A replica shows these side effects as dead, as of `op`.
+    /// Has a replica list these dead letters as of `op`.
     fn shows_dead(&mut self, op: u64, rows: Vec<DeadRow>) -> Vec<&'static str> {
         let count = rows.len() as u64;
         let page = DeadPage { rows, next: None, count, bytes: 0, dropped: 0 };
@@ -140,7 +143,7 @@ impl Told {
     }
 }
 
-/// The first attempt at what op 5 emitted.
+/// Returns the first attempt at the side effect that op 5 emitted.
 fn attempt() -> Attempt {
     let place = Place { op: Op::new(5), index: 0 };
     let body = Blob::from(b"body".to_vec());
@@ -153,7 +156,7 @@ fn attempt() -> Attempt {
     }
 }
 
-/// It, as it is shown when it was refused.
+/// Returns the dead letter row of that side effect after its refusal.
 fn row() -> DeadRow {
     let Attempt { id, place, .. } = attempt();
     DeadRow { id, place, since: Op::new(6), attempts: 1, target: "sink".to_owned(), why: why() }
@@ -166,64 +169,67 @@ fn why() -> Blob {
 const NOTHING: [&str; 0] = [];
 
 #[test]
-fn what_is_committed_and_takes_effect_once_is_let_be() {
-    let mut told = Told::new();
-    assert_eq!(told.begins(1, 5, attempt()), NOTHING);
-    assert_eq!(told.reaches(&attempt(), Verdict::TookEffect), NOTHING);
+fn what_is_committed_and_takes_effect_once_is_accepted() {
+    let mut script = Script::new();
+    assert_eq!(script.begins(1, 5, attempt()), NOTHING);
+    assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), NOTHING);
     let again = Attempt { number: 2, ..attempt() };
-    assert_eq!(told.begins(1, 5, again.clone()), NOTHING);
-    assert_eq!(told.reaches(&again, Verdict::Repeated), NOTHING);
-    assert_eq!(told.see(&Observed::End), NOTHING);
+    assert_eq!(script.begins(1, 5, again.clone()), NOTHING);
+    assert_eq!(script.reaches(&again, Verdict::Repeated), NOTHING);
+    assert_eq!(script.see(&Observed::End), NOTHING);
 }
 
 #[test]
-fn what_nobody_has_committed_or_asked_for_is_told() {
-    assert_eq!(Told::new().begins(1, 4, attempt()), ["EffectFromCommit"]);
+fn what_nobody_has_committed_or_asked_for_is_reported() {
+    assert_eq!(Script::new().begins(1, 4, attempt()), ["EffectFromCommit"]);
     let body = Blob::from(b"another".to_vec());
     let side_effect = SideEffect::new("sink".to_owned(), body, Retry::default()).expect("a short one");
-    assert_eq!(Told::new().begins(1, 5, Attempt { side_effect, ..attempt() }), ["EffectFromCommit"]);
-    assert_eq!(Told::new().reaches(&attempt(), Verdict::TookEffect), ["EffectFromCommit"]);
+    assert_eq!(Script::new().begins(1, 5, Attempt { side_effect, ..attempt() }), ["EffectFromCommit"]);
+    assert_eq!(Script::new().reaches(&attempt(), Verdict::TookEffect), ["EffectFromCommit"]);
 }
 
 #[test]
-fn another_key_is_told() {
+fn another_key_is_reported() {
     let id = SideEffectId(Hash::of(b"another"));
-    assert_eq!(Told::new().begins(1, 5, Attempt { id, ..attempt() }), ["KeyStable"]);
+    assert_eq!(Script::new().begins(1, 5, Attempt { id, ..attempt() }), ["KeyStable"]);
 }
 
 #[test]
-fn a_token_of_another_view_of_two_nodes_or_below_one_that_was_accepted_is_told() {
-    assert_eq!(Told::new().begins(1, 5, Attempt { token: FencingToken(3), ..attempt() }), ["FenceMonotone"]);
-    let mut told = Told::new();
-    assert_eq!(told.begins(1, 5, attempt()), NOTHING);
-    assert_eq!(told.begins(2, 5, attempt()), ["FenceMonotone"]);
-    assert_eq!(told.reaches(&attempt(), Verdict::TookEffect), NOTHING);
+fn a_token_of_another_view_of_two_nodes_or_below_one_that_was_accepted_is_reported() {
+    assert_eq!(
+        Script::new().begins(1, 5, Attempt { token: FencingToken(3), ..attempt() }),
+        ["FenceMonotone"]
+    );
+    let mut script = Script::new();
+    assert_eq!(script.begins(1, 5, attempt()), NOTHING);
+    assert_eq!(script.begins(2, 5, attempt()), ["FenceMonotone"]);
+    assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), NOTHING);
     let earlier = Attempt { token: FencingToken(3), ..attempt() };
-    assert_eq!(told.reaches(&earlier, Verdict::Fenced), NOTHING);
-    assert_eq!(told.reaches(&earlier, Verdict::Repeated), ["FenceMonotone"]);
+    assert_eq!(script.reaches(&earlier, Verdict::Fenced), NOTHING);
+    assert_eq!(script.reaches(&earlier, Verdict::Repeated), ["FenceMonotone"]);
 }
 
 #[test]
-fn what_takes_effect_twice_or_never_is_told() {
-    let mut told = Told::new();
-    assert_eq!(told.see(&Observed::End), ["EffectEventually"], "it was promised");
-    told.begins(1, 5, attempt());
-    assert_eq!(told.see(&Observed::End), ["EffectEventually"], "it was tried, and nothing came of it");
-    assert_eq!(told.reaches(&attempt(), Verdict::TookEffect), NOTHING);
-    assert_eq!(told.reaches(&attempt(), Verdict::TookEffect), ["EffectOnce"]);
+fn what_takes_effect_twice_or_never_is_reported() {
+    let mut script = Script::new();
+    assert_eq!(script.see(&Observed::End), ["EffectEventually"], "it was promised");
+    script.begins(1, 5, attempt());
+    assert_eq!(script.see(&Observed::End), ["EffectEventually"], "it was tried, and nothing came of it");
+    assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), NOTHING);
+    assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), ["EffectOnce"]);
 }
 
 #[test]
 fn what_has_ended_begins_again_only_when_it_was_redriven_and_under_a_number_of_its_own() {
-    assert_eq!(Told::refused().begins(1, 6, Attempt { number: 2, ..attempt() }), ["NoStartAfterAck"]);
-    assert_eq!(Told::refused().begins(1, 5, Attempt { number: 2, ..attempt() }), NOTHING, "it cannot know");
-    assert_eq!(Told::redriven().begins(1, 7, Attempt { number: 2, ..attempt() }), NOTHING);
-    assert_eq!(Told::redriven().begins(1, 7, attempt()), ["NoStartAfterAck"]);
-    let mut told = Told::refused();
-    told.commits(EntryKind::Discard, codec::encode(&attempt().id));
-    told.commits(EntryKind::Redrive, codec::encode(&attempt().id));
+    assert_eq!(Script::refused().begins(1, 6, Attempt { number: 2, ..attempt() }), ["NoStartAfterAck"]);
+    assert_eq!(Script::refused().begins(1, 5, Attempt { number: 2, ..attempt() }), NOTHING, "it cannot know");
+    assert_eq!(Script::redriven().begins(1, 7, Attempt { number: 2, ..attempt() }), NOTHING);
+    assert_eq!(Script::redriven().begins(1, 7, attempt()), ["NoStartAfterAck"]);
+    let mut script = Script::refused();
+    script.commits(EntryKind::Discard, codec::encode(&attempt().id));
+    script.commits(EntryKind::Redrive, codec::encode(&attempt().id));
     assert_eq!(
-        told.begins(1, 8, Attempt { number: 2, ..attempt() }),
+        script.begins(1, 8, Attempt { number: 2, ..attempt() }),
         ["NoStartAfterAck"],
         "it was forgotten"
     );
@@ -231,23 +237,23 @@ fn what_has_ended_begins_again_only_when_it_was_redriven_and_under_a_number_of_i
 
 #[test]
 fn what_is_redriven_comes_to_an_end_again() {
-    assert_eq!(Told::refused().see(&Observed::End), NOTHING);
-    let mut told = Told::redriven();
-    assert_eq!(told.see(&Observed::End), ["EffectEventually"]);
+    assert_eq!(Script::refused().see(&Observed::End), NOTHING);
+    let mut script = Script::redriven();
+    assert_eq!(script.see(&Observed::End), ["EffectEventually"]);
     let result = AttemptResult::Done(Blob::default());
     let report = Report { place: attempt().place, attempt: 2, result };
-    told.commits(EntryKind::SideEffects, codec::encode(&vec![report]));
-    assert_eq!(told.see(&Observed::End), NOTHING);
+    script.commits(EntryKind::SideEffects, codec::encode(&vec![report]));
+    assert_eq!(script.see(&Observed::End), NOTHING);
 }
 
 #[test]
 fn what_was_given_up_is_shown_as_it_ended_until_it_is_redriven() {
-    assert_eq!(Told::refused().shows_dead(6, vec![row()]), NOTHING);
-    assert_eq!(Told::refused().shows_dead(5, vec![]), NOTHING);
-    assert_eq!(Told::refused().shows_dead(6, vec![]), ["DeadKept"]);
-    assert_eq!(Told::refused().shows_dead(5, vec![row()]), ["DeadKept"]);
-    assert_eq!(Told::refused().shows_dead(6, vec![DeadRow { attempts: 2, ..row() }]), ["DeadKept"]);
-    assert_eq!(Told::redriven().shows_dead(7, vec![]), NOTHING);
-    assert_eq!(Told::redriven().shows_dead(6, vec![row()]), NOTHING, "as of then it was dead");
-    assert_eq!(Told::redriven().shows_dead(7, vec![row()]), ["DeadKept"]);
+    assert_eq!(Script::refused().shows_dead(6, vec![row()]), NOTHING);
+    assert_eq!(Script::refused().shows_dead(5, vec![]), NOTHING);
+    assert_eq!(Script::refused().shows_dead(6, vec![]), ["DeadKept"]);
+    assert_eq!(Script::refused().shows_dead(5, vec![row()]), ["DeadKept"]);
+    assert_eq!(Script::refused().shows_dead(6, vec![DeadRow { attempts: 2, ..row() }]), ["DeadKept"]);
+    assert_eq!(Script::redriven().shows_dead(7, vec![]), NOTHING);
+    assert_eq!(Script::redriven().shows_dead(6, vec![row()]), NOTHING, "as of then it was dead");
+    assert_eq!(Script::redriven().shows_dead(7, vec![row()]), ["DeadKept"]);
 }

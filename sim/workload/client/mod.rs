@@ -1,13 +1,14 @@
-//! Simulated clients: one session of one client in one group, one request at a time.
+//! A simulated client session: one client in one group, with one request pending at a time.
 //!
 //! ```text
-//!           wake: invoke, send              answer: return            repeat (sometimes)
-//!   idle ------------------------> open ----------------------> idle ------------------> open again
-//!                                   | wake: send to another node         the answer must be the same
-//!                                   | too long: abandon, begin again under another name
+//!       wake: invoke, send            reply: return           repeat (sometimes)
+//! idle --------------------> pending ---------------> idle --------------------> pending
+//!                               | wake: resend to another node       the reply must be the same
+//!                               | timeout: abandon, and register under a new client id
 //! ```
 //!
-//! What is heard out of turn (an answer that came already, a refusal that a later attempt has overtaken) is ignored.
+//! The session ignores duplicate replies and replies to earlier requests. Each registration under a
+//! new id starts a new *life*.
 
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::{Answer, Reply, Request, Route};
@@ -23,29 +24,29 @@ use crate::workload::Asking;
 /// One session of a client.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// Who asks what group.
+    /// The client and its group.
     pub asks: Asks,
-    /// The group's place among those of the run.
+    /// The group's index among the groups of the run.
     pub group: usize,
-    /// When it wants [`Session::wake`]; never when there is nothing to wait for.
+    /// The time at which to call [`Session::wake`], or `None` if nothing is due.
     pub wake_at: Option<WorldTime>,
     randomness: Randomness,
     life: u32,
     id: ClientId,
     session: Option<SessionId>,
     number: u64,
-    /// Requests so far, in all lives.
+    /// Number of requests so far, across all lives.
     asked: u64,
     hosts: Vec<NodeId>,
     target: usize,
-    doing: Doing,
+    activity: Activity,
     plan: Plan,
     last: Option<Settled>,
 }
 
-/// What the session is at.
+/// The session's current activity.
 #[derive(Clone, Debug)]
-enum Doing {
+enum Activity {
     Nothing,
     Asking(Open),
 }
@@ -56,7 +57,7 @@ struct Open {
     command: Command,
     attempts: u32,
     since: WorldTime,
-    /// The answer it had; then this is a repetition.
+    /// The first reply, if this is a repetition of a completed request.
     first: Option<Answer>,
 }
 
@@ -67,61 +68,61 @@ struct Settled {
     answer: Answer,
 }
 
-/// What is left to do.
+/// The session's remaining work.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Plan {
-    /// One request after the other.
+    /// Send one request after another.
     GoOn,
-    /// Finish, and ask for the last answer once more.
+    /// Finish the pending request, then repeat the last one.
     WindDown,
-    /// Under a new name, one request.
+    /// Register under a new client id and send one request.
     Probe,
-    /// Nothing.
+    /// Send nothing more.
     Stop,
 }
 
-/// What a session did, in the order in which it did it.
+/// An event in a session's history, reported in order.
 #[derive(Clone, Debug)]
 pub enum Note {
-    /// It asks.
+    /// The client starts an operation.
     Invoke {
         /// The operation.
         operation: u64,
-        /// What it asks.
+        /// The command.
         command: Command,
     },
-    /// It was answered.
+    /// The client receives the reply.
     Return {
         /// The operation.
         operation: u64,
-        /// What it asked.
+        /// The command.
         command: Command,
-        /// The answer.
+        /// The reply.
         answer: Answer,
     },
-    /// It asked again, and was answered.
+    /// The client receives a reply to a repeated request.
     Repeated {
         /// The operation.
         operation: u64,
-        /// What it asked.
+        /// The command.
         command: Command,
-        /// The answer it had.
+        /// The first reply.
         first: Answer,
-        /// The answer it has.
+        /// The new reply.
         answer: Answer,
     },
-    /// It gave up.
+    /// The client abandons the operation without knowing its outcome.
     Abandoned {
         /// The operation.
         operation: u64,
     },
 }
 
-/// What a session wants sent, and where.
+/// A request to send and its target node, if any.
 pub type Outgoing = Option<(NodeId, Request)>;
 
 impl Session {
-    /// A session that has not registered. Its first request comes within a think time.
+    /// Creates an unregistered session. It sends its first request within one think time.
     pub fn new(
         client: u32,
         (group, init): (usize, &GroupInit),
@@ -141,84 +142,86 @@ impl Session {
             asked: 0,
             hosts,
             target: 0,
-            doing: Doing::Nothing,
+            activity: Activity::Nothing,
             plan: Plan::GoOn,
             last: None,
         };
-        session.begin_again();
+        session.take_new_id();
         let mut draw = session.draw(&[FIRST]);
         session.target = draw.below(session.hosts.len() as u64) as usize;
         session.wake_at = Some(WorldTime::ZERO.after(draw.below(model.think_ns.min(1000 * MILLISECOND) + 1)));
         session
     }
 
-    /// From now on draws are those of `randomness`.
+    /// Takes all further draws from `randomness`.
     pub fn branch(&mut self, randomness: Randomness) {
         self.randomness = randomness;
     }
 
-    /// Its id in this life.
+    /// Returns the current client id.
     pub fn id(&self) -> ClientId {
         self.id
     }
 
-    /// Its name in histories: another one in each life.
+    /// Returns the process id used in histories, which changes with each client id.
     pub fn process(&self) -> u64 {
         u64::from(self.life) << 32 | self.key()
     }
 
-    /// The connection of this life: a new one in each.
+    /// Returns the route of the current connection, which changes with each client id.
     pub fn route(&self) -> Route {
         Route(self.process())
     }
 
-    /// Who asks on `route`.
+    /// Returns the client and group that `route` belongs to.
     pub fn asks_on(route: Route) -> Asks {
         let key = route.0 & u64::from(u32::MAX);
         Asks { client: (key >> 16) as u32, group: GroupId::new((key & u64::from(u16::MAX)) as u32) }
     }
 
-    /// The same whoever else exists.
+    /// Returns a key that does not depend on which other sessions exist.
     fn key(&self) -> u64 {
         u64::from(self.asks.client) << 16 | u64::from(self.asks.group.get())
     }
 
-    /// From now on it finishes what is open, asks for its last answer once more, and stops.
+    /// Makes the session finish its pending request, repeat its last one, and stop.
     pub fn wind_down(&mut self, now: WorldTime) {
         self.plan = Plan::WindDown;
         self.wake_at = Some(self.wake_at.map_or(now, |at| at.min(now.after(200 * MILLISECOND))));
     }
 
-    /// Once stopped, it begins again under another name and makes one more request.
+    /// Makes a stopped session register under a new client id and send one more request.
     pub fn probe(&mut self, now: WorldTime) {
-        self.begin_again();
+        self.take_new_id();
         self.plan = Plan::Probe;
         self.wake_at = Some(now);
     }
 
-    /// Whether nothing is left to do.
+    /// Returns true if the session has stopped.
     pub fn is_stopped(&self) -> bool {
         self.plan == Plan::Stop
     }
 
-    /// How far it is: its life, its request, and whether that is open, or was answered before.
+    /// Returns the session's progress: its life, its request number and, if a request is pending,
+    /// whether it is a repetition.
     pub fn standing(&self) -> (u32, u64, Option<bool>) {
-        let open = match &self.doing {
-            Doing::Asking(open) => Some(open.first.is_some()),
-            Doing::Nothing => None,
+        let open = match &self.activity {
+            Activity::Asking(open) => Some(open.first.is_some()),
+            Activity::Nothing => None,
         };
         (self.life, self.number, open)
     }
 
-    /// What it waits for, for people.
+    /// Returns the pending request's number and how often it was sent.
     pub fn waits_for(&self) -> Option<(RequestNumber, u32)> {
-        match &self.doing {
-            Doing::Asking(open) => Some((open.command.number, open.attempts)),
-            Doing::Nothing => None,
+        match &self.activity {
+            Activity::Asking(open) => Some((open.command.number, open.attempts)),
+            Activity::Nothing => None,
         }
     }
 
-    /// Does what is due. `body` makes the next command; `operations` counts all operations of the run.
+    /// Sends, resends or abandons a request, as due. `body` builds the next command, and
+    /// `operations` counts all operations of the run.
     pub fn wake(
         &mut self,
         now: WorldTime,
@@ -229,8 +232,8 @@ impl Session {
         notes: &mut Vec<Note>,
     ) -> Outgoing {
         self.wake_at = None;
-        match &self.doing {
-            Doing::Asking(open) => {
+        match &self.activity {
+            Activity::Asking(open) => {
                 let patient = self.plan != Plan::GoOn;
                 if !patient && now.since(open.since) >= model.give_up_ns {
                     self.abandon(now, notes);
@@ -239,7 +242,7 @@ impl Session {
                 self.target = (self.target + 1) % self.hosts.len();
                 self.send(now, model, init)
             }
-            Doing::Nothing => match self.plan {
+            Activity::Nothing => match self.plan {
                 Plan::Stop => None,
                 Plan::WindDown => {
                     let Some(last) = self.last.take() else {
@@ -263,7 +266,7 @@ impl Session {
         }
     }
 
-    /// Takes an answer.
+    /// Handles a reply.
     pub fn hear(
         &mut self,
         now: WorldTime,
@@ -272,7 +275,7 @@ impl Session {
         reply: Reply,
         notes: &mut Vec<Note>,
     ) {
-        let Doing::Asking(open) = &mut self.doing else { return };
+        let Activity::Asking(open) = &mut self.activity else { return };
         if reply.client != self.id || reply.number != open.command.number {
             return;
         }
@@ -280,10 +283,11 @@ impl Session {
             Answer::Committed { .. } => self.settle(now, model, reply.answer, notes),
             Answer::NotPrimary { primary, .. } => {
                 let hint = self.hosts.iter().position(|&voter| voter == primary && voter != from);
-                // A hint is followed at once, but not round and round between two nodes that name each other.
+                // Follow a redirect at once, but back off on every fourth attempt in case two nodes
+                // name each other.
                 let soon = match hint {
                     Some(target) if open.attempts % 4 != 0 => {
-                        // `wake` moves on by one before it sends.
+                        // `wake` advances the target by one before it sends.
                         self.target = (target + self.hosts.len() - 1) % self.hosts.len();
                         MILLISECOND
                     }
@@ -303,8 +307,8 @@ impl Session {
     }
 
     fn settle(&mut self, now: WorldTime, model: &ClientModel, answer: Answer, notes: &mut Vec<Note>) {
-        let Doing::Asking(Open { operation, command, first, .. }) =
-            std::mem::replace(&mut self.doing, Doing::Nothing)
+        let Activity::Asking(Open { operation, command, first, .. }) =
+            std::mem::replace(&mut self.activity, Activity::Nothing)
         else {
             return;
         };
@@ -322,20 +326,20 @@ impl Session {
             }
         }
         if evicted && self.plan != Plan::WindDown {
-            self.begin_again();
+            self.take_new_id();
         }
         if self.plan == Plan::Probe && self.number > 0 {
             self.plan = Plan::Stop;
         }
         let mut draw = self.draw(&[THINK]);
-        // Most requests follow soon; the mean is made up by longer breaks.
+        // Most requests follow quickly. Occasional long breaks bring the mean up to `think_ns`.
         let think =
             if draw.below(4) > 0 { draw.below(20 * MILLISECOND) } else { draw.below(8 * model.think_ns + 1) };
         let think = if self.plan == Plan::GoOn { think } else { MILLISECOND };
         self.wake_at = (self.plan != Plan::Stop).then(|| now.after(think));
     }
 
-    /// Takes up the next request.
+    /// Starts the next operation.
     fn invoke(
         &mut self,
         now: WorldTime,
@@ -355,23 +359,24 @@ impl Session {
         self.asked += 1;
         *operations += 1;
         notes.push(Note::Invoke { operation: *operations, command: command.clone() });
-        self.doing =
-            Doing::Asking(Open { operation: *operations, command, attempts: 0, since: now, first: None });
+        self.activity =
+            Activity::Asking(Open { operation: *operations, command, attempts: 0, since: now, first: None });
     }
 
     fn repeat(&mut self, last: Settled, now: WorldTime) {
         let Settled { operation, command, answer } = last;
-        self.doing = Doing::Asking(Open { operation, command, attempts: 0, since: now, first: Some(answer) });
+        self.activity =
+            Activity::Asking(Open { operation, command, attempts: 0, since: now, first: Some(answer) });
     }
 
-    /// The last request, if this is a moment to send it once more.
+    /// Returns the last request if the draw decides to repeat it.
     fn repeats_last(&mut self, model: &ClientModel) -> Option<Settled> {
         let repeats = self.plan == Plan::GoOn && self.draw(&[REPEAT]).chance(model.repeat_ppm);
         if repeats { self.last.take() } else { None }
     }
 
     fn send(&mut self, now: WorldTime, model: &ClientModel, init: &GroupInit) -> Outgoing {
-        let Doing::Asking(open) = &mut self.doing else { return None };
+        let Activity::Asking(open) = &mut self.activity else { return None };
         open.attempts = open.attempts.saturating_add(1);
         let doubled = open.attempts.min(4) - 1;
         let request = Request { group: init.group, command: open.command.clone() };
@@ -383,23 +388,23 @@ impl Session {
     }
 
     fn abandon(&mut self, now: WorldTime, notes: &mut Vec<Note>) {
-        if let Doing::Asking(open) = std::mem::replace(&mut self.doing, Doing::Nothing)
+        if let Activity::Asking(open) = std::mem::replace(&mut self.activity, Activity::Nothing)
             && open.first.is_none()
         {
             notes.push(Note::Abandoned { operation: open.operation });
         }
-        self.begin_again();
+        self.take_new_id();
         self.wake_at = Some(now.after(10 * MILLISECOND));
     }
 
-    fn begin_again(&mut self) {
+    fn take_new_id(&mut self) {
         self.life += 1;
         let mut draw = self.draw(&[NAME]);
         self.id = ClientId::new(u128::from(draw.word()) << 64 | u128::from(draw.word()));
         self.session = None;
         self.number = 0;
         self.last = None;
-        self.doing = Doing::Nothing;
+        self.activity = Activity::Nothing;
     }
 
     fn draw(&self, about: &[u64]) -> Draw {

@@ -1,3 +1,5 @@
+//! Tests of client sessions: retries, redirects, timeouts and repeated requests.
+
 use bytes::Bytes;
 use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Reply};
@@ -33,7 +35,7 @@ impl Play {
         Self { session, init, operations: 0, notes: Vec::new() }
     }
 
-    /// Lets time pass until the session does something.
+    /// Advances time to the session's next wake-up and runs it.
     fn wake(&mut self) -> (WorldTime, Outgoing) {
         let at = self.session.wake_at.expect("something is left to do");
         let body = |_, _: &mut _| Bytes::from_static(b"command");

@@ -1,12 +1,20 @@
-//! Rot, and the budget that keeps it within what the design promises to survive.
+//! Corrupts journals, manifests and snapshots, within the fault budget that the design must
+//! survive.
 //!
-//! A flush may rot once the next one, which names it, is durable as well, and neither of its neighbours has rotted; one
-//! with a promise never as a whole, for nobody else has that. Of
-//! the copies of an entry only so many may rot that any quorum holds another one: which, is drawn for the entry, so that
-//! what rots on one disk does not hang on what rotted on others. While members come and go, whoever leaves might take the only good
-//! copy along: an entry may rot then if all other voters have it whole, and one of them is to stay. Nothing rots any more once a
-//! disk was lost. A run that goes beyond its budget minds none of this but the last, nor the
-//! budgets of manifests, snapshots and archives.
+//! The budget for a journal is:
+//!
+//! * A flush may be corrupted only if a later flush records it as durable, the next flush exists,
+//!   and both its neighbours are intact.
+//! * A flush that holds a hard state is never destroyed entirely, because no other node has that
+//!   state.
+//! * Every quorum keeps an intact copy of each entry. The nodes that may lose an entry are drawn
+//!   per entry, so corruption on one disk does not depend on corruption on another.
+//! * During membership changes, a departing voter could take the only good copy with it. An entry
+//!   may then be corrupted only if all other voters hold it intact and one of them is to stay.
+//! * Nothing is corrupted once a disk has been lost.
+//!
+//! A run with `beyond_budget` keeps only the last rule, and also ignores the budgets of manifests,
+//! snapshots and archives.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,87 +26,91 @@ use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupId, Hash, Membership, MembershipChange, NodeId, Op, Quorums};
 
-use super::skipped::Carried;
+use super::skipped::Injection;
 use crate::env::disk::{DiskImage, SimDisk, without_zeros};
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::Damage;
 use crate::oracle::Observed;
-use crate::oracle::decode::journal::{self, EntryRecord, Placed, Proven, Record, RecordKind};
+use crate::oracle::decode::journal::{self, EntryRecord, LocatedFlush, Record, RecordKind, VerifiedEntries};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::record::trace::Entity;
 use crate::workload::Workload;
 use crate::world::World;
 use crate::world::machine::Machine;
 
-/// A flush of a journal that a later one names, so that its loss can be told.
+/// A flush that a later flush records as durable, so that recovery can detect its loss.
 #[derive(Clone, Debug)]
 pub(in crate::world) struct Named {
     pub(in crate::world) number: u64,
-    /// The flush, or why the fault budget spares it.
-    pub(in crate::world) may_rot: Result<Thing, &'static str>,
+    /// The flush, or the reason why the fault budget protects it.
+    pub(in crate::world) eligible: Result<Target, &'static str>,
 }
 
-/// The flushes on `disk` that later ones name, from the newest, without those that have `rotted`. `spends` tells whether this copy of a
-/// record may go; `beyond` the budget any flush behind is enough, and neighbours may rot.
+/// Returns the flushes on `disk` that a later flush records as durable, newest first, except those
+/// in `rotted`.
+///
+/// `is_expendable` returns true if this copy of a record may be lost. If `beyond` is true, any
+/// later flush suffices and neighbours may be corrupt.
 pub(in crate::world) fn named_flushes(
     disk: &DiskImage,
     beyond: bool,
     rotted: &BTreeSet<u64>,
-    spends: impl Fn(&Record) -> bool,
+    is_expendable: impl Fn(&Record) -> bool,
 ) -> Vec<Named> {
-    let mut flushes: BTreeMap<u64, Placed> = BTreeMap::new();
+    let mut flushes: BTreeMap<u64, LocatedFlush> = BTreeMap::new();
     for flush in journal::on_disk(disk) {
-        // A number comes again where what was torn behind it was left.
+        // A flush number is reused after recovery abandons a torn tail.
         let known = flushes.get(&flush.number);
         if known.is_none_or(|known| known.generation < flush.generation) {
             flushes.insert(flush.number, flush);
         }
     }
     let barrier = flushes.values().map(|flush| flush.barrier).max().unwrap_or_default();
-    // Without any flush behind it nobody can tell here that it was there.
+    // Without a later flush, recovery cannot know that this one existed.
     let behind = |number: u64| flushes.range(number + 1..).next().map(|(next, _)| *next);
     let is_named = |number: u64| number < barrier && behind(number).is_some() && !rotted.contains(&number);
-    let may_rot = |flush: &Placed| {
+    let eligible = |flush: &LocatedFlush| {
         let number = flush.number;
         if !beyond && behind(number) != Some(number + 1) {
-            return Err("the one right behind it is gone");
+            return Err("the next flush is missing");
         }
         if !beyond && (rotted.contains(&number.saturating_sub(1)) || rotted.contains(&(number + 1))) {
-            return Err("one beside it has rotted");
+            return Err("a neighbouring flush is already corrupt");
         }
-        let read = journal::read(&flush.data, flush.offset, &mut Proven::default()).ok().flatten();
+        let read = journal::read(&flush.data, flush.offset, &mut VerifiedEntries::default()).ok().flatten();
         let stray = flushes.values().find(|other| other.number != number).map(|other| other.data.clone());
-        let (read, stray) = read.zip(stray).ok_or("nothing in it can be read")?;
-        if let Some(record) = read.records.iter().find(|record| !spends(record)) {
+        let (read, stray) = read.zip(stray).ok_or("it cannot be decoded")?;
+        if let Some(record) = read.records.iter().find(|record| !is_expendable(record)) {
             return Err(match record.kind {
-                RecordKind::Promise { .. } => "nobody else has the promise in it",
+                RecordKind::HardState { .. } => "it holds a hard state, which no other node has",
                 _ => "too few other voters are sure to keep its entries",
             });
         }
-        let Placed { number, file, offset, data, .. } = flush.clone();
-        Ok(Thing { name: ThingName::Flush(number), file, offset, data, meant: read.meant, stray })
+        let LocatedFlush { number, file, offset, data, .. } = flush.clone();
+        Ok(Target { name: TargetName::Flush(number), file, offset, data, used_bytes: read.used_bytes, stray })
     };
     let named = flushes.values().rev().filter(|flush| is_named(flush.number));
-    named.map(|flush| Named { number: flush.number, may_rot: may_rot(flush) }).collect()
+    named.map(|flush| Named { number: flush.number, eligible: eligible(flush) }).collect()
 }
 
-/// Whether `node` may lose its copy of the entry of this group at this op, where these are the members from then on: the copies of a
-/// few ops in a row may be lost on the same nodes, so that whole flushes can rot.
-fn spends(seed: u64, (group, membership): (GroupId, &Membership), node: NodeId, op: Op) -> bool {
-    // The seed's, in every branch: what one took before the world was forked, another one must not add to.
+/// Returns true if `node` may lose its copy of `op`, given the group's final membership.
+/// Consecutive ops share the answer, so that entire flushes can be corrupted.
+fn is_expendable(seed: u64, (group, membership): (GroupId, &Membership), node: NodeId, op: Op) -> bool {
+    // Use branch 0 in every fork, so that a fork cannot destroy the copies that were spared before
+    // it.
     let key = Randomness::new(seed, 0).key(Purpose::Rot, u64::from(group.get())).and(op.get() / OPS_ALIKE);
     let rank = |voter: NodeId| key.draw(&[voter.get()]).word();
     let voters = &membership.voters;
     let spare = voters.len() - Quorums::of(voters.len()).replication() as usize;
     let before = voters.iter().filter(|voter| rank(**voter) < rank(node)).count();
-    // What a node has that does not vote nobody counts on.
+    // No quorum depends on a non-voter's copy.
     before < spare || !voters.contains(&node)
 }
 
-/// So many ops in a row may be lost on the same nodes.
+/// Number of consecutive ops that may be lost on the same nodes.
 const OPS_ALIKE: u64 = 8;
 
-/// Where a thing rots of which `meant` bytes say something, and with what.
+/// The offset of a corruption, and the byte to write or the bit to flip there.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::world) struct Spot {
     pub(in crate::world) at: usize,
@@ -106,8 +118,8 @@ pub(in crate::world) struct Spot {
 }
 
 impl Spot {
-    pub(in crate::world) fn drawn(how: Damage, meant: usize, draw: &mut Draw) -> Self {
-        let places = meant.div_ceil(how.piece_bytes()) as u64;
+    pub(in crate::world) fn drawn(how: Damage, used_bytes: usize, draw: &mut Draw) -> Self {
+        let places = used_bytes.div_ceil(how.piece_bytes()) as u64;
         match how {
             Damage::Lost | Damage::Stray => Self { at: 0, with: 0 },
             Damage::Bit => Self { at: draw.below(places) as usize, with: 1 << draw.below(8) },
@@ -118,38 +130,38 @@ impl Spot {
         }
     }
 
-    /// All of them, in order.
-    pub(in crate::world) fn all(how: Damage, meant: usize) -> impl Iterator<Item = Self> {
-        let pieces = if how.leaves_a_block() { meant.div_ceil(how.piece_bytes()) } else { 1 };
+    /// Returns every spot within the first `used_bytes` bytes, in order.
+    pub(in crate::world) fn all(how: Damage, used_bytes: usize) -> impl Iterator<Item = Self> {
+        let pieces = if how.leaves_a_block() { used_bytes.div_ceil(how.piece_bytes()) } else { 1 };
         (0..pieces).map(move |piece| Self { at: piece * how.piece_bytes(), with: 0 })
     }
 }
 
-/// Something on a disk that can rot.
+/// A unit of on-disk data that a fault can corrupt.
 #[derive(Clone, Debug)]
-pub(in crate::world) struct Thing {
-    pub(in crate::world) name: ThingName,
+pub(in crate::world) struct Target {
+    pub(in crate::world) name: TargetName,
     pub(in crate::world) file: FileId,
-    /// Where in the file it lies.
+    /// Offset in the file.
     pub(in crate::world) offset: u64,
     pub(in crate::world) data: Bytes,
-    /// So many of its bytes say something.
-    pub(in crate::world) meant: usize,
-    /// Another one of its kind.
+    /// Length without the trailing padding.
+    pub(in crate::world) used_bytes: usize,
+    /// Another unit of the same kind, used as the data of a misdirected write.
     pub(in crate::world) stray: Bytes,
 }
 
-/// What it is.
+/// The identity of a corruption target.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::world) enum ThingName {
+pub(in crate::world) enum TargetName {
     Flush(u64),
-    /// Of the manifest, from 0.
+    /// A copy of the manifest, counted from 0.
     Copy(u64),
     Snapshot(GroupId, Op),
     Chunk(GroupId, u64),
 }
 
-impl fmt::Display for ThingName {
+impl fmt::Display for TargetName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Flush(number) => write!(f, "flush {number}"),
@@ -160,9 +172,10 @@ impl fmt::Display for ThingName {
     }
 }
 
-impl Thing {
-    /// Which of its bytes are others, and what they are; nothing when they cannot be read. `before` is the disk before it was written,
-    /// where that left anything but zeros in its place.
+impl Target {
+    /// Returns the damaged byte range and its new contents, or `None` for the contents if it
+    /// becomes unreadable. `before` is the disk before the data was written, if its location then
+    /// held anything but zeros.
     fn damaged(
         &self,
         how: Damage,
@@ -173,8 +186,8 @@ impl Thing {
         match how {
             Damage::Bit => (place, Some(vec![data[at] ^ with])),
             Damage::Sector | Damage::Block => {
-                // What stays as it was did not rot.
-                let is_same = data[at..place.end.min(self.meant)].iter().all(|byte| *byte == with);
+                // Make sure that the bytes really change.
+                let is_same = data[at..place.end.min(self.used_bytes)].iter().all(|byte| *byte == with);
                 let bytes = vec![if is_same { !with } else { with }; place.len()];
                 (place, Some(bytes))
             }
@@ -192,8 +205,11 @@ impl Thing {
     }
 }
 
-/// Blocks that cannot be read count only in flushes of the last use of their segment: where a file is used again the
-/// device has found others for them. Else they might lie where the journal ends, and nobody can tell what was there.
+/// Makes unreadable journal blocks readable again, except in flushes of a segment's current
+/// generation.
+///
+/// A device remaps bad blocks when a file is reused. Without this, such a block could lie at the
+/// end of the journal, where recovery cannot know what it held.
 pub(in crate::world) fn cure(disk: &mut SimDisk) {
     if disk.is_spoilt() {
         let flushes = journal::on_disk(disk.durable()).into_iter();
@@ -207,12 +223,13 @@ pub(in crate::world) fn cure(disk: &mut SimDisk) {
 }
 
 impl<A: ChrApplication> Machine<A> {
-    /// Notes what `op` writes over: copies of the manifest, or a segment, whose next use begins with a block of zeros.
+    /// Records what `op` overwrites: copies of the manifest, or a segment whose reuse starts with a
+    /// block of zeros.
     pub(in crate::world) fn note_overwritten(&mut self, op: &DiskOp) {
         match op {
             DiskOp::Write { file: FileId::Manifest, offset, data, .. } => {
                 let copies = offset / COPY_BYTES..(offset + data.bytes() as u64) / COPY_BYTES;
-                self.rotted_copies.retain(|copy| !copies.contains(copy));
+                self.corrupt_copies.retain(|copy| !copies.contains(copy));
             }
             DiskOp::Write { file: file @ FileId::Segment(_), offset: 0, data, .. }
                 if without_zeros(&data.joined()).is_empty() =>
@@ -228,13 +245,13 @@ impl<A: ChrApplication> Machine<A> {
         }
     }
 
-    /// Whether what a node says that stops over this disk is about something that has rotted on it.
+    /// Returns true if the halt reason `what` refers to data that was corrupted on this disk.
     pub(in crate::world) fn has_lost(&self, what: &str) -> bool {
         let number_after = |word: &str| what.split_once(word)?.1.split(' ').next()?.parse::<u64>().ok();
         if what.contains("manifest") {
-            self.rotted_copies.len() > COPIES_SPARE
+            self.corrupt_copies.len() > COPIES_SPARE
         } else if what.contains("snapshot") {
-            !self.rotted_snapshots.is_empty()
+            !self.corrupt_snapshots.is_empty()
         } else if let Some(flush) = number_after("flush ").or_else(|| number_after("flushes ")) {
             self.rotted.contains(&flush)
         } else {
@@ -244,26 +261,26 @@ impl<A: ChrApplication> Machine<A> {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// A part of `thing` rots, which is on the disk of `node`.
-    pub(in crate::world) fn strike(&mut self, node: NodeId, thing: &Thing, how: Damage, spot: Spot) {
-        let (harmed, instead) = thing.damaged(how, spot, self.machine(node).before_reuse.get(&thing.file));
-        let Thing { name, file, offset, data, .. } = thing;
+    /// Corrupts part of `target` on the disk of `node`.
+    pub(in crate::world) fn corrupt(&mut self, node: NodeId, target: &Target, how: Damage, spot: Spot) {
+        let (harmed, instead) = target.damaged(how, spot, self.machine(node).before_reuse.get(&target.file));
+        let Target { name, file, offset, data, .. } = target;
         let machine = self.machine_mut(node);
         let number = match *name {
-            ThingName::Flush(number) => {
+            TargetName::Flush(number) => {
                 machine.rotted.insert(number);
                 number
             }
-            ThingName::Copy(copy) => {
-                machine.rotted_copies.insert(copy);
+            TargetName::Copy(copy) => {
+                machine.corrupt_copies.insert(copy);
                 copy
             }
-            ThingName::Snapshot(group, op) => {
-                machine.rotted_snapshots.insert((group, op));
+            TargetName::Snapshot(group, op) => {
+                machine.corrupt_snapshots.insert((group, op));
                 op.get()
             }
-            ThingName::Chunk(group, number) => {
-                machine.rotted_chunks.insert((group, number));
+            TargetName::Chunk(group, number) => {
+                machine.corrupt_chunks.insert((group, number));
                 number
             }
         };
@@ -275,70 +292,77 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.tally.rotted += 1;
         let line = format_args!("node {node} {file} {name:?} bytes {harmed:?}");
         self.trace.note(self.now, Entity::Node(node), "rot", [number, harmed.start as u64], line);
-        if matches!(name, ThingName::Flush(_) | ThingName::Snapshot(..)) {
+        if matches!(name, TargetName::Flush(_) | TargetName::Snapshot(..)) {
             let what = &name.to_string();
             let rot = Observed::Rot { node, what, file: *file, offset: *offset, flush: data, harmed };
-            self.judges.see(self.now, &rot);
+            self.oracles.see(self.now, &rot);
         }
     }
 
-    /// A part of the journal of `node` rots, if there is any that the design survives.
-    pub(in crate::world) fn rot(&mut self, node: NodeId, how: Damage, nth: u64) -> Carried {
+    /// Corrupts a flush in the journal of `node`, if the fault budget allows any.
+    pub(in crate::world) fn rot(&mut self, node: NodeId, how: Damage, nth: u64) -> Injection {
         if !self.losses.lost.is_empty() {
-            return Carried::Spared(ROTS_NO_MORE.to_owned());
+            return Injection::Skipped(NO_CORRUPTION_AFTER_DISK_LOSS.to_owned());
         }
         let (machine, beyond) = (self.machine(node), self.config.beyond_budget);
         let whole: OnceCell<BTreeMap<NodeId, BTreeSet<Hash>>> = OnceCell::new();
-        let spends_entry = |group: GroupId, entry: &EntryRecord| {
+        let is_entry_expendable = |group: GroupId, entry: &EntryRecord| {
             let op = Op::new(entry.op);
             match self.lasting_membership(group).filter(|of| of.at <= op) {
-                Some(of) => spends(self.config.seed, (group, of), node, op),
+                Some(of) => is_expendable(self.config.seed, (group, of), node, op),
                 None => {
-                    self.others_have(whole.get_or_init(|| self.whole_entries()), (group, entry.hash), node)
+                    self.others_have(whole.get_or_init(|| self.intact_entries()), (group, entry.hash), node)
                 }
             }
         };
-        let spends = |record: &Record| match &record.kind {
-            RecordKind::Entry(entry) => beyond || spends_entry(record.group, entry),
+        let is_expendable = |record: &Record| match &record.kind {
+            RecordKind::Entry(entry) => beyond || is_entry_expendable(record.group, entry),
             RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) => true,
-            // Its two copies lie in different blocks of the flush.
-            RecordKind::Promise { .. } => beyond || how.leaves_a_block(),
+            // A hard state has two copies, in different blocks of the flush.
+            RecordKind::HardState { .. } => beyond || how.leaves_a_block(),
         };
-        let named = named_flushes(machine.disk.durable(), beyond, &machine.rotted, spends);
-        // Another one than was asked for, where the budget spares that.
+        let named = named_flushes(machine.disk.durable(), beyond, &machine.rotted, is_expendable);
+        // If the budget protects the requested flush, another one is corrupted instead.
         let nth_or_last = usize::try_from(nth).unwrap_or(usize::MAX);
         let spared =
-            named.get(nth_or_last - 1).and_then(|asked| Some((asked.number, asked.may_rot.as_ref().err()?)));
+            named.get(nth_or_last - 1).and_then(|asked| Some((asked.number, asked.eligible.as_ref().err()?)));
         let instead =
-            spared.map(|(number, why)| format!("the fault budget spares flush {number}, for {why}"));
-        let flushes: Vec<Thing> = named.into_iter().filter_map(|flush| flush.may_rot.ok()).collect();
-        // The oldest when there are fewer.
+            spared.map(|(number, why)| format!("the fault budget protects flush {number} because {why}"));
+        let flushes: Vec<Target> = named.into_iter().filter_map(|flush| flush.eligible.ok()).collect();
+        // Take the oldest if there are fewer than `nth`.
         let count = flushes.len();
         let Some(flush) = flushes.into_iter().take(nth_or_last).last() else {
-            return Carried::Spared("there is no flush of which the design survives the loss".to_owned());
+            return Injection::Skipped(
+                "the fault budget allows corrupting none of this node's flushes".to_owned(),
+            );
         };
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), nth]);
-        self.strike(node, &flush, how, Spot::drawn(how, flush.meant, &mut draw));
+        self.corrupt(node, &flush, how, Spot::drawn(how, flush.used_bytes, &mut draw));
         match instead {
-            _ if count < nth_or_last => Carried::Otherwise(format!(
-                "only {count} may rot, and {}, the oldest of them, did",
+            _ if count < nth_or_last => Injection::Redirected(format!(
+                "the fault budget allows corrupting only {count} of the flushes; the oldest of those, \
+                 {}, was corrupted instead",
                 flush.name
             )),
-            Some(instead) => Carried::Otherwise(format!("{instead}; {} rotted in its place", flush.name)),
-            None => Carried::Out,
+            Some(instead) => {
+                Injection::Redirected(format!("{instead}; {} was corrupted instead", flush.name))
+            }
+            None => Injection::Done,
         }
     }
 
-    /// The entries that are whole on each disk.
-    fn whole_entries(&self) -> BTreeMap<NodeId, BTreeSet<Hash>> {
+    /// Returns the hashes of the intact entries on each disk.
+    fn intact_entries(&self) -> BTreeMap<NodeId, BTreeSet<Hash>> {
         let on = |machine: &Machine<A>| {
             let flushes = journal::on_disk(machine.disk.durable()).into_iter();
             let flushes = flushes.filter(|flush| !machine.rotted.contains(&flush.number));
-            let read = |flush: Placed| journal::read(&flush.data, flush.offset, &mut Proven::default());
+            let read = |flush: LocatedFlush| {
+                journal::read(&flush.data, flush.offset, &mut VerifiedEntries::default())
+            };
             let records = flushes.filter_map(|flush| read(flush).ok()?).flat_map(|flush| flush.records);
             let hash = |record: Record| match record.kind {
                 RecordKind::Entry(entry) => Some(entry.hash),
-                RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) | RecordKind::Promise { .. } => {
+                RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) | RecordKind::HardState { .. } => {
                     None
                 }
             };
@@ -347,7 +371,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.machines.iter().map(|machine| (machine.node, on(machine))).collect()
     }
 
-    /// Whether all voters of a group but `node` have this entry, one of them for good, and none will be given up with what it has.
+    /// Returns true if all other voters hold the entry, one of them is to stay, and no forced
+    /// reconfiguration is planned.
     fn others_have(
         &self,
         whole: &BTreeMap<NodeId, BTreeSet<Hash>>,
@@ -372,66 +397,71 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-/// Why a part of a disk that is to rot does not.
-pub(in crate::world) const ROTS_NO_MORE: &str = "nothing rots once a disk was lost";
+/// The reason reported for a corruption fault that is skipped after a disk loss.
+pub(in crate::world) const NO_CORRUPTION_AFTER_DISK_LOSS: &str =
+    "the fault budget allows no corruption after a disk loss";
 
-/// Copies of one version of the manifest, and how many of them may be gone: two that are left open it.
+/// Number of copies of one version of the manifest. Opening it takes two intact copies, so
+/// `COPIES_SPARE` may be lost.
 pub(in crate::world) const COPIES: u64 = 4;
 const COPIES_SPARE: usize = 2;
-/// Bytes of one copy.
+/// Size of one copy in bytes.
 const COPY_BYTES: u64 = 16 << 10;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// A copy of the manifest of `node` rots, unless too few of its version would be left.
-    pub(in crate::world) fn rot_manifest(&mut self, node: NodeId, copy: u64, how: Damage) -> Carried {
+    /// Corrupts a copy of the manifest of `node`, unless too few copies of that version would
+    /// remain.
+    pub(in crate::world) fn rot_manifest(&mut self, node: NodeId, copy: u64, how: Damage) -> Injection {
         let (copy, machine) = (copy - 1, self.machine(node));
         let area = copy / COPIES * COPIES;
-        let gone = machine.rotted_copies.range(area..area + COPIES).filter(|other| **other != copy).count();
+        let gone = machine.corrupt_copies.range(area..area + COPIES).filter(|other| **other != copy).count();
         if gone >= COPIES_SPARE && !self.config.beyond_budget {
-            return Carried::Spared(format!(
-                "{gone} other copies of its version have rotted, and no more may"
+            return Injection::Skipped(format!(
+                "{gone} other copies of this manifest version are already corrupt, which is the fault \
+                 budget's limit"
             ));
         }
         let Some(copy_there) = copy_of_manifest(machine.disk.durable(), copy) else {
-            return Carried::Spared("nothing was written there yet".to_owned());
+            return Injection::Skipped("this copy of the manifest has not been written yet".to_owned());
         };
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), copy, 1]);
-        self.strike(node, &copy_there, how, Spot::drawn(how, copy_there.meant, &mut draw));
-        Carried::Out
+        self.corrupt(node, &copy_there, how, Spot::drawn(how, copy_there.used_bytes, &mut draw));
+        Injection::Done
     }
 }
 
-/// Copy `copy` of the manifest, from 0, if it says anything.
-pub(in crate::world) fn copy_of_manifest(disk: &DiskImage, copy: u64) -> Option<Thing> {
+/// Returns copy `copy` of the manifest, counted from 0, unless it is blank.
+pub(in crate::world) fn copy_of_manifest(disk: &DiskImage, copy: u64) -> Option<Target> {
     let read = |copy: u64| disk.read(FileId::Manifest, copy * COPY_BYTES, COPY_BYTES as usize);
     let (data, stray) = (read(copy)?, read((copy + COPIES) % (2 * COPIES)).unwrap_or_default());
-    let (name, offset, meant) = (ThingName::Copy(copy), copy * COPY_BYTES, without_zeros(&data).len());
-    let thing = Thing { name, file: FileId::Manifest, offset, data, meant, stray };
-    (meant > 0).then_some(thing)
+    let (name, offset, used_bytes) = (TargetName::Copy(copy), copy * COPY_BYTES, without_zeros(&data).len());
+    let target = Target { name, file: FileId::Manifest, offset, data, used_bytes, stray };
+    (used_bytes > 0).then_some(target)
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// A snapshot in force of `node` rots, if another voter of its group has one that goes as far and has not rotted.
-    pub(in crate::world) fn rot_snapshot(&mut self, node: NodeId, how: Damage, nth: u64) -> Carried {
+    /// Corrupts a current snapshot of `node`, if another voter of its group has an intact one that
+    /// is at least as new.
+    pub(in crate::world) fn rot_snapshot(&mut self, node: NodeId, how: Damage, nth: u64) -> Injection {
         if !self.losses.lost.is_empty() {
-            return Carried::Spared(ROTS_NO_MORE.to_owned());
+            return Injection::Skipped(NO_CORRUPTION_AFTER_DISK_LOSS.to_owned());
         }
-        let mut may_rot = Vec::new();
+        let mut eligible = Vec::new();
         for (group, op) in self.saved(node) {
             let Some(membership) = self.lasting_membership(group) else { continue };
             let others = membership.voters.iter().filter(|other| **other != node);
             let other_has = |other: NodeId| {
-                let is_whole = |op: &Op| !self.machine(other).rotted_snapshots.contains(&(group, *op));
+                let is_intact = |op: &Op| !self.machine(other).corrupt_snapshots.contains(&(group, *op));
                 let saved = self.saved(other).find(|(of, _)| *of == group).map(|(_, op)| op);
-                saved.filter(is_whole).is_some_and(|saved| saved >= op)
+                saved.filter(is_intact).is_some_and(|saved| saved >= op)
             };
             if self.config.beyond_budget || others.copied().any(other_has) {
-                may_rot.push((group, op));
+                eligible.push((group, op));
             }
         }
-        let chosen = usize::try_from(nth - 1).unwrap_or(usize::MAX).checked_rem(may_rot.len());
-        let Some((group, op)) = chosen.map(|place| may_rot[place]) else {
-            return Carried::Spared("there is no snapshot that another voter has as well".to_owned());
+        let chosen = usize::try_from(nth - 1).unwrap_or(usize::MAX).checked_rem(eligible.len());
+        let Some((group, op)) = chosen.map(|place| eligible[place]) else {
+            return Injection::Skipped("no snapshot has an intact replacement on another voter".to_owned());
         };
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), nth, 2]);
         let files = |disk: &DiskImage| -> Vec<(FileId, Bytes)> {
@@ -443,18 +473,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let stray =
             all.iter().find(|(_, data)| !is_it(data)).map(|(_, data)| data.clone()).unwrap_or_default();
         for (file, data) in all.into_iter().filter(|(_, data)| is_it(data)) {
-            let (name, meant) = (ThingName::Snapshot(group, op), without_zeros(&data).len());
-            let snapshot = Thing { name, file, offset: 0, data, meant, stray: stray.clone() };
-            self.strike(node, &snapshot, how, Spot::drawn(how, snapshot.meant, &mut draw));
+            let (name, used_bytes) = (TargetName::Snapshot(group, op), without_zeros(&data).len());
+            let snapshot = Target { name, file, offset: 0, data, used_bytes, stray: stray.clone() };
+            self.corrupt(node, &snapshot, how, Spot::drawn(how, snapshot.used_bytes, &mut draw));
         }
-        let count = may_rot.len();
+        let count = eligible.len();
         if nth <= count as u64 {
-            return Carried::Out;
+            return Injection::Done;
         }
-        Carried::Otherwise(format!("only {count} may rot, and that of group {group} did"))
+        Injection::Redirected(format!(
+            "the fault budget allows corrupting only {count} of the snapshots; that of group {group} was \
+             corrupted instead"
+        ))
     }
 
-    /// What snapshots in force of the process of `node` cover.
+    /// Returns the group and last op of each current snapshot of the process on `node`.
     fn saved(&self, node: NodeId) -> impl Iterator<Item = (GroupId, Op)> + '_ {
         let groups = self.machine(node).process.iter().flat_map(|process| &process.status.groups);
         groups.filter(|status| status.saved > Op::GENESIS).map(|status| (status.group, status.saved))
@@ -465,7 +498,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 mod tests {
     use chronon_core::types::{ClusterId, GroupId, GroupInit, Membership, NodeId, Op, Quorums};
 
-    use super::{OPS_ALIKE, spends};
+    use super::{OPS_ALIKE, is_expendable};
 
     #[test]
     fn any_quorum_holds_a_copy_that_does_not_rot() {
@@ -477,8 +510,9 @@ mod tests {
                 GroupInit { cluster, group, kind, voters: voters.clone(), sessions_max: 1, archive: None };
             let membership = Membership::founding(&init);
             let spenders = |op| -> Vec<NodeId> {
-                let spends = |node: &NodeId| spends(9, (group, &membership), *node, Op::new(op));
-                voters.iter().copied().filter(spends).collect()
+                let is_expendable =
+                    |node: &NodeId| is_expendable(9, (group, &membership), *node, Op::new(op));
+                voters.iter().copied().filter(is_expendable).collect()
             };
             let spare = voters.len() - Quorums::of(voters.len()).replication() as usize;
             let mut all: Vec<Vec<NodeId>> = (0..400).map(spenders).collect();

@@ -1,43 +1,47 @@
-//! Everything that can rot on one disk while all others are whole, for whoever looks at every case there is.
+//! Enumerates every survivable corruption of one disk while all other disks are intact, for the
+//! exhaustive search.
 
 use std::collections::BTreeSet;
 
 use chronon_core::kernel::ChrApplication;
 
-use super::corruption::{COPIES, Spot, Thing, copy_of_manifest, named_flushes};
+use super::corruption::{COPIES, Spot, Target, copy_of_manifest, named_flushes};
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::oracle::decode::journal::{Record, RecordKind};
 use crate::workload::Workload;
 use crate::world::World;
 
-/// One of them.
+/// One possible corruption of a disk, from [`World::rot_points`].
 #[derive(Clone, Debug)]
 pub struct RotPoint(What);
 
 #[derive(Clone, Debug)]
 enum What {
-    /// A part of a thing rots.
-    Part(Thing, Damage, Spot),
-    /// Nothing does, and one of the next reads gives what lies a block further on.
+    /// Corruption of stored data.
+    Part(Target, Damage, Spot),
+    /// A misdirected read: the data is intact, but a coming read returns the next block.
     Read(Aim, u64),
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// Each flush of the journal of the node at `place` that the design survives the loss of, and each copy of its manifest: as a whole,
-    /// and block by block. And each read of these in its next start.
+    /// Returns the possible corruptions of the disk of the node at index `place`.
+    ///
+    /// They cover each flush whose loss the design survives and each copy of the manifest, entirely
+    /// and block by block, and each read of these during the next boot.
     pub fn rot_points(&self, place: usize) -> Vec<RotPoint> {
         let disk = self.machines[place].disk.durable();
         let mut points = Vec::new();
         for how in [Damage::Lost, Damage::Stray, Damage::Block, Damage::Unreadable] {
-            // Nobody else has a promise: its two copies lie in different blocks.
-            let spends =
-                |record: &Record| how.leaves_a_block() || !matches!(record.kind, RecordKind::Promise { .. });
-            let flushes = named_flushes(disk, false, &BTreeSet::new(), spends);
-            let flushes = flushes.into_iter().filter_map(|flush| flush.may_rot.ok());
+            // No other node has this hard state. Its two copies are in different blocks.
+            let is_expendable = |record: &Record| {
+                how.leaves_a_block() || !matches!(record.kind, RecordKind::HardState { .. })
+            };
+            let flushes = named_flushes(disk, false, &BTreeSet::new(), is_expendable);
+            let flushes = flushes.into_iter().filter_map(|flush| flush.eligible.ok());
             let copies = (0..2 * COPIES).filter_map(|copy| copy_of_manifest(disk, copy));
-            for thing in flushes.chain(copies) {
-                let point = |spot| What::Part(thing.clone(), how, spot);
-                points.extend(Spot::all(how, thing.meant).map(point));
+            for target in flushes.chain(copies) {
+                let point = |spot| What::Part(target.clone(), how, spot);
+                points.extend(Spot::all(how, target.used_bytes).map(point));
             }
         }
         let reads = READS_OF_A_START
@@ -47,14 +51,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         points.into_iter().map(RotPoint).collect()
     }
 
-    /// It rots.
+    /// Applies a corruption to the node at index `place`.
     pub fn rot_at(&mut self, place: usize, point: &RotPoint) {
         match &point.0 {
-            What::Part(thing, how, spot) => self.strike(self.nodes[place], thing, *how, *spot),
+            What::Part(target, how, spot) => self.corrupt(self.nodes[place], target, *how, *spot),
             What::Read(aim, nth) => self.machines[place].misread(None, *nth, *aim, Misread::Next),
         }
     }
 }
 
-/// A start reads the copies of the manifest twice, and each segment of a short journal.
+/// The reads of one boot: each copy of the manifest twice, and each segment of a short journal.
 const READS_OF_A_START: [(Aim, u64); 2] = [(Aim::Manifest, 16), (Aim::Segment, 6)];

@@ -1,5 +1,5 @@
-//! What whoever looks at every crash there can be needs of a world: when disks go on, a crash that leaves what it is told to,
-//! and a number for how the world stands.
+//! Hooks for the exhaustive crash search: detecting disk activity, crashing a node with a chosen
+//! disk image, and fingerprinting the world.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -11,23 +11,24 @@ use crate::workload::Workload;
 use crate::world::settle::Stage;
 use crate::world::{Item, Packet, World};
 
-/// A moment just before a step, to tell what came of it.
+/// A marker taken before a step, used to find out what the step did.
 #[derive(Clone, Debug)]
 pub struct Before {
-    /// Of each disk: operations submitted so far, and those in flight.
+    /// The number of submitted and of in-flight operations of each disk.
     disks: Vec<(u64, usize)>,
-    /// Things put on the agenda so far.
+    /// Number of events scheduled so far.
     put: u64,
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// The present moment.
+    /// Returns a marker for the current moment.
     pub fn before(&self) -> Before {
         let disks = self.machines.iter().map(|machine| (machine.disk.submitted(), machine.disk.in_flight()));
         Before { disks: disks.collect(), put: self.agenda.put_so_far() }
     }
 
-    /// The nodes, by place, that run and whose disks took or completed something since.
+    /// Returns the indexes of the running nodes whose disks received or completed an operation
+    /// since `before`.
     pub fn disks_moved(&self, before: &Before) -> Vec<usize> {
         let moved = |place: &usize| {
             let machine = &self.machines[*place];
@@ -37,38 +38,39 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         (0..self.machines.len()).filter(moved).collect()
     }
 
-    /// Whether faults may still happen.
+    /// Returns true while the run is in its fault phase.
     pub fn is_before_healing(&self) -> bool {
         self.stage == Stage::Faults
     }
 
-    /// Everything that a crash of the node at `place` can leave of its disk.
+    /// Returns every disk image that a crash of the node at index `place` can leave.
     pub fn leftovers(&self, place: usize) -> Leftovers {
         self.machines[place].disk.leftovers()
     }
 
-    /// Whether a process runs on the machine at `place`.
+    /// Returns true if the node at index `place` has a running process.
     pub fn runs(&self, place: usize) -> bool {
         self.machines[place].process.is_some()
     }
 
-    /// The node at `place` dies and leaves this disk.
+    /// Crashes the node at index `place` and leaves `disk` as its disk's contents.
     pub fn crash_leaving(&mut self, place: usize, disk: DiskImage, down_ns: u64) {
         self.machines[place].leaves = Some(disk);
         self.crash(place, down_ns);
     }
 
-    /// Whether the node at `place` has said anything since.
+    /// Returns true if the node at index `place` has sent a message or reply since `before`.
     pub fn has_spoken(&self, place: usize, before: &Before) -> bool {
-        self.agenda.items_since(before.put).any(|item| is_said_by(place, item))
+        self.agenda.items_since(before.put).any(|item| is_sent_by(place, item))
     }
 
-    /// What the node at `place` has said since never leaves it.
+    /// Drops the messages and replies that the node at index `place` has sent since `before`.
     pub fn unsay(&mut self, place: usize, before: &Before) {
-        self.agenda.retain(before.put, |item| !is_said_by(place, item));
+        self.agenda.retain(before.put, |item| !is_sent_by(place, item));
     }
 
-    /// How the node at `place` stands among the others, whichever of them it is.
+    /// Hashes the state of the node at index `place` together with the unordered states of the
+    /// others, so that symmetric situations hash alike.
     pub fn standing(&self, place: usize) -> u64 {
         let of = |place: usize| {
             let mut hasher = DefaultHasher::new();
@@ -85,8 +87,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         hasher.finish()
     }
 
-    /// How the world stands without the nodes at `dead`, but for the time: what disks hold, what replicas show, what is on its
-    /// way, and what clients know.
+    /// Hashes the world without the nodes at the indexes `dead`. Covers disks, replica statuses,
+    /// messages in flight and client state, but not the time.
     pub fn fingerprint_without(&self, dead: &[usize]) -> u128 {
         let mut sum: u128 = 0;
         let mut hasher = DefaultHasher::new();
@@ -101,7 +103,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for session in &self.sessions {
             session.standing().hash(&mut hasher);
         }
-        // Whatever the order in which they will come.
+        // Sum the hashes, so that the order of arrival does not matter.
         let on_their_way = self.agenda.items().filter_map(|item| {
             let mut hasher = DefaultHasher::new();
             match item {
@@ -124,6 +126,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-fn is_said_by(place: usize, item: &Item) -> bool {
+fn is_sent_by(place: usize, item: &Item) -> bool {
     matches!(item, Item::Message { from, .. } | Item::Reply { from, .. } if *from == place)
 }

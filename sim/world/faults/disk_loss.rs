@@ -1,9 +1,11 @@
-//! Disks that are lost: wiped and formatted again, or put back as they were some time ago.
+//! Disk loss faults: a disk is wiped and reformatted, or rolled back to an earlier state.
 //!
-//! A node cannot tell this by itself; its peers can, as far as they have noted its starts and how far its journal went. So
-//! a disk is lost only once every peer has on its own disk that it was another: what else is lost is lost silently, whoever
-//! wrote the node. It is the only copy of a run that is lost, on a cluster that has a quorum without it, unless a scenario says
-//! that more may be lost: then every peer must know it whose own disk was not lost.
+//! A node cannot detect this alone. Its peers can, if they have recorded its boots and the progress
+//! of its journal. So the simulator loses a disk only once every peer has durably recorded
+//! something newer. No implementation could detect any other loss.
+//!
+//! By default a run loses at most one disk, and only if a quorum remains. A scenario may allow
+//! more; the rule about peers then applies to those that still have their disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,7 @@ use chronon_core::engine::{Inspection, ReadFile, Witnessed, inspect};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{GroupInit, NodeId, Quorums};
 
-use super::skipped::Carried;
+use super::skipped::Injection;
 use crate::env::disk::DiskImage;
 use crate::oracle::Observed;
 use crate::oracle::decode::journal;
@@ -19,29 +21,29 @@ use crate::record::trace::Entity;
 use crate::workload::Workload;
 use crate::world::World;
 
-/// The disks of a run that were lost, and those that are to be put back.
+/// The lost disks of a run, and the images saved for pending rollbacks.
 #[derive(Clone, Default)]
 pub(in crate::world) struct Losses {
-    /// Disks as they were when a fault began, by its place in the plan.
+    /// The disk image at the start of each rollback fault, by the fault's index in the plan.
     images: BTreeMap<usize, Image>,
     pub(in crate::world) lost: BTreeSet<NodeId>,
 }
 
-/// A disk, and which copies of the manifest on it have rotted.
+/// A disk image, and its corrupt copies of the manifest.
 #[derive(Clone, Default)]
 struct Image {
     disk: DiskImage,
-    rotted_copies: BTreeSet<u64>,
+    corrupt_copies: BTreeSet<u64>,
 }
 
-/// What a disk can answer for: its last start, and its last flush. `None` of one that nobody has started on.
+/// Returns the last boot and the last flush on a disk, or `None` if no process has booted from it.
 fn reaches(disk: &DiskImage) -> Option<Witnessed> {
     let boot = inspected(disk).map(|inspection| inspection.boot).filter(|boot| boot.is_known())?;
     let flush = journal::on_disk(disk).iter().map(|flush| flush.number).max().unwrap_or_default();
     Some(Witnessed { boot, flush })
 }
 
-/// The disk as the engine reads it.
+/// Reads a disk with the engine's own inspector.
 fn inspected(disk: &DiskImage) -> Option<Inspection> {
     let file = |file| {
         let length = usize::try_from(disk.length(file)?).ok()?;
@@ -50,8 +52,9 @@ fn inspected(disk: &DiskImage) -> Option<Inspection> {
     inspect(file).ok()
 }
 
-/// Whether who knows so much tells a disk from another one that goes so far, `None` for an empty one.
-fn knows_better(known: Witnessed, last: Option<Witnessed>) -> bool {
+/// Returns true if a peer that has recorded `known` can detect a rollback to `last`, which is
+/// `None` for a wiped disk.
+fn detects_rollback(known: Witnessed, last: Option<Witnessed>) -> bool {
     match last {
         None => known.boot.is_known(),
         Some(last) if known.boot == last.boot => known.flush > last.flush,
@@ -60,77 +63,82 @@ fn knows_better(known: Witnessed, last: Option<Witnessed>) -> bool {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// The disk of `node` is kept as it is now.
+    /// Saves the current disk image of `node` for a later rollback.
     pub(in crate::world) fn keep_image(&mut self, fault: usize, node: NodeId) {
         let machine = self.machine(node);
-        let (disk, rotted_copies) = (machine.disk.durable().clone(), machine.rotted_copies.clone());
-        self.losses.images.insert(fault, Image { disk, rotted_copies });
+        let (disk, corrupt_copies) = (machine.disk.durable().clone(), machine.corrupt_copies.clone());
+        self.losses.images.insert(fault, Image { disk, corrupt_copies });
     }
 
-    /// The disk of `node` is put back as it was when the fault began.
-    pub(in crate::world) fn put_back(&mut self, fault: usize, node: NodeId, down_ns: u64) -> Carried {
+    /// Rolls the disk of `node` back to its state at the start of the fault.
+    pub(in crate::world) fn put_back(&mut self, fault: usize, node: NodeId, down_ns: u64) -> Injection {
         let image = self.losses.images.remove(&fault).expect("it was kept when the fault began");
         self.lose(node, image, down_ns)
     }
 
-    /// The disk of `node` is wiped, and formatted like one that is new.
-    pub(in crate::world) fn wipe(&mut self, node: NodeId, down_ns: u64) -> Carried {
+    /// Wipes and reformats the disk of `node`.
+    pub(in crate::world) fn wipe(&mut self, node: NodeId, down_ns: u64) -> Injection {
         self.lose(node, Image::default(), down_ns)
     }
 
-    fn lose(&mut self, node: NodeId, image: Image, down_ns: u64) -> Carried {
-        let Image { disk, rotted_copies } = image;
+    fn lose(&mut self, node: NodeId, image: Image, down_ns: u64) -> Injection {
+        let Image { disk, corrupt_copies } = image;
         if let Some(why) = self.must_keep(node, &disk) {
-            return Carried::Spared(why);
+            return Injection::Skipped(why);
         }
         let index = self.machine_of(node);
         self.crash(index, down_ns);
         let is_wiped = disk.files().next().is_none();
         let machine = &mut self.machines[index];
         machine.disk.put_back(disk);
-        machine.rotted_copies = rotted_copies;
+        machine.corrupt_copies = corrupt_copies;
         self.losses.lost.insert(node);
         self.tally.disks_lost += 1;
         let line = format_args!("node {node} {}", if is_wiped { "wiped" } else { "put back" });
         self.trace.note(self.now, Entity::Node(node), "lose", [node.get(), u64::from(is_wiped)], line);
-        self.judges.see(self.now, &Observed::DiskLost { node });
+        self.oracles.see(self.now, &Observed::DiskLost { node });
         if is_wiped {
-            // It could be formatted once already.
+            // This cannot fail: the same format succeeded at the start of the run.
             self.format(index).unwrap_or_else(|error| panic!("node {node}: {error}"));
         }
-        Carried::Out
+        Injection::Done
     }
 
-    /// Why the disk of `node` may not become `disk`; `None` when it may.
+    /// Returns the reason why the disk of `node` may not be replaced by `disk`, or `None` if it
+    /// may.
     fn must_keep(&self, node: NodeId, disk: &DiskImage) -> Option<String> {
-        // Who is to go on alone must then refuse to, and say what it lacks.
+        // The survivor must then refuse the forced reconfiguration and name the entry that it
+        // lacks.
         let spends_entries = self.config.beyond_budget
             && self.config.hosted_by(node).all(|init| self.is_to_be_outlived(init, node));
-        let has_rotted = |other: &NodeId| {
+        let is_corrupt = |other: &NodeId| {
             let machine = self.machine(*other);
             let rotted = &machine.rotted;
-            let others = machine.rotted_snapshots.len() + machine.rotted_chunks.len();
+            let others = machine.corrupt_snapshots.len() + machine.corrupt_chunks.len();
             *other != node && (!rotted.is_empty() && !spends_entries || others > 0)
         };
         if self.is_lost(node) {
-            return Some("it was lost already".to_owned());
+            return Some("this disk was already lost".to_owned());
         }
         let (lost, most) = (self.losses.lost.len(), self.config.disks_lost_max);
         if lost as u64 >= u64::from(most) {
             let were = if lost == 1 { "disk was" } else { "disks were" };
             return Some(format!("{lost} {were} lost already and disks_lost_max is {most}"));
         }
-        if let Some(other) = self.nodes.iter().find(|other| has_rotted(other)) {
-            return Some(format!("something rotted on node {other}, and this may be the copy that is left"));
+        if let Some(other) = self.nodes.iter().find(|other| is_corrupt(other)) {
+            return Some(format!(
+                "node {other} has corrupt data, and this disk may hold the last intact copy"
+            ));
         }
         let last = reaches(disk);
         let is_known = |peer: &NodeId| {
             let inspection = inspected(self.machine(*peer).disk.durable());
             let known = inspection.and_then(|inspection| inspection.witnessed.get(&node).copied());
-            *peer == node || self.is_lost(*peer) || known.is_some_and(|known| knows_better(known, last))
+            *peer == node || self.is_lost(*peer) || known.is_some_and(|known| detects_rollback(known, last))
         };
-        // Who could tell it, and how many may lose a copy, is known while the members stay. Of two voters one may be lost that
-        // the other is then to outlive; of more, one in whose place another one is to come.
+        // With a fixed membership it is known who can detect the loss and how many copies may be
+        // lost. Otherwise the node must be due for replacement or, as one of two voters, for
+        // removal by a forced reconfiguration.
         let can_go_on = |init: &GroupInit| {
             let stays = !self.config.changes_members_of(init.group) && init.voters.len() > 2;
             stays || self.is_to_be_outlived(init, node) || self.is_to_be_replaced(init, node)
@@ -147,28 +155,31 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             if !can_go_on(init) {
                 return Some(format!(
-                    "group {group} could not go on, and no change replaces or outlives the node"
+                    "group {group} could not continue, because no planned change replaces or outlives \
+                     the node"
                 ));
             }
             let unaware = init.voters.iter().find(|voter| !is_known(voter))?;
-            Some(format!("node {unaware}, a voter of group {group}, could not tell that it is another disk"))
+            Some(format!(
+                "node {unaware}, a voter of group {group}, has not recorded enough to detect the loss"
+            ))
         })
     }
 
-    /// Whether the voters of a group that still have their disks are a quorum, once `node` has lost its own.
+    /// Returns true if the voters that still have their disks form a quorum without `node`.
     fn has_quorum_without(&self, init: &GroupInit, node: NodeId) -> bool {
         let voters = &self.membership(init).voters;
         let left = voters.iter().filter(|voter| **voter != node && !self.is_lost(**voter)).count();
         !voters.contains(&node) || left >= Quorums::of(voters.len()).replication() as usize
     }
 
-    /// Whether the disk of `node` was lost: it takes no part any more.
+    /// Returns true if the disk of `node` was lost, so that the node no longer participates.
     pub(in crate::world) fn is_lost(&self, node: NodeId) -> bool {
         self.losses.lost.contains(&node)
     }
 
-    /// Whether its process has learned so.
-    pub(in crate::world) fn is_mute(&self, node: NodeId) -> bool {
+    /// Returns true if the process on `node` has detected the loss of its disk.
+    pub(in crate::world) fn has_detected_rollback(&self, node: NodeId) -> bool {
         self.machine(node).process.as_ref().is_some_and(|process| process.status.amnesia.is_some())
     }
 }
@@ -178,7 +189,7 @@ mod tests {
     use chronon_core::engine::Witnessed;
     use chronon_core::types::{BootId, Incarnation};
 
-    use super::knows_better;
+    use super::detects_rollback;
 
     #[test]
     fn a_peer_knows_better_by_a_later_start_or_by_a_later_flush() {
@@ -186,12 +197,14 @@ mod tests {
             let boot = BootId { incarnation: Incarnation::new(start), nonce: start };
             Witnessed { boot, flush }
         };
-        assert!(knows_better(known(1, 0), None) && !knows_better(Witnessed::default(), None));
+        assert!(detects_rollback(known(1, 0), None) && !detects_rollback(Witnessed::default(), None));
         assert!(
-            knows_better(known(4, 0), Some(known(3, 9))) && !knows_better(known(2, 99), Some(known(3, 9)))
+            detects_rollback(known(4, 0), Some(known(3, 9)))
+                && !detects_rollback(known(2, 99), Some(known(3, 9)))
         );
         assert!(
-            knows_better(known(3, 10), Some(known(3, 9))) && !knows_better(known(3, 9), Some(known(3, 9)))
+            detects_rollback(known(3, 10), Some(known(3, 9)))
+                && !detects_rollback(known(3, 9), Some(known(3, 9)))
         );
     }
 }

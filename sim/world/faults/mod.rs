@@ -1,4 +1,4 @@
-//! Carries the fault plan out.
+//! Injects the faults of the plan into the world, and ends them when their time is up.
 
 pub(super) mod archive_corruption;
 pub(super) mod corruption;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Input, Role};
 
-use super::faults::skipped::Carried;
+use super::faults::skipped::Injection;
 use super::machine::Process;
 use super::{Item, World};
 use crate::faults::plan::FaultKind;
@@ -26,55 +26,57 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let config = Arc::clone(&self.config);
         let fault = &config.plan[index];
         self.trace.note(self.now, Entity::World, "fault", [index as u64, 0], &fault.what);
-        let carried = self.begin_fault(index, &fault.what);
-        self.note_fault(index, carried);
+        let injection = self.begin_fault(index, &fault.what);
+        self.note_fault(index, injection);
         if let Some(for_ns) = lasts_ns(&fault.what) {
             self.agenda.put(self.now.after(for_ns), Item::FaultEnd(index));
         }
     }
 
-    fn begin_fault(&mut self, index: usize, what: &FaultKind) -> Carried {
+    fn begin_fault(&mut self, index: usize, what: &FaultKind) -> Injection {
         match what {
             FaultKind::Crash { node, down_ns } => {
                 if !self.crash(self.machine_of(*node), *down_ns) {
-                    return Carried::Spared(format!("no process runs on node {node}"));
+                    return Injection::Skipped(format!("no process runs on node {node}"));
                 }
             }
             FaultKind::CrashAtDiskOp { node, nth, aim, down_ns } => {
                 self.machine_mut(*node).die_at_disk_op(index, *nth, *aim, *down_ns);
-                return Carried::Later;
+                return Injection::Armed;
             }
             FaultKind::DiskError { node, nth, aim, down_ns } => {
                 self.machine_mut(*node).fail_at_disk_op(index, *nth, *aim, *down_ns);
-                return Carried::Later;
+                return Injection::Armed;
             }
             FaultKind::Install { node, protocol, .. } => {
-                // Once a schema is activated, nobody goes back to a build that does not know it.
+                // An operator never downgrades to a build that does not support an activated
+                // schema.
                 let activates =
                     self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
                 if *protocol < self.machine(*node).speaks && activates {
-                    return Carried::Spared(
-                        "a schema may be in force that this build does not know".to_owned(),
+                    return Injection::Skipped(
+                        "the older build may not support a schema that this run activates".to_owned(),
                     );
                 }
-                let ends_by = self.now.after(LEAVES_WITHIN_NS).as_nanos().min(self.config.faults_ns);
+                let ends_by = self.now.after(DRAIN_TIMEOUT_NS).as_nanos().min(self.config.faults_ns);
                 self.install(index, WorldTime::from_nanos(ends_by.saturating_sub(1)));
             }
             FaultKind::PowerLoss { down_ns, apart_ns } => {
                 let mut died = false;
                 for machine in 0..self.machines.len() {
-                    // By its number, so that it comes back at the same moment whoever else exists.
+                    // Use the node's id, so that its restart time does not depend on which other
+                    // nodes exist.
                     let before = self.nodes[machine].get() - 1;
                     died |= self.crash(machine, down_ns + before * apart_ns);
                 }
                 if !died {
-                    return Carried::Spared("no process runs".to_owned());
+                    return Injection::Skipped("no process runs".to_owned());
                 }
             }
             FaultKind::Pause { node, .. } => {
                 let machine = self.machine_mut(*node);
                 if machine.process.is_none() {
-                    return Carried::Spared(format!("no process runs on node {node}"));
+                    return Injection::Skipped(format!("no process runs on node {node}"));
                 }
                 machine.pause();
             }
@@ -99,7 +101,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             FaultKind::DiskFull { node, room, .. } => self.machine_mut(*node).disk.fill(Some(*room)),
             FaultKind::Misread { node, nth, aim, gives } => {
                 self.machine_mut(*node).misread(Some(index), *nth, *aim, *gives);
-                return Carried::Later;
+                return Injection::Armed;
             }
             FaultKind::RotManifest { node, copy, how } => return self.rot_manifest(*node, *copy, *how),
             FaultKind::RotSnapshot { node, how, nth } => return self.rot_snapshot(*node, *how, *nth),
@@ -107,7 +109,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             FaultKind::Wipe { node, down_ns } => return self.wipe(*node, *down_ns),
             FaultKind::PutBack { node, .. } => {
                 self.keep_image(index, *node);
-                return Carried::Later;
+                return Injection::Armed;
             }
             FaultKind::ClockJump { node, by_ns } => self.machine_mut(*node).clock.jump(*by_ns),
             FaultKind::ClockFreeze { node, for_ns } => {
@@ -115,7 +117,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.machine_mut(*node).clock.freeze(now, until);
             }
         }
-        Carried::Out
+        Injection::Done
     }
 
     pub(super) fn fault_ends(&mut self, index: usize) {
@@ -135,8 +137,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             FaultKind::DiskStall { node, .. } => self.release_disk(self.machine_of(*node)),
             FaultKind::Drop { .. } => self.net.remove_rule(index as u64),
             FaultKind::PutBack { node, down_ns, .. } => {
-                let carried = self.put_back(index, *node, *down_ns);
-                self.note_fault(index, carried);
+                let injection = self.put_back(index, *node, *down_ns);
+                self.note_fault(index, injection);
             }
             FaultKind::Crash { .. }
             | FaultKind::CrashAtDiskOp { .. }
@@ -154,8 +156,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// Puts another build in the place of a process, as an operator does it who has planned that: the process is told to leave, and
-    /// ends once it leads nothing, or when it is time.
+    /// Installs another build as in a rolling upgrade. Tells the process to drain, and stops it
+    /// once it leads no group or at `ends_by`.
     pub(super) fn install(&mut self, fault: usize, ends_by: WorldTime) {
         let FaultKind::Install { node, protocol, down_ns } = self.config.plan[fault].what else { return };
         let index = self.machine_of(node);
@@ -163,7 +165,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let leads =
             |process: &Process<A>| process.status.groups.iter().any(|group| group.role == Role::Primary);
         if self.now < ends_by && self.machines[index].process.as_ref().is_some_and(leads) {
-            let again = self.now.after(LEAVES_AGAIN_NS).min(ends_by);
+            let again = self.now.after(DRAIN_RETRY_NS).min(ends_by);
             self.agenda.put(again, Item::Install { fault, ends_by });
             return;
         }
@@ -171,7 +173,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.crash(index, down_ns);
     }
 
-    /// The process of a machine dies, unless none runs, and another one starts later; whether one ran.
+    /// Crashes a machine's process and schedules its restart. Returns false if no process was
+    /// running.
     pub(super) fn crash(&mut self, index: usize, down_ns: u64) -> bool {
         let machine = &mut self.machines[index];
         if machine.process.is_none() {
@@ -184,12 +187,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let line = format_args!("node {node} boot {boot}");
         self.trace.note(self.now, Entity::Node(node), "crash", [node.get(), boot], line);
         let disk = self.machines[index].disk.durable();
-        self.judges.see(self.now, &Observed::Crash { node, boot, disk });
+        self.oracles.see(self.now, &Observed::Crash { node, boot, disk });
         self.agenda.put(self.now.after(down_ns), Item::Start { machine: index });
         true
     }
 
-    /// A paused process runs again, with everything that waited for it.
+    /// Resumes a paused process and delivers the inputs that were held for it.
     pub(super) fn resume(&mut self, index: usize) {
         if !self.machines[index].is_paused() {
             return;
@@ -203,7 +206,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-/// After how long something is to be done about a fault again; `None` of what is over at once, or by itself.
+/// Returns the delay after which the world must end a fault, or `None` if it is instantaneous or
+/// ends by itself.
 fn lasts_ns(what: &FaultKind) -> Option<u64> {
     match what {
         FaultKind::Pause { for_ns, .. }
@@ -231,6 +235,6 @@ fn lasts_ns(what: &FaultKind) -> Option<u64> {
     }
 }
 
-/// How long a process that is told to leave may take for that, and when it is told again.
-const LEAVES_WITHIN_NS: u64 = 500 * MILLISECOND;
-const LEAVES_AGAIN_NS: u64 = 20 * MILLISECOND;
+/// Time allowed for a drain. The request is repeated every `DRAIN_RETRY_NS`.
+const DRAIN_TIMEOUT_NS: u64 = 500 * MILLISECOND;
+const DRAIN_RETRY_NS: u64 = 20 * MILLISECOND;

@@ -1,7 +1,8 @@
-//! Faults that are not carried out as they were planned.
+//! Records the faults that were skipped or altered instead of injected as planned.
 //!
-//! A plan says what is to go wrong, and the budget what may. A seed draws its plan without a look at the budget, so sparing is normal
-//! there; who wrote a scenario must hear of it, or takes for survived what never was.
+//! A seed draws its plan without regard to the fault budget, so skipped faults are normal there.
+//! The author of a scenario must be told, or would believe that the cluster survived a fault that
+//! never happened.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,16 +14,16 @@ use crate::faults::plan::{Fault, FaultKind};
 use crate::workload::Workload;
 use crate::world::World;
 
-/// A fault that was not carried out as it was planned.
+/// A fault that was not injected as planned.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Deviation {
-    /// Its place in the plan.
+    /// The fault's index in the plan.
     pub place: usize,
-    /// What was planned.
+    /// The planned fault.
     pub fault: Fault,
-    /// It was not carried out at all; or else on something else.
+    /// True if the fault was skipped, false if it hit another target or was cut short.
     pub is_spared: bool,
-    /// Why, or on what.
+    /// The reason, or a description of what happened instead.
     pub why: String,
 }
 
@@ -33,33 +34,33 @@ impl fmt::Display for Deviation {
     }
 }
 
-/// What became of a fault.
-pub(in crate::world) enum Carried {
-    /// It was carried out.
-    Out,
-    /// It was, on something else than was planned.
-    Otherwise(String),
-    /// It will be when something happens that it waits for, if that ever does.
-    Later,
-    /// It was not.
-    Spared(String),
+/// The result of injecting a fault.
+pub(in crate::world) enum Injection {
+    /// The fault was injected as planned.
+    Done,
+    /// The fault hit another target.
+    Redirected(String),
+    /// The fault is armed and waits for its trigger, which may never come.
+    Armed,
+    /// The fault was skipped.
+    Skipped(String),
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// Counts the fault at `place` by what became of it.
-    pub(in crate::world) fn note_fault(&mut self, place: usize, carried: Carried) {
-        let (is_spared, why) = match carried {
-            Carried::Out => {
+    /// Records the result of the fault at index `place` of the plan.
+    pub(in crate::world) fn note_fault(&mut self, place: usize, injection: Injection) {
+        let (is_spared, why) = match injection {
+            Injection::Done => {
                 self.awaited.remove(&place);
                 self.tally.fault(self.config.plan[place].what.word());
                 return;
             }
-            Carried::Later => {
+            Injection::Armed => {
                 self.awaited.insert(place);
                 return;
             }
-            Carried::Otherwise(why) => (false, why),
-            Carried::Spared(why) => (true, why),
+            Injection::Redirected(why) => (false, why),
+            Injection::Skipped(why) => (true, why),
         };
         self.awaited.remove(&place);
         let fault = self.config.plan[place].clone();
@@ -77,13 +78,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.deviations.push(deviation);
     }
 
-    /// What waits for a disk operation waits in vain from now on.
-    pub(in crate::world) fn spare_what_is_disarmed(&mut self) {
-        self.spare_awaited(|what| !what.loses_a_disk(), "no such disk operation came in time");
+    /// Records the faults that still wait for a disk operation as skipped.
+    pub(in crate::world) fn skip_disarmed_faults(&mut self) {
+        self.skip_awaited(|what| !what.loses_a_disk(), "no such disk operation came in time");
     }
 
-    /// Everything is put right now, whatever was to last longer.
-    pub(in crate::world) fn note_what_is_cut_short(&mut self) {
+    /// Records the faults that the end of the fault phase cuts short.
+    pub(in crate::world) fn note_faults_cut_short(&mut self) {
         let config = Arc::clone(&self.config);
         let told: BTreeSet<usize> = self.deviations.iter().map(|deviation| deviation.place).collect();
         for (place, fault) in config.plan.iter().enumerate() {
@@ -96,19 +97,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
     }
 
-    /// What still waits as the run ends never comes.
-    pub(in crate::world) fn spare_the_rest(&mut self) {
-        self.spare_awaited(|_| true, "the run ended before");
+    /// Records the faults that are still pending at the end of the run as skipped.
+    pub(in crate::world) fn skip_pending_faults(&mut self) {
+        self.skip_awaited(|_| true, "the run ended before");
     }
 
-    fn spare_awaited(&mut self, is_over: impl Fn(&FaultKind) -> bool, why: &str) {
+    fn skip_awaited(&mut self, is_over: impl Fn(&FaultKind) -> bool, why: &str) {
         let over = self.awaited.iter().copied().filter(|place| is_over(&self.config.plan[*place].what));
         for place in over.collect::<Vec<_>>() {
-            self.note_fault(place, Carried::Spared(why.to_owned()));
+            self.note_fault(place, Injection::Skipped(why.to_owned()));
         }
     }
 
-    /// The faults so far that were not carried out as planned, in the order in which that showed.
+    /// Returns the faults so far that were not injected as planned, in the order in which this
+    /// became known.
     pub fn deviations(&self) -> &[Deviation] {
         &self.deviations
     }

@@ -1,5 +1,5 @@
-//! A group behaves as its first schema says until a later one is activated: on every replica from the same op on, also on
-//! one that comes back on a snapshot or lags behind.
+//! Tests that a schema is activated at the same op on every replica, including those that lag or
+//! restore a snapshot.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::run::Simulation;
 use crate::time::SECOND;
 use crate::workload::{Asking, Workload};
 
-/// Counts; from schema 2 on by tens, and it also keeps how often it has done so.
+/// A counter. From schema 2 on it counts by tens, and also records how often it has done so.
 #[derive(Clone)]
 struct Counter;
 
@@ -73,7 +73,7 @@ impl ChrApplication for Counter {
     }
 }
 
-/// Asks to count, and notes of which groups the count went by tens.
+/// A workload that increments the counter, and records the groups that counted by tens.
 #[derive(Clone, Default)]
 struct Counting {
     by_tens: BTreeSet<GroupId>,
@@ -98,7 +98,7 @@ impl Workload<Counter> for Counting {
     }
 
     fn activates_at(&self, _group: &GroupInit) -> Option<u64> {
-        // Often enough that no group is busy each time.
+        // Often enough that some attempt finds each group available.
         Some(7 * SECOND)
     }
 
@@ -121,7 +121,7 @@ fn a_schema_waits_until_every_build_knows_it() {
     let simulation = Simulation::new(Counter, Counting::default());
     let upgraded = (1..).map(|seed| simulation.config_of_seed(seed));
     let mut activated = 0;
-    // Who joins later with an old build stops there, as it must.
+    // A node that joins later with an old build correctly halts, so leave those seeds out.
     let stays = |config: &WorldConfig| config.protocol == ProtocolVersion::V1 && config.changes.is_empty();
     for config in upgraded.filter(stays).take(8) {
         let seed = config.seed;

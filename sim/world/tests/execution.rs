@@ -1,4 +1,5 @@
-//! Applications that break the contract are found, and the event at which they do is named.
+//! Tests that the simulator detects applications that break the contract, and names the offending
+//! event.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,24 +18,24 @@ use crate::workload::{Asking, Workload};
 use crate::world::machine::Machine;
 use crate::world::{Failure, World};
 
-/// Sums numbers up, and does one thing more that it must not do.
+/// An application that sums numbers and has one planted bug.
 #[derive(Clone)]
-struct Sums(Sin);
+struct Sums(Bug);
 
 #[derive(Clone)]
-enum Sin {
+enum Bug {
     None,
-    /// Numbers beyond a limit are refused, after they were added.
+    /// Rejects numbers above a limit, but only after adding them.
     KeepsWhatItRefuses,
-    /// The answer counts the calls of a counter that is no part of the state.
+    /// Replies with a counter that is not part of the state.
     CountsBesides(Arc<AtomicU64>),
-    /// The state holds that count, and no answer tells.
+    /// Stores that counter in the state, where no reply reveals it.
     CountsInSilence(Arc<AtomicU64>),
-    /// One number makes it panic in the first group, half way through.
+    /// Panics on one number in the first group, after changing the state.
     Panics,
 }
 
-/// Numbers above are refused.
+/// Larger numbers are rejected.
 const LIMIT: u64 = 90;
 
 impl ChrApplication for Sums {
@@ -57,16 +58,16 @@ impl ChrApplication for Sums {
         let Event::Command(&[number]) = event else { return Err(()) };
         let number = u64::from(number);
         if number > LIMIT {
-            *sum += if matches!(self.0, Sin::KeepsWhatItRefuses) { number } else { 0 };
+            *sum += if matches!(self.0, Bug::KeepsWhatItRefuses) { number } else { 0 };
             return Err(());
         }
         *sum += number;
         let is_cursed = number == CURSED && ctx.group().group.get() == 1;
-        assert!(!(is_cursed && matches!(self.0, Sin::Panics)), "{CURSED} is cursed");
+        assert!(!(is_cursed && matches!(self.0, Bug::Panics)), "{CURSED} is cursed");
         let answer = match &self.0 {
-            Sin::None | Sin::KeepsWhatItRefuses | Sin::Panics => *sum,
-            Sin::CountsBesides(counter) => counter.fetch_add(1, Ordering::Relaxed),
-            Sin::CountsInSilence(counter) => {
+            Bug::None | Bug::KeepsWhatItRefuses | Bug::Panics => *sum,
+            Bug::CountsBesides(counter) => counter.fetch_add(1, Ordering::Relaxed),
+            Bug::CountsInSilence(counter) => {
                 *besides = counter.fetch_add(1, Ordering::Relaxed);
                 *sum
             }
@@ -92,7 +93,7 @@ impl ChrApplication for Sums {
 
 const CURSED: u64 = 66;
 
-/// Asks for sums, and has what cannot be summed up skipped after so long.
+/// A workload that sends numbers. Its operator skips a panicking event after the given delay.
 #[derive(Clone)]
 struct Numbers(Option<u64>);
 
@@ -110,16 +111,16 @@ impl Workload<Sums> for Numbers {
     }
 }
 
-fn found(sin: Sin) -> (Option<Cause>, u64) {
+fn found(bug: Bug) -> (Option<Cause>, u64) {
     let mut config = quiet_config(&nodes_up_to(3), &["sums"]);
     config.faults_ns = 5 * SECOND;
-    let report = Simulation::new(Sums(sin), Numbers(None)).run(config, None);
+    let report = Simulation::new(Sums(bug), Numbers(None)).run(config, None);
     let kept = report.counts.iter().find(|(name, _)| *name == "ErrorKeepsState");
     (report.cause, kept.map_or(0, |(_, count)| count))
 }
 
-fn broken(sin: Sin) -> (&'static str, Option<u32>, String) {
-    match found(sin).0 {
+fn broken(bug: Bug) -> (&'static str, Option<u32>, String) {
+    match found(bug).0 {
         Some(Cause::World(Failure::Violation(violation))) => {
             (violation.invariant, violation.group.map(|group| group.get()), violation.what)
         }
@@ -129,39 +130,39 @@ fn broken(sin: Sin) -> (&'static str, Option<u32>, String) {
 
 #[test]
 fn an_application_that_keeps_the_contract_passes() {
-    let (cause, kept) = found(Sin::None);
+    let (cause, kept) = found(Bug::None);
     assert_eq!(cause, None);
     assert!(kept > 0, "nothing was refused");
 }
 
 #[test]
 fn a_refusal_that_changes_the_state_is_found_with_its_op() {
-    let (invariant, group, what) = broken(Sin::KeepsWhatItRefuses);
+    let (invariant, group, what) = broken(Bug::KeepsWhatItRefuses);
     assert_eq!((invariant, group), ("ErrorKeepsState", Some(1)));
-    assert!(what.starts_with("op ") && what.contains("is refused, and the state is not as it was"), "{what}");
+    assert!(what.starts_with("op ") && what.contains("was rejected and changed it"), "{what}");
 }
 
 #[test]
 fn an_answer_that_does_not_follow_from_the_state_is_found_with_its_op() {
-    let (invariant, group, what) = broken(Sin::CountsBesides(Arc::default()));
+    let (invariant, group, what) = broken(Bug::CountsBesides(Arc::default()));
     assert_eq!((invariant, group), ("ApplyPure", Some(1)));
-    // The first entries register clients: of the first that does not, the first command is wrong.
+    // The first entries register clients. The first command of the next entry is the offender.
     assert!(
-        what.starts_with("op ") && what.contains("place 0: a command of 1 bytes, executed twice, is"),
+        what.starts_with("op ") && what.contains("event 0: expected a 1-byte command to get the same reply"),
         "{what}"
     );
 }
 
 #[test]
 fn a_state_that_nobody_sees_and_that_does_not_follow_is_found_with_its_op() {
-    let (invariant, _, what) = broken(Sin::CountsInSilence(Arc::default()));
+    let (invariant, _, what) = broken(Bug::CountsInSilence(Arc::default()));
     assert_eq!(invariant, "ApplyPure");
     assert!(what.starts_with("op ") && what.contains("leads to two different states"), "{what}");
 }
 
 #[test]
 fn a_panic_is_found_with_its_op() {
-    let (invariant, group, what) = broken(Sin::Panics);
+    let (invariant, group, what) = broken(Bug::Panics);
     assert_eq!((invariant, group), ("NeverPanics", Some(1)));
     assert!(what.starts_with("op ") && what.contains("66 is cursed"), "{what}");
 }
@@ -170,7 +171,7 @@ fn a_panic_is_found_with_its_op() {
 fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
     let mut config = quiet_config(&nodes_up_to(3), &["sums", "sums"]);
     config.faults_ns = 60 * SECOND;
-    let simulation = Simulation::new(Sums(Sin::Panics), Numbers(Some(1000 * SECOND)));
+    let simulation = Simulation::new(Sums(Bug::Panics), Numbers(Some(1000 * SECOND)));
     let mut world = simulation.world(config, false).expect("a cluster that can be");
     let shown = |world: &World<Sums, Numbers>, group: u32| -> Vec<GroupStatus> {
         let node = |machine: &Machine<Sums>| {
@@ -192,7 +193,7 @@ fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
 
 #[test]
 fn a_group_goes_on_after_a_skip_whatever_else_goes_wrong() {
-    let simulation = Simulation::new(Sums(Sin::Panics), Numbers(Some(300 * MILLISECOND)));
+    let simulation = Simulation::new(Sums(Bug::Panics), Numbers(Some(300 * MILLISECOND)));
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {
         let report = simulation.run(simulation.config_of_seed(seed), None);

@@ -1,7 +1,7 @@
-//! Draws are keyed: taking a fault, a client or a node out of a run leaves everybody whom it does not concern as they
-//! were, to the last step.
+//! Tests that random draws are keyed: removing a fault, a client or a node leaves the traces of all
+//! unrelated parties unchanged.
 //!
-//! A run is split in two halves that share no group, so that it is known who is not concerned.
+//! Each run is split into two halves that share no group, so the unrelated parties are known.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::standard::{Standard, StandardWorkload};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::world::World;
 
-/// The hash of everything that happened to each before the world healed.
+/// Returns each party's trace hash at the end of the fault phase.
 fn parts(config: &WorldConfig) -> BTreeMap<Entity, Hash> {
     let end = WorldTime::from_nanos(config.faults_ns);
     let mut world = World::new(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
@@ -35,7 +35,7 @@ fn is_odd(end: Endpoint) -> bool {
     }
 }
 
-/// A short run of `seed` on four to seven nodes, in two halves.
+/// Returns a short run of `seed` on four to seven nodes, split into two halves.
 fn halves(seed: u64) -> WorldConfig {
     let mut config = (0..)
         .map(|more| WorldConfig::of_seed(seed.wrapping_add(more << 32), &["bank", "register"]))
@@ -46,19 +46,20 @@ fn halves(seed: u64) -> WorldConfig {
         init.voters =
             config.nodes.iter().copied().filter(|node| is_odd(Endpoint::Node(*node)) == odd).collect();
     }
-    // A member that came would take a group to the other half.
+    // A new member could connect the two halves.
     config.changes.clear();
     config.asking.retain(|asks| asks.client % 2 == asks.group.get() % 2);
-    // The faults of a minute within a few seconds.
+    // Compress a minute of faults into a few seconds.
     for fault in &mut config.plan {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() / FASTER);
     }
     config.clients.think_ns /= FASTER;
     config.faults_ns = 60 * SECOND / FASTER;
     config.plan.retain(|fault| (SECOND..config.faults_ns).contains(&fault.at.as_nanos()));
-    // Once a disk is lost nothing rots any more, on no disk.
+    // A disk loss suppresses corruption on every disk, in both halves.
     config.plan.retain(|fault| !fault.what.loses_a_disk());
-    // One fault that is sure to be noticed: by then every node runs, and none has had a fault.
+    // Add one fault that certainly has an effect: at this time every node is up and has had no
+    // fault.
     let what = FaultKind::Crash { node: NodeId::new(1), down_ns: 300 * MILLISECOND };
     config.plan.insert(0, Fault { at: WorldTime::from_nanos(500 * MILLISECOND), what });
     config
@@ -66,7 +67,7 @@ fn halves(seed: u64) -> WorldConfig {
 
 const FASTER: u64 = 12;
 
-/// Whoever of the even half is not as it was.
+/// Returns the parties in the even half whose traces changed.
 fn disturbed(before: &BTreeMap<Entity, Hash>, after: &BTreeMap<Entity, Hash>) -> Vec<Entity> {
     let even = before.iter().filter(|(entity, _)| match entity {
         Entity::World => false,
@@ -76,14 +77,15 @@ fn disturbed(before: &BTreeMap<Entity, Hash>, after: &BTreeMap<Entity, Hash>) ->
     even.filter(|(entity, was)| after.get(entity) != Some(was)).map(|(entity, _)| *entity).collect()
 }
 
-/// Whether anybody of the odd half noticed.
+/// Returns true if the trace of any node or client changed.
 fn noticed(before: &BTreeMap<Entity, Hash>, after: &BTreeMap<Entity, Hash>) -> bool {
     before
         .iter()
         .any(|(entity, was)| *entity != Entity::World && after.get(entity).is_some_and(|is| is != was))
 }
 
-/// The faults that befall the odd half alone. The power fails for all, and a seed has no rules that drop messages.
+/// Returns the faults that affect only the odd half. A power loss affects all nodes, and so may a
+/// drop rule.
 fn of_the_odd_half(config: &WorldConfig) -> Vec<Fault> {
     let spares_the_even = |fault: &&Fault| match &fault.what {
         FaultKind::PowerLoss { .. } | FaultKind::Drop { .. } => false,
@@ -92,11 +94,13 @@ fn of_the_odd_half(config: &WorldConfig) -> Vec<Fault> {
     config.plan.iter().filter(spares_the_even).cloned().collect()
 }
 
-/// Of `config`, what `without` leaves out is noticed by the odd half, and the even half stays as it was.
+/// Checks that the difference between `config` and `without` affects the odd half and not the even
+/// half.
 fn concerns_one_half(config: &WorldConfig, without: &WorldConfig, what: &str) -> Result<(), TestCaseError> {
     let (before, after) = (parts(config), parts(without));
     prop_assert_eq!(disturbed(&before, &after), [], "without {}", what);
-    // Now and then a client's few requests all get lost: such a world shows nothing, and may not be the rule.
+    // Occasionally all of a client's few requests are lost. Such a case proves nothing and must
+    // stay rare.
     if noticed(&before, &after) {
         Ok(())
     } else {

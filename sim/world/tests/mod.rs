@@ -1,3 +1,5 @@
+//! Tests of whole runs: convergence, determinism, cloning and stall reports.
+
 mod activation;
 mod execution;
 mod keyed;
@@ -68,7 +70,7 @@ fn a_fork_goes_on_as_the_world_it_was_made_from() {
 
 #[test]
 fn a_stall_is_reported_with_what_is_missing() {
-    // Two of three nodes die at the end of the first phase, and the world has next to no time to heal.
+    // Two of three nodes crash at the end of the fault phase, and there is almost no time to heal.
     let mut config = quiet_config(&nodes_up_to(3), &["register"]);
     config.faults_ns = SECOND;
     config.heal_ns = 30 * MILLISECOND;

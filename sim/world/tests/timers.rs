@@ -1,4 +1,5 @@
-//! Applications with timers: those that keep the contract pass, and what the others do wrong has a name.
+//! Tests with applications that use timers: a correct one passes, and each planted bug violates a
+//! named invariant.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,36 +17,36 @@ use crate::time::SECOND;
 use crate::workload::{Asking, Workload};
 use crate::world::Failure;
 
-/// Clocks that are wound up: each strikes once, which is posted.
+/// An application of alarm clocks. Each strikes once and emits a side effect.
 #[derive(Clone)]
-struct Clocks(Sin);
+struct Clocks(Bug);
 
 #[derive(Clone, Copy, Eq, PartialEq)]
-enum Sin {
+enum Bug {
     None,
     /// A wake-up changes nothing.
     SleepsOn,
-    /// The first one is wound up again as it strikes.
+    /// The first clock is set again each time it strikes.
     NeverRests,
-    /// A snapshot does not lead to what is due.
+    /// A restore does not rebuild the due times.
     ForgetsWhatIsDue,
-    /// It does not lead to who waits for a side effect.
+    /// A restore does not rebuild the pending side effects.
     ForgetsWhoWaits,
-    /// The same, and the application counts on it.
+    /// The same bug, and the application panics because of it.
     MissesWhoWaits,
-    /// Each strike is posted twice.
+    /// Each strike emits its side effect twice.
     StrikesTwice,
 }
 
 #[derive(Clone, Default)]
 struct Wound {
     clocks: BTreeMap<u64, Clock>,
-    /// What is due, and who waits for which side effect: both follow from the clocks.
+    /// Indexes of the due times and the pending side effects, both derived from `clocks`.
     due: BTreeSet<(Timestamp, u64)>,
     waits: BTreeMap<SideEffectId, u64>,
 }
 
-/// When it strikes, how that was posted, and whether the post has ended.
+/// The strike time, the side effect if emitted, and true once that has ended.
 type Clock = (Timestamp, Option<SideEffectId>, bool);
 
 impl ChrApplication for Clocks {
@@ -67,7 +68,7 @@ impl ChrApplication for Clocks {
                 wound.clocks.insert(number, (at, None, false));
                 wound.due.insert((at, number));
             }
-            Event::Wakeup if self.0 == Sin::SleepsOn => return Err(()),
+            Event::Wakeup if self.0 == Bug::SleepsOn => return Err(()),
             Event::Wakeup => {
                 while let Some((at, number)) = wound.due.pop_first() {
                     if at > ctx.timestamp() {
@@ -79,7 +80,7 @@ impl ChrApplication for Clocks {
             }
             Event::SideEffect { id, .. } => {
                 let number = wound.waits.remove(&id);
-                assert!(self.0 != Sin::MissesWhoWaits || number.is_some(), "nobody waits for {id}");
+                assert!(self.0 != Bug::MissesWhoWaits || number.is_some(), "nobody waits for {id}");
                 if let Some(clock) = number.and_then(|number| wound.clocks.get_mut(&number)) {
                     clock.2 = true;
                 }
@@ -99,10 +100,10 @@ impl ChrApplication for Clocks {
         let clocks: Vec<Clock> = codec::decode(chunk).map_err(|_| ())?;
         for (number, clock) in (0..).zip(clocks) {
             match clock {
-                (at, None, _) if self.0 != Sin::ForgetsWhatIsDue => {
+                (at, None, _) if self.0 != Bug::ForgetsWhatIsDue => {
                     wound.due.insert((at, number));
                 }
-                (_, Some(id), false) if !matches!(self.0, Sin::ForgetsWhoWaits | Sin::MissesWhoWaits) => {
+                (_, Some(id), false) if !matches!(self.0, Bug::ForgetsWhoWaits | Bug::MissesWhoWaits) => {
                     wound.waits.insert(id, number);
                 }
                 _ => {}
@@ -122,11 +123,11 @@ impl Clocks {
         let body = Blob::from(codec::encode(&(number, ctx.timestamp())));
         let strike =
             SideEffect::new("sink".to_owned(), body, Retry::default()).expect("a target that can be");
-        if self.0 == Sin::StrikesTwice {
+        if self.0 == Bug::StrikesTwice {
             ctx.emit(strike.clone());
         }
         let id = ctx.emit(strike);
-        let clock = if self.0 == Sin::NeverRests && number == 0 {
+        let clock = if self.0 == Bug::NeverRests && number == 0 {
             let soon = ctx.timestamp().after(Nanos::from_millis(1));
             wound.due.insert((soon, number));
             (soon, None, false)
@@ -138,7 +139,8 @@ impl Clocks {
     }
 }
 
-/// Winds clocks up for so many milliseconds at most, and hears each strike once.
+/// A workload that sets clocks at most this many milliseconds ahead, and checks that each strikes
+/// once.
 #[derive(Clone)]
 struct Listener(u64, BTreeSet<(GroupId, Blob)>);
 
@@ -169,19 +171,19 @@ impl Workload<Clocks> for Listener {
     }
 }
 
-fn broken(sin: Sin) -> (&'static str, String) {
+fn broken(bug: Bug) -> (&'static str, String) {
     let mut config = quiet_config(&nodes_up_to(3), &["clocks"]);
     (config.faults_ns, config.heal_ns) = (5 * SECOND, 10 * SECOND);
-    match Simulation::new(Clocks(sin), Listener(3000, BTreeSet::new())).run(config, None).cause {
+    match Simulation::new(Clocks(bug), Listener(3000, BTreeSet::new())).run(config, None).cause {
         Some(Cause::World(Failure::Violation(violation))) => (violation.invariant, violation.what),
         other => panic!("{other:?}"),
     }
 }
 
-/// Timers are still due when clients have their answers, and fire while the end is being looked at.
+/// Timers are still pending after the clients finish, and fire during the final checks.
 #[test]
 fn the_end_is_judged_of_replicas_at_rest() {
-    let simulation = Simulation::new(Clocks(Sin::None), Listener(30_000, BTreeSet::new()));
+    let simulation = Simulation::new(Clocks(Bug::None), Listener(30_000, BTreeSet::new()));
     for seed in 1..=12 {
         let report = simulation.run(simulation.config_of_seed(seed), None);
         assert_eq!(report.cause, None, "seed {seed}");
@@ -192,35 +194,32 @@ fn the_end_is_judged_of_replicas_at_rest() {
 
 #[test]
 fn a_wakeup_that_changes_nothing_is_found_with_its_op() {
-    let (invariant, what) = broken(Sin::SleepsOn);
+    let (invariant, what) = broken(Bug::SleepsOn);
     assert_eq!(invariant, "WakeupMovesOn");
-    assert!(
-        what.starts_with("op ") && what.contains("changes nothing, and the next one is due at"),
-        "{what}"
-    );
+    assert!(what.starts_with("op ") && what.contains("nothing changed and the next one is due at"), "{what}");
 }
 
 #[test]
 fn an_application_that_never_rests_ends_the_run() {
-    let (invariant, what) = broken(Sin::NeverRests);
+    let (invariant, what) = broken(Bug::NeverRests);
     assert_eq!(invariant, "Heals");
     assert!(what.contains("its application was woken "), "{what}");
 }
 
 #[test]
 fn what_a_snapshot_forgets_is_found_with_its_op() {
-    let (invariant, what) = broken(Sin::ForgetsWhatIsDue);
+    let (invariant, what) = broken(Bug::ForgetsWhatIsDue);
     assert_eq!(invariant, "RestoreKeepsState");
-    assert!(what.starts_with("op ") && what.contains("its next wake-up is at None, not at Some("), "{what}");
-    let (invariant, what) = broken(Sin::ForgetsWhoWaits);
+    assert!(what.starts_with("op ") && what.contains("next wake-up is None instead of Some("), "{what}");
+    let (invariant, what) = broken(Bug::ForgetsWhoWaits);
     assert_eq!(invariant, "RestoreKeepsState");
-    assert!(what.contains("the end of side effect") && what.contains("leads to another state"), "{what}");
-    let (invariant, what) = broken(Sin::MissesWhoWaits);
+    assert!(what.contains("the result of side effect") && what.contains("leads to another state"), "{what}");
+    let (invariant, what) = broken(Bug::MissesWhoWaits);
     assert_eq!(invariant, "RestoreKeepsState");
     assert!(what.contains("restored from its snapshot at op") && what.contains("nobody waits"), "{what}");
 }
 
 #[test]
 fn what_is_emitted_twice_is_found_by_the_workload() {
-    assert_eq!(broken(Sin::StrikesTwice), ("Workload", "a clock strikes twice".to_owned()));
+    assert_eq!(broken(Bug::StrikesTwice), ("Workload", "a clock strikes twice".to_owned()));
 }

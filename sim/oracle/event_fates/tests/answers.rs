@@ -1,4 +1,4 @@
-//! What clients hear is what the log gave, whichever of a request's copies they hear of.
+//! Tests that a reply must match the log's outcome for some copy of the request.
 
 use chronon_core::builtin::Builtin;
 use chronon_core::codec;
@@ -16,7 +16,7 @@ use crate::time::WorldTime;
 
 const GROUP: GroupId = GroupId::new(1);
 
-/// A group that keeps one session, and its oracle.
+/// A group with room for one session, and its oracle.
 struct Log {
     oracle: EventFates,
     executor: Executor<Builtin>,
@@ -51,7 +51,7 @@ impl Log {
         found.iter().map(|violation| violation.invariant).collect()
     }
 
-    /// An entry of these commands is committed: what became of each, and at which op.
+    /// Commits an entry with these commands. Returns the op and outcome of each.
     fn commits(&mut self, commands: &[&Command]) -> Vec<(Op, Outcome)> {
         let mut batch = Batch::default();
         commands.iter().for_each(|command| batch.push(command));

@@ -1,32 +1,33 @@
-//! What came from a backup: who was done with it stays so, and names are known without their events.
+//! Tests of restored backups: settled events stay settled, and message ids deduplicate without
+//! their events.
 
 use chronon_core::events::{
     Due, Ending, EventsAnswer, EventsCommand, Mode, NameHash, PastEnd, PastName, Published, RestoredEvent,
 };
 use chronon_core::types::Timestamp;
 
-use super::{ANNE, MS, Told, group, name, new_event, topic};
+use super::{ANNE, MS, Script, group, name, new_event, topic};
 
 #[test]
 fn who_was_done_with_an_event_of_a_backup_does_not_get_it() {
     let restored = |due, due_ms| {
-        let mut told = Told::new(Mode::Shared);
+        let mut script = Script::new(Mode::Shared);
         let events = vec![RestoredEvent {
             event: new_event("a", due, None),
             endings: vec![ending(&group()), ending("h")],
         }];
         let accepted = EventsAnswer::Published(vec![Published::Accepted { offset: 0, due_ms }]);
-        assert_eq!(told.does(EventsCommand::Restore { topic: topic(), events }, accepted), None);
-        told
+        assert_eq!(script.does(EventsCommand::Restore { topic: topic(), events }, accepted), None);
+        script
     };
-    let now = |told: &Told| (told.ms + 1) as i64;
-    let due_ms = now(&Told::new(Mode::Shared));
+    let now = |script: &Script| (script.ms + 1) as i64;
+    let due_ms = now(&Script::new(Mode::Shared));
     assert_eq!(restored(Due::In(0), due_ms).grants(ANNE, (0, 0), 1), Some("TerminalStays"));
-    // With one that waited nobody was done, although it is due at once after that.
-    let mut told = restored(Due::At(due_ms + 5000), due_ms + 5000);
+    // A restored event that is still scheduled is unsettled, even if it is then made due at once.
+    let mut script = restored(Due::At(due_ms + 5000), due_ms + 5000);
     let put_off = EventsCommand::Reschedule { topic: topic(), event: name("a"), due: Due::At(due_ms) };
-    assert_eq!(told.does(put_off, EventsAnswer::Rescheduled { offset: 0, due_ms }), None);
-    assert_eq!(told.grants(ANNE, (0, 0), 1), None);
+    assert_eq!(script.does(put_off, EventsAnswer::Rescheduled { offset: 0, due_ms }), None);
+    assert_eq!(script.grants(ANNE, (0, 0), 1), None);
 }
 
 fn ending(group: &str) -> Ending {
@@ -36,28 +37,28 @@ fn ending(group: &str) -> Ending {
 #[test]
 fn a_name_of_a_backup_is_taken_for_its_window() {
     let remembers = |taken| {
-        let mut told = Told::new(Mode::Shared);
+        let mut script = Script::new(Mode::Shared);
         let past = PastName {
             name: NameHash::of(&name("a")),
-            accepted_at: Timestamp::from_nanos(told.ms * MS),
+            accepted_at: Timestamp::from_nanos(script.ms * MS),
             end: PastEnd::Settled,
         };
         let remember = EventsCommand::Remember { topic: topic(), names: vec![past] };
-        let broken = told.does(remember, EventsAnswer::Remembered(vec![taken]));
-        (told, broken)
+        let broken = script.does(remember, EventsAnswer::Remembered(vec![taken]));
+        (script, broken)
     };
     assert_eq!(remembers(None).1, Some("DedupHolds"), "nobody has the name");
     assert_eq!(remembers(Some(7)).1, Some("FireOnce"), "7 is not the next");
-    let (mut told, broken) = remembers(Some(0));
+    let (mut script, broken) = remembers(Some(0));
     assert_eq!(broken, None);
-    assert_eq!(told.publishes("a", Due::In(0), Published::Duplicate { offset: 0 }), None);
-    assert_eq!(told.publishes("a", Due::In(0), Published::Duplicate { offset: 3 }), Some("DedupHolds"));
+    assert_eq!(script.publishes("a", Due::In(0), Published::Duplicate { offset: 0 }), None);
+    assert_eq!(script.publishes("a", Due::In(0), Published::Duplicate { offset: 3 }), Some("DedupHolds"));
     let accepted = |due_ms| Published::Accepted { offset: 1, due_ms };
-    let now = |told: &Told| (told.ms + 1) as i64;
+    let now = |script: &Script| (script.ms + 1) as i64;
     let (mut again, _) = remembers(Some(0));
     let due_ms = now(&again);
     assert_eq!(again.publishes("a", Due::In(0), accepted(due_ms)), Some("DedupHolds"));
-    told.entry(told.ms + 1000, false);
-    let due_ms = now(&told);
-    assert_eq!(told.publishes("a", Due::In(0), accepted(due_ms)), None);
+    script.entry(script.ms + 1000, false);
+    let due_ms = now(&script);
+    assert_eq!(script.publishes("a", Due::In(0), accepted(due_ms)), None);
 }

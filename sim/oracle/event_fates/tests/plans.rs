@@ -1,20 +1,20 @@
-//! What is promised of recurring schedules: plans without gaps, in time.
+//! Tests that recurring schedules are planned in time and without gaps.
 
 use chronon_core::events::{Due, EventsAnswer, EventsCommand, Mode, Published, RecurringView, Rule};
 use chronon_core::types::Op;
 
-use super::{Seen, Told, new_event, stored, topic};
+use super::{Script, Seen, new_event, stored, topic};
 
 #[test]
 fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
     let (schedule, revision) = ("s".to_owned(), Op::new(5));
-    let recurs = |told: &mut Told| {
+    let recurs = |script: &mut Script| {
         let rule = Rule::Every { ms: 100 };
         let event = new_event("", Due::In(0), None);
         let recur = EventsCommand::Recur { topic: topic(), schedule: schedule.clone(), rule, event };
-        told.does(recur, EventsAnswer::Recurs { revision, until_ms: 1000, withdrawn: Vec::new() })
+        script.does(recur, EventsAnswer::Recurs { revision, until_ms: 1000, withdrawn: Vec::new() })
     };
-    let occurs = |told: &mut Told, after_ms, until_ms| {
+    let occurs = |script: &mut Script, after_ms, until_ms| {
         let occur = EventsCommand::Occur {
             topic: topic(),
             schedule: schedule.clone(),
@@ -23,7 +23,7 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
             until_ms,
             events: Vec::new(),
         };
-        told.does(occur, EventsAnswer::Occurred { until_ms, published: Vec::new() })
+        script.does(occur, EventsAnswer::Occurred { until_ms, published: Vec::new() })
     };
     let wants = || RecurringView {
         topic: topic(),
@@ -35,8 +35,8 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
         is_paused: false,
         planned: Vec::new(),
     };
-    let mut told = Told::new(Mode::Shared);
-    assert_eq!(recurs(&mut told), None);
+    let mut script = Script::new(Mode::Shared);
+    assert_eq!(recurs(&mut script), None);
     let occur = EventsCommand::Occur {
         topic: topic(),
         schedule: schedule.clone(),
@@ -46,30 +46,30 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
         events: vec![new_event("o", Due::At(5000), None)],
     };
     let published = vec![Published::Accepted { offset: 0, due_ms: 5000 }];
-    assert_eq!(told.does(occur, EventsAnswer::Occurred { until_ms: 5000, published }), None);
+    assert_eq!(script.does(occur, EventsAnswer::Occurred { until_ms: 5000, published }), None);
     let forget = EventsCommand::Forget { topic: topic(), schedule: schedule.clone() };
     let forgotten = EventsAnswer::Forgotten { withdrawn: Vec::new() };
-    assert_eq!(told.does(forget, forgotten), Some("PlannedOnce"), "what it has planned stays");
+    assert_eq!(script.does(forget, forgotten), Some("PlannedOnce"), "what it has planned stays");
 
-    let mut told = Told::new(Mode::Shared);
-    assert_eq!(recurs(&mut told), None);
-    assert_eq!(occurs(&mut told, 900, 1500), Some("PlannedOnce"), "it was planned up to 1000");
-    assert_eq!(occurs(&mut told, 1000, 1500), None);
-    assert_eq!(occurs(&mut told, 1000, 1500), Some("PlannedOnce"), "the same again");
-    told.entry(1400, true);
-    assert_eq!(told.shows(&Seen::of(Vec::new())), None);
-    told.entry(1600, true);
-    assert_eq!(told.shows(&Seen::of(Vec::new())), Some("PlannedOnce"), "it wants a plan, and is silent");
-    assert_eq!(told.shows(&Seen::of(Vec::new()).that_wants(wants())), None);
+    let mut script = Script::new(Mode::Shared);
+    assert_eq!(recurs(&mut script), None);
+    assert_eq!(occurs(&mut script, 900, 1500), Some("PlannedOnce"), "it was planned up to 1000");
+    assert_eq!(occurs(&mut script, 1000, 1500), None);
+    assert_eq!(occurs(&mut script, 1000, 1500), Some("PlannedOnce"), "the same again");
+    script.entry(1400, true);
+    assert_eq!(script.shows(&Seen::of(Vec::new())), None);
+    script.entry(1600, true);
+    assert_eq!(script.shows(&Seen::of(Vec::new())), Some("PlannedOnce"), "it wants a plan, and is silent");
+    assert_eq!(script.shows(&Seen::of(Vec::new()).that_wants(wants())), None);
     let pause = EventsCommand::Pause { topic: topic(), schedule: schedule.clone(), pauses: true };
     let paused = EventsAnswer::Recurs { revision: Op::new(9), until_ms: 1600, withdrawn: Vec::new() };
-    assert_eq!(told.does(pause, paused), None);
+    assert_eq!(script.does(pause, paused), None);
     let wants = Seen::of(Vec::new()).that_wants(wants());
-    assert_eq!(told.shows(&wants), Some("PlannedOnce"), "it pauses");
-    // By another command of the same entry.
+    assert_eq!(script.shows(&wants), Some("PlannedOnce"), "it pauses");
+    // A second command in the same entry resumes the schedule.
     let (rule, event) = (Rule::Every { ms: 100 }, new_event("", Due::In(0), None));
     let recur = EventsCommand::Recur { topic: topic(), schedule: schedule.clone(), rule, event };
     let recurs = EventsAnswer::Recurs { revision: Op::new(9), until_ms: 1600, withdrawn: Vec::new() };
-    assert_eq!(told.does(recur, recurs), None);
-    assert_eq!(told.shows(&wants), None, "it goes on");
+    assert_eq!(script.does(recur, recurs), None);
+    assert_eq!(script.shows(&wants), None, "it goes on");
 }

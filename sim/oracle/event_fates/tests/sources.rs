@@ -1,4 +1,4 @@
-//! An event goes from one topic to another once.
+//! Tests that an event is forwarded between topics exactly once.
 
 use chronon_core::events::{
     Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, Mode, Published, Settled,
@@ -6,51 +6,52 @@ use chronon_core::events::{
 };
 use chronon_core::types::Op;
 
-use super::{ANNE, Told, group, new_event, topic};
+use super::{ANNE, Script, group, new_event, topic};
 
 fn place(op: u64, seq: u64) -> GrantId {
     GrantId { op: Op::new(op), seq }
 }
 
-/// A delivery comes from elsewhere, where so much was settled; it has this result.
-fn comes(told: &mut Told, said: GrantId, grant: GrantId, result: Option<u64>) -> Option<&'static str> {
+/// Forwards the delivery `grant` from a source whose progress is `said`. `result` is the offset
+/// that it gets, or `None` if it is treated as a duplicate.
+fn comes(script: &mut Script, said: GrantId, grant: GrantId, result: Option<u64>) -> Option<&'static str> {
     let event = new_event(&format!("from {}, {}", grant.seq, grant.op), Due::In(0), None);
     let source = Source { partition: 9, group: group() };
     let events = vec![Forwarded { grant, event }];
     let forward = EventsCommand::Forward { topic: topic(), source, settled: said, events };
-    let due_ms = (told.ms + 1) as i64;
+    let due_ms = (script.ms + 1) as i64;
     let accepted = result.map(|offset| Published::Accepted { offset, due_ms });
-    told.does(forward, EventsAnswer::Forwarded(vec![accepted]))
+    script.does(forward, EventsAnswer::Forwarded(vec![accepted]))
 }
 
 #[test]
 fn what_comes_from_elsewhere_is_accepted_once_and_known_only_if_it_came() {
-    let mut told = Told::new(Mode::Shared);
+    let mut script = Script::new(Mode::Shared);
     let nothing = GrantId::default();
-    assert_eq!(comes(&mut told, nothing, place(5, 0), Some(0)), None);
-    assert_eq!(comes(&mut told, nothing, place(6, 0), None), None);
-    assert_eq!(comes(&mut told, nothing, place(5, 1), None), Some("ForwardedOnce"), "it never came");
-    assert_eq!(comes(&mut told, place(7, 2), place(5, 1), None), None, "it was over when it came");
-    assert_eq!(comes(&mut told, nothing, place(8, 0), Some(1)), Some("ForwardedOnce"));
+    assert_eq!(comes(&mut script, nothing, place(5, 0), Some(0)), None);
+    assert_eq!(comes(&mut script, nothing, place(6, 0), None), None);
+    assert_eq!(comes(&mut script, nothing, place(5, 1), None), Some("ForwardedOnce"), "it never came");
+    assert_eq!(comes(&mut script, place(7, 2), place(5, 1), None), None, "it was over when it came");
+    assert_eq!(comes(&mut script, nothing, place(8, 0), Some(1)), Some("ForwardedOnce"));
 }
 
 #[test]
 fn what_was_said_not_to_be_in_hand_is_not_settled_any_more() {
-    let settles = |told: &mut Told, seq, in_hand| {
-        let granted = Op::new(told.ms);
+    let settles = |script: &mut Script, seq, in_hand| {
+        let granted = Op::new(script.ms);
         let settlement = Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack };
         let (topic, group, member) = (topic(), group(), ANNE);
         let settle =
             EventsCommand::Settle { topic, group, member, settlements: vec![settlement], after: None };
         let (results, granted) = (vec![Settled::Done], Deliveries::default());
-        told.does(settle, EventsAnswer::Settled { results, granted, floor: 0, in_hand })
+        script.does(settle, EventsAnswer::Settled { results, granted, floor: 0, in_hand })
     };
-    let mut told = Told::new(Mode::Shared);
-    told.accepts("a", 0);
-    told.accepts("b", 1);
-    assert_eq!(told.grants(ANNE, (0, 0), 1), None);
-    assert_eq!(told.grants(ANNE, (1, 1), 1), None);
-    let op = told.ms + 1;
-    assert_eq!(settles(&mut told, 0, place(op, 2)), None);
-    assert_eq!(settles(&mut told, 1, place(op, 2)), Some("ForwardedOnce"));
+    let mut script = Script::new(Mode::Shared);
+    script.accepts("a", 0);
+    script.accepts("b", 1);
+    assert_eq!(script.grants(ANNE, (0, 0), 1), None);
+    assert_eq!(script.grants(ANNE, (1, 1), 1), None);
+    let op = script.ms + 1;
+    assert_eq!(settles(&mut script, 0, place(op, 2)), None);
+    assert_eq!(settles(&mut script, 1, place(op, 2)), Some("ForwardedOnce"));
 }

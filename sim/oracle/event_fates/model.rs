@@ -1,4 +1,7 @@
-//! What the log of a group was asked and answered about events, and in what state each was seen.
+//! A reference model of one partition's topics, built from the commands in its log and their
+//! results.
+//!
+//! Periodic audits compare the model with the states that the application reports.
 
 use std::collections::BTreeMap;
 
@@ -19,27 +22,28 @@ use super::plans::Plans;
 use super::reports::History;
 use super::topic::{Topic, check_due, nanos};
 use crate::workload::extended::as_base;
+use crate::workload::variant_name;
 
-/// What is known of all topics.
+/// The model of all topics in one partition.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Book {
+pub(super) struct Model {
     topics: BTreeMap<String, Topic>,
     plans: Plans,
     histories: BTreeMap<String, History>,
     /// True once the log has activated schema 2.
     tracks_fates: bool,
-    /// The latest topic of a name that was closed, and whether there is another one by now.
+    /// The id of the last deleted topic of each name, and true if the name is in use again.
     closed: BTreeMap<String, (u32, bool)>,
     /// Consensus time, by op.
     times: BTreeMap<Op, u64>,
     now: u64,
     op: Op,
-    /// Everything that was due by then has happened.
+    /// Time up to which all timers have fired.
     woken: u64,
     audited: u64,
 }
 
-impl Book {
+impl Model {
     pub(super) fn entry(&mut self, op: Op, now: Timestamp, wakes: bool, compared: &mut Compared) {
         let before = self.now;
         (self.op, self.now) = (op, now.as_nanos());
@@ -53,23 +57,23 @@ impl Book {
         self.tracks_fates = true;
     }
 
-    /// The names of all topics.
+    /// Returns the names of all topics.
     pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
         self.topics.keys()
     }
 
-    /// Everything that was due before `next`, or by now, has happened.
+    /// Records that all timers before `next` have fired, or all up to now if `next` is `None`.
     pub(super) fn woken(&mut self, next: Option<Timestamp>) {
         let until = next.map_or(self.now, |next| next.as_nanos().saturating_sub(1));
         self.woken = self.woken.max(until.min(self.now));
     }
 
-    /// Nothing fails any more, and has not for long: what was due has happened.
+    /// Records that the faults ended long ago, so that all but the latest timers must have fired.
     pub(super) fn healed(&mut self) {
         self.woken = self.woken.max(self.now.saturating_sub(LATE_NS));
     }
 
-    /// The command at this place of the entry was executed.
+    /// Records and checks the command at position `index` of the current entry.
     pub(super) fn command(
         &mut self,
         index: u32,
@@ -79,8 +83,12 @@ impl Book {
     ) -> Result<(), Broken> {
         if let (Some(Ok(command)), Outcome::Done(answer)) = (ExtendedCommand::read(body), outcome) {
             let answer = codec::decode(answer.as_slice());
-            let answer = answer
-                .map_err(|error| Broken::new("FateIsTrue", format!("an answer is unreadable: {error}")))?;
+            let answer = answer.map_err(|error| {
+                Broken::new(
+                    "FateIsTrue",
+                    format!("expected a valid reply to a schema 2 command, but it does not decode: {error}"),
+                )
+            })?;
             return self.extended(index, &command, &answer, compared);
         }
         let Ok(command) = codec::decode::<EventsCommand>(body) else { return Ok(()) };
@@ -99,7 +107,7 @@ impl Book {
         self.executed(index, (command, answer), None, compared)
     }
 
-    /// A command of schema 2 was executed.
+    /// Records and checks a schema 2 command.
     fn extended(
         &mut self,
         index: u32,
@@ -108,7 +116,14 @@ impl Book {
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         if !self.tracks_fates {
-            return Err(Broken::new("FateIsTrue", format!("schema 1 is active and executes {command:?}")));
+            let command = variant_name(command);
+            return Err(Broken::new(
+                "FateIsTrue",
+                format!(
+                    "expected the schema 2 command {command} to be rejected under schema 1, but it was \
+                     executed"
+                ),
+            ));
         }
         let before = match command {
             ExtendedCommand::Recur { topic, schedule, .. } => self.plans.state(topic, schedule),
@@ -124,8 +139,10 @@ impl Book {
             }
             ExtendedCommand::Recur { topic, schedule, revision, .. } => {
                 if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
-                    let what =
-                        format!("a change of {schedule} for revision {revision:?} is accepted at {before:?}");
+                    let what = format!(
+                        "expected a change of schedule {schedule} for revision {revision:?} to be \
+                         rejected, but it was accepted at (revision, paused) {before:?}"
+                    );
                     return Err(Broken::new("PlannedOnce", what));
                 }
                 if before.is_some_and(|(_, is_paused)| is_paused) {
@@ -142,7 +159,8 @@ impl Book {
         }
     }
 
-    /// A command of schema 1 was executed, or `extended` was, with the same effect.
+    /// Records and checks a schema 1 command. `extended` is the schema 2 command that it was
+    /// derived from, if any.
     fn executed(
         &mut self,
         index: u32,
@@ -161,15 +179,17 @@ impl Book {
                 compared.generation += 1;
                 if let Some((closed, is_open)) = self.closed.get_mut(&topic) {
                     if *closed >= id {
-                        let what =
-                            format!("topic {topic}, number {id}, is opened; number {closed} was closed");
+                        let what = format!(
+                            "expected topic {topic} to stay deleted up to id {closed}, but it was opened \
+                             with id {id}"
+                        );
                         return Err(Broken::new("GenerationHolds", what));
                     }
                     *is_open = true;
                 }
                 let known = self.topics.entry(topic).or_default();
                 if known.config.revision < config.revision {
-                    if known.pauses.is_to_pause(self.op, config.is_paused) {
+                    if known.pauses.set_paused(self.op, config.is_paused) {
                         compared.fate(EventFate::Paused);
                     }
                     known.config = config;
@@ -178,7 +198,7 @@ impl Book {
             }
             (EventsCommand::Close { topic, id }, _) => {
                 let (closed, is_open) = self.closed.entry(topic.clone()).or_insert((0, false));
-                // A copy of the order may come when another topic has the name.
+                // A duplicate of the request may arrive after a new topic has taken the name.
                 if *closed < id {
                     (*closed, *is_open) = (id, false);
                     self.topics.remove(&topic);
@@ -208,7 +228,7 @@ impl Book {
                     topic.published(&restored.event, result, times.now, compared)?;
                     if let Published::Accepted { offset, .. } = result {
                         topic.stored.insert(*offset, Stored { op: self.op, index, item });
-                        // With one that waited nobody can have been done.
+                        // No consumer group can have settled an event that is still scheduled.
                         if !topic.waited.contains(offset) {
                             topic.endings.insert(*offset, restored.endings);
                         }
@@ -245,7 +265,7 @@ impl Book {
                     match holder {
                         Holder::Recurring { .. } => {}
                         Holder::Scheduled { offset, .. } => {
-                            topic.check_waits(*offset, "carried as one that waits")?;
+                            topic.check_waits(*offset, "relocated by compaction as a scheduled event")?;
                             topic.stored.insert(*offset, stored);
                         }
                         Holder::Ready { seq } => {
@@ -258,9 +278,11 @@ impl Book {
             (EventsCommand::Cancel { topic, event }, EventsAnswer::Cancelled { offset }) => {
                 let topic = self.topics.entry(topic).or_default();
                 let known = topic.names.get(&event);
-                if known.is_some_and(|known| known.offset != offset) {
-                    let what =
-                        format!("event {offset} is cancelled by the name {event:?}, which is {known:?}");
+                if let Some(own) = known.map(|known| known.offset).filter(|own| *own != offset) {
+                    let what = format!(
+                        "expected cancelling {event:?} to cancel event {own}, but it cancelled event \
+                         {offset}"
+                    );
                     return Err(Broken::new("OwnerOnly", what));
                 }
                 topic.check_waits(offset, "cancelled")?;
@@ -271,7 +293,7 @@ impl Book {
             }
             (EventsCommand::Reschedule { topic, due, .. }, EventsAnswer::Rescheduled { offset, due_ms }) => {
                 let topic = self.topics.entry(topic).or_default();
-                topic.check_waits(offset, "put off")?;
+                topic.check_waits(offset, "rescheduled")?;
                 check_due(due, due_ms, times.now)?;
                 topic.is_due_at(offset, nanos(due_ms), times.now);
                 compared.fate(if topic.waited.contains(&offset) {
@@ -289,8 +311,8 @@ impl Book {
             ) => {
                 let topic = self.topics.entry(topic).or_default();
                 for offset in withdrawn {
-                    topic.check_waits(offset, "taken back by its schedule")?;
-                    // The schedule may mean the instant again, and name another event by it.
+                    topic.check_waits(offset, "withdrawn by its recurring schedule")?;
+                    // The schedule may plan the same instant again, and reuse the message id.
                     topic.names.retain(|_, known| known.offset != offset);
                     topic.cancelled.insert(offset);
                     topic.expires.remove(&offset);
@@ -299,14 +321,14 @@ impl Book {
             }
             (EventsCommand::Retain { topic, below, .. }, EventsAnswer::Retained { .. }) => {
                 let topic = self.topics.entry(topic).or_default();
-                topic.let_go = topic.let_go.max(below.unwrap_or_default());
+                topic.deleted_below = topic.deleted_below.max(below.unwrap_or_default());
                 Ok(())
             }
             (command, answer) => self.consumed(command, answer, times, compared),
         }
     }
 
-    /// A consumer's command was executed.
+    /// Records and checks a consumer's command.
     fn consumed(
         &mut self,
         command: EventsCommand,
@@ -389,7 +411,7 @@ impl Book {
         Times { now: self.now, op: self.op, woken: self.woken, audited: self.audited }
     }
 
-    /// Holds every state that is seen against what is known.
+    /// Compares every state that the application reports with the model.
     pub(super) fn audit(
         &mut self,
         ask: impl Fn(EventsQuery) -> EventsView,
@@ -401,13 +423,16 @@ impl Book {
             compared.generation += 1;
             let view = ask(EventsQuery::Partition { topic: name.clone() });
             if !is_open && view != EventsView::Unknown {
-                let what = format!("topic {name}, number {id}, was closed, and is {view:?}");
+                let what = format!("expected topic {name} with id {id} to be deleted, but it still exists");
                 return Err(Broken::new("GenerationHolds", what));
             }
         }
         for (name, topic) in &mut self.topics {
             let EventsView::Partition(partition) = ask(EventsQuery::Partition { topic: name.clone() }) else {
-                return Err(Broken::new("NeverSilent", format!("topic {name} is gone")));
+                return Err(Broken::new(
+                    "NeverSilent",
+                    format!("expected topic {name} to exist, but the partition does not report it"),
+                ));
             };
             topic.audit_counts(&partition, compared)?;
             let kept = |from| ask(EventsQuery::Kept { topic: name.clone(), group: String::new(), from });
@@ -422,11 +447,17 @@ impl Book {
                     EventsView::Event(Some(view)) if view.offset == known.offset => {
                         topic.judge(event, known, &view, times, compared)?;
                     }
-                    // Its name was free again, and may have been given to another.
+                    // Its message id has left the deduplication window and may have been reused.
                     _ if !must_be_known => forgotten.push(event.clone()),
                     other => {
-                        let what =
-                            format!("the fate of {event:?}, which is known to be {known:?}, is {other:?}");
+                        let found = match other {
+                            EventsView::Event(Some(view)) => format!("event {}", view.offset),
+                            _ => "no event".to_owned(),
+                        };
+                        let what = format!(
+                            "expected a query for {event:?} to return event {}, but it returned {found}",
+                            known.offset
+                        );
                         return Err(Broken::new("NeverSilent", what));
                     }
                 }
@@ -434,11 +465,14 @@ impl Book {
             for event in forgotten {
                 names.remove(&event);
             }
-            topic.judge_groups(&names, &partition, compared)?;
+            topic.check_groups(&names, &partition, compared)?;
             topic.names = names;
         }
         let EventsView::Recurring(unplanned) = ask(EventsQuery::Unplanned) else {
-            return Err(Broken::new("PlannedOnce", "nothing is told of what wants a plan".to_owned()));
+            return Err(Broken::new(
+                "PlannedOnce",
+                "expected a list of the schedules that need planning, but the query returned none".to_owned(),
+            ));
         };
         self.plans.audit(&unplanned, times.woken, compared)
     }
@@ -457,7 +491,7 @@ impl Book {
     }
 }
 
-/// The topic of a command that can change a fate.
+/// Returns the topic of a command that can change an event's status.
 fn topic_of(command: &EventsCommand) -> Option<&String> {
     use EventsCommand as C;
     match command {
@@ -478,7 +512,7 @@ fn topic_of(command: &EventsCommand) -> Option<&String> {
     }
 }
 
-/// A wake-up so long after the entry before it found nobody asking.
+/// A wake-up this long after the previous entry counts as one on an idle partition.
 const QUIET_NS: u64 = Nanos::from_secs(1).as_nanos();
-/// In a healed world nothing is later than this.
+/// The longest that a timer may be overdue once the faults have stopped.
 const LATE_NS: u64 = Nanos::from_secs(5).as_nanos();
