@@ -1,4 +1,4 @@
-//! The gRPC interface: messages and services from `proto/`, without `protoc`.
+//! Generates the gRPC messages and services from `proto/`, without needing `protoc`.
 
 use std::error::Error;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Limits of size and count that the gRPC interface keeps. `docs/limits.md` lists them for users.
+//! Size and count limits of the gRPC interface. `docs/limits.md` lists them for users.
 
 use chronon_core::events::NewEvent;
 
@@ -18,18 +18,18 @@ const ENVELOPE_BYTES_MAX: usize = 2 << 10;
 pub const MAP_ENTRIES_MAX: usize = 32_768;
 /// Elements of one repeated field in a request, such as the events of a batch.
 pub const LIST_ELEMENTS_MAX: usize = 65_536;
-/// Elements of all maps and repeated fields of a request together. Dead letters are named in so few
-/// bytes that a list of them has only this limit.
+/// Elements of all maps and repeated fields of a request together. Dead-letter references are so
+/// short that only this limit applies to a list of them.
 pub const REQUEST_ELEMENTS_MAX: usize = 500_000;
 
-/// The bytes of an event's payload, and of its meta as protobuf encodes it.
+/// Returns the size of an event's payload plus its protobuf-encoded meta.
 pub fn content_bytes(event: &NewEvent) -> usize {
     let entry =
         |(key, value): &(String, String)| field_bytes(field_bytes(key.len()) + field_bytes(value.len()));
     event.payload.as_slice().len() + event.meta.iter().map(entry).sum::<usize>()
 }
 
-/// An upper bound on the bytes that the delivery of an event takes in a list of deliveries.
+/// Returns an upper bound on the encoded size of an event's delivery in a list of deliveries.
 pub fn delivery_bytes(event: &NewEvent, topic: &str, group: &str) -> usize {
     /// Tags, lengths, times, counters, and the numbers in the delivery id.
     const FIXED_BYTES: usize = 224;

@@ -1,30 +1,32 @@
-//! What goes over the sockets: frames of `chronon_core::codec::frame`, whose bodies are these.
+//! The native wire protocol between nodes and their clients: the kinds and bodies of the frames
+//! that `chronon_core::codec::frame` delimits.
 //!
 //! ```text
-//! a peer link (port 9200), one a pair; the node with the higher id dials
+//! a peer link (port 9200), one per pair; the node with the higher id dials
 //!   dialler  -- HELLO --------------->  acceptor
-//!   dialler  <-------------- HELLO ---  acceptor      (also when it refuses, so that both logs tell why)
-//!            <== LISTENING ============>                (since version 3, once, at first)
-//!            <== MESSAGES, many a frame ==>
+//!   dialler  <-------------- HELLO ---  acceptor      (also on rejection, so both can log why)
+//!            <== LISTENING ============>                (since version 3; once, at the start)
+//!            <== MESSAGES, many / frame ==>
 //!
 //! native requests (port 9100)
-//!   client   <----------- GREETING ---  node          (at once: which node of which cluster this is)
-//!   client   -- REQUESTS, many a frame ->
-//!   client   <- REPLIES, many a frame --              (in any order; client and number tell which)
+//!   client   <----------- GREETING ---  node          (on connect: the cluster and node ids)
+//!   client   -- REQUESTS, many / frame ->
+//!   client   <- REPLIES, many / frame --              (any order; matched by client and number)
 //!   client   -- STATUS_QUESTION ------>
 //!   client   <------- STATUS_ANSWER ---
-//!   client   -- QUERIES, many a frame ->
-//!   client   <- ANSWERS, many a frame --              (in any order; the number tells which)
+//!   client   -- QUERIES, many / frame ->
+//!   client   <- ANSWERS, many / frame --              (any order; matched by number)
 //!   client   -- LOOK_UP ------------->
 //!   client   <--------------- FOUND ---
 //!   operator -- ORDER --------------->
 //!   operator <------------- REPLIES ---               (one reply, to client 0)
 //!   worker   -- WORK ---------------->
-//!   worker   <-------------- WORKED ---               (in any order; the number tells which)
+//!   worker   <-------------- WORKED ---               (any order; matched by number)
 //! ```
 //!
-//! The protocol version is in the header of every frame, so there is none in the bodies. Two nodes speak as the older of them does
-//! (`peers`); a node and its clients speak as in version 1, for nothing of what they say has changed since.
+//! The protocol version is in the header of every frame, so there is none in the bodies. Two nodes
+//! use the version of the older one. Clients always use version 1, because their messages have not
+//! changed since.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -35,80 +37,79 @@ use chronon_core::engine::LogLookup;
 use chronon_core::node::{QueryAnswer, WorkAnswer};
 use chronon_core::types::{ClusterId, GroupId, NodeId};
 
-/// Between a node and its clients.
+/// The protocol version between a node and its clients.
 pub const CLIENTS: ProtocolVersion = ProtocolVersion::V1;
 
-/// [`Hello`], both ways on a new peer link.
+/// Frame kind of [`Hello`], sent in both directions on a new peer link.
 pub const HELLO: u16 = 1;
-/// Many `Message`s between peers.
+/// Frame kind of a batch of `Message`s between peers.
 pub const MESSAGES: u16 = 2;
-/// [`Greeting`], from a node to whoever connected to its port for requests.
+/// Frame kind of [`Greeting`], which a node sends to every client that connects.
 pub const GREETING: u16 = 3;
-/// Many `Request`s of clients.
+/// Frame kind of a batch of client `Request`s.
 pub const REQUESTS: u16 = 4;
-/// Many `Reply`s to a client.
+/// Frame kind of a batch of `Reply`s to a client.
 pub const REPLIES: u16 = 5;
-/// No body: how is the node?
+/// Frame kind of a status request. It has no body.
 pub const STATUS_QUESTION: u16 = 6;
-/// [`super::status::StatusReport`].
+/// Frame kind of [`super::status::StatusReport`].
 pub const STATUS_ANSWER: u16 = 7;
 
-/// [`LookUp`]: one at a time a connection.
+/// Frame kind of [`LookUp`]. A connection may have one outstanding.
 pub const LOOK_UP: u16 = 8;
-/// [`chronon_core::engine::LookupResult`].
+/// Frame kind of [`chronon_core::engine::LookupResult`].
 pub const FOUND: u16 = 9;
 
-/// Many [`chronon_core::node::Query`]s of clients.
+/// Frame kind of a batch of [`chronon_core::node::Query`]s.
 pub const QUERIES: u16 = 10;
-/// Many [`Answered`]s to a client.
+/// Frame kind of a batch of [`Answered`]s.
 pub const ANSWERS: u16 = 11;
 
-/// [`chronon_core::node::AdminRequest`]: one at a time a connection.
+/// Frame kind of [`chronon_core::node::AdminRequest`]. A connection may have one outstanding.
 pub const ORDER: u16 = 12;
 
-/// [`chronon_core::node::Work`]: one a frame.
+/// Frame kind of a single [`chronon_core::node::Work`].
 pub const WORK: u16 = 13;
-/// [`Worked`]: one a frame.
+/// Frame kind of a single [`Worked`].
 pub const WORKED: u16 = 14;
 
-/// [`Listening`], both ways on a peer link, once.
+/// Frame kind of [`Listening`], sent once in each direction on a peer link.
 pub const LISTENING: u16 = 15;
 
-/// What `Answer::NoTime` means, for whoever has asked.
-pub const CLOCKS_DISAGREE: &str =
-    "no majority of the nodes' clocks agrees: nothing is accepted until they do";
+/// The error message for `Answer::NoTime`.
+pub const CLOCKS_DISAGREE: &str = "no majority of the nodes' clocks agrees, so requests are rejected; check time synchronization (NTP) on the nodes";
 
-/// The answer to a worker.
+/// The response to a worker's request.
 #[derive(Clone, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Worked {
-    /// As it was asked.
+    /// The number of the request.
     pub number: u64,
     /// The answer.
     pub answer: WorkAnswer,
 }
 
-/// The answer to a query.
+/// The response to a query.
 #[derive(Clone, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Answered {
-    /// As it was asked.
+    /// The number of the query.
     pub number: u64,
     /// The answer.
     pub answer: QueryAnswer,
 }
 
-/// A question for entries of a group's log.
+/// A request for entries of a group's log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct LookUp {
-    /// Whose log.
+    /// The group whose log is read.
     pub group: GroupId,
-    /// Which entry, and how many more.
+    /// The first entry, and the number of entries to read after it.
     pub sought: LogLookup,
 }
 
-/// Who is at this end of a peer link, and whom it believes to talk to.
+/// The handshake of a peer link. It names the sender and the node that the sender expects to reach.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Hello {
@@ -116,21 +117,21 @@ pub struct Hello {
     pub cluster: ClusterId,
     /// The sender.
     pub from: NodeId,
-    /// The node it wants to talk to.
+    /// The intended receiver.
     pub to: NodeId,
 }
 
-/// Where a node listens for requests.
+/// The address on which a node listens for client requests.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Listening {
-    /// The address; one of IPv4 is mapped into IPv6.
+    /// An IPv4 address is mapped into IPv6.
     ip: u128,
     port: u16,
 }
 
 impl Listening {
-    /// There.
+    /// Encodes `address`.
     pub fn at(address: SocketAddr) -> Self {
         let ip = match address.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
@@ -139,13 +140,13 @@ impl Listening {
         Self { ip: ip.to_bits(), port: address.port() }
     }
 
-    /// Where that is.
+    /// Returns the address.
     pub fn address(self) -> SocketAddr {
         SocketAddr::new(Ipv6Addr::from_bits(self.ip).to_canonical(), self.port)
     }
 }
 
-/// Which node a client has reached.
+/// The identity of the node that a client has connected to.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct Greeting {
@@ -155,25 +156,26 @@ pub struct Greeting {
     pub node: NodeId,
 }
 
-/// Collects items and packs them into as few frames as the limits allow. A body is the encoding of the list of its
-/// items, so [`chronon_core::codec::decode`] reads it as a `Vec`.
+/// Collects items and packs them into as few frames as the limits allow. A body is the encoding of
+/// the list of its items, so [`chronon_core::codec::decode`] reads it as a `Vec`.
 #[derive(Debug)]
 pub struct Packer {
     version: ProtocolVersion,
     kind: u16,
     items: u64,
-    /// Room for header and count, and the items.
+    /// Space for the header and the item count, followed by the items.
     frame: Vec<u8>,
 }
 
 impl Packer {
-    /// Packs frames of this kind, whose items are encoded as this version has them.
+    /// Creates a packer for frames of the given protocol version and kind.
     pub fn new(version: ProtocolVersion, kind: u16) -> Self {
         Self { version, kind, items: 0, frame: vec![0; ITEMS_AT] }
     }
 
-    /// Adds an item; writes the frame out to `out` first when it would grow too large. An item that no frame can hold
-    /// is left out, and false comes back: senders bound theirs far below.
+    /// Adds an item, first writing the current frame to `out` if it would grow too large. Returns
+    /// false and drops the item if it is too large for any frame. Senders keep their items far
+    /// below that size.
     pub fn push<T: Encode>(&mut self, item: &T, out: &mut Vec<u8>) -> bool {
         let before = self.frame.len();
         codec::encode_to(item, &mut self.frame);
@@ -190,12 +192,12 @@ impl Packer {
         true
     }
 
-    /// Bytes waiting to be written out.
+    /// Returns the number of buffered bytes.
     pub fn bytes(&self) -> usize {
         if self.items == 0 { 0 } else { self.frame.len() - FRAME_HEADER_BYTES }
     }
 
-    /// Writes out what was collected, if anything was. Where `out` is empty, nothing is copied.
+    /// Writes the buffered items, if any, to `out` as a frame. Avoids the copy if `out` is empty.
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         if self.items == 0 {
             return;
@@ -213,7 +215,7 @@ impl Packer {
     }
 }
 
-/// Appends a frame around the encoding of one value.
+/// Appends a frame that holds one encoded value.
 pub fn write_one<T: Encode>(version: ProtocolVersion, kind: u16, value: &T, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
@@ -221,12 +223,12 @@ pub fn write_one<T: Encode>(version: ProtocolVersion, kind: u16, value: &T, out:
     seal_frame(version, kind, &mut out[start..]);
 }
 
-/// The list's length before its items.
+/// Size of the item count that precedes the items.
 const COUNT_BYTES: usize = 8;
 const ITEMS_AT: usize = FRAME_HEADER_BYTES + COUNT_BYTES;
-/// A body takes no further item beyond this; one item alone may be longer.
+/// Size at which a new frame is started. A single item may be larger.
 const BODY_BYTES_TARGET: usize = 1 << 20;
-/// Items in a body at most.
+/// Maximum number of items in a frame.
 const ITEMS_MAX: u64 = 8192;
 
 #[cfg(test)]
@@ -238,7 +240,7 @@ mod tests {
 
     use super::{BODY_BYTES_TARGET, CLIENTS, Packer, REQUESTS};
 
-    /// Packs blobs of these lengths; the lengths found in each frame.
+    /// Packs blobs of the given lengths and returns the lengths found in each frame.
     fn frames(lengths: &[usize]) -> Vec<Vec<usize>> {
         let (mut packer, mut out) = (Packer::new(CLIENTS, REQUESTS), Vec::new());
         for length in lengths {

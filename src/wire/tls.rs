@@ -9,58 +9,61 @@ use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 
-/// Why nothing can be served or asked with these files.
+/// An error in loading TLS certificates or keys.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// One cannot be read.
+    /// A file cannot be read.
     #[error("{}: {cause}", .path.display())]
     Unreadable {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// The system's word.
+        /// The I/O error.
         cause: std::io::Error,
     },
-    /// One has nothing of what it is for.
-    #[error("{}: there is no {wanted} in PEM in it", .path.display())]
+    /// A file has no PEM section of the required type.
+    #[error("{}: the file contains no {wanted} in PEM format", .path.display())]
     Empty {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// What is looked for.
+        /// The required section type.
         wanted: &'static str,
     },
-    /// One has something else in the place of that.
-    #[error("{}: a {wanted} in it is malformed: {what}", .path.display())]
+    /// A file has a malformed PEM section.
+    #[error("{}: the file contains a malformed {wanted}: {what}", .path.display())]
     Malformed {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// What is looked for.
+        /// The required section type.
         wanted: &'static str,
-        /// What is wrong.
+        /// The parser's error.
         what: String,
     },
-    /// They do not go together, or are of no use.
+    /// The certificate and key do not match, or cannot be used.
     #[error("{} with the key {}: {what}", .certificate.display(), .key.display())]
     Unusable {
         /// The certificate.
         certificate: PathBuf,
         /// The key.
         key: PathBuf,
-        /// What is wrong.
+        /// The error from rustls.
         what: rustls::Error,
     },
 }
 
-/// The authorities whose certificates are in a file.
+/// Loads the CA certificates in a PEM file.
 ///
 /// # Errors
+///
 /// [`TlsError`] naming the file.
 pub fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
     trusted(path, certificates(path)?)
 }
 
-/// What a client trusts, and, as files of a certificate and its key, what it shows.
+/// Builds a client configuration that trusts `trusted`. For mutual TLS, `shown` gives the paths of
+/// the client's certificate and key.
 ///
 /// # Errors
+///
 /// [`TlsError`] naming the file.
 pub fn client(trusted: RootCertStore, shown: Option<(&Path, &Path)>) -> Result<ClientConfig, TlsError> {
     let builder = ClientConfig::builder_with_provider(provider())
@@ -116,7 +119,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// What is spoken over TLS.
+/// The ALPN identifier of HTTP/2.
 pub const HTTP_2: &[u8] = b"h2";
 
 pub const NEEDS_CA_FALSE: &str = "the certificate is a CA certificate (CA:TRUE), and a server or client needs one with \
@@ -126,4 +129,4 @@ const CERTIFICATE: &str = "CERTIFICATE";
 
 const PRIVATE_KEY: &str = "PRIVATE KEY";
 
-pub const USUAL_VERSIONS: &str = "ring has what the usual versions of TLS need";
+pub const USUAL_VERSIONS: &str = "ring supports the default TLS versions";
