@@ -1,4 +1,4 @@
-# Three nodes on one machine, to try a cluster out. Data directories are made once, and never by themselves:
+# A three-node cluster on one machine, for trying Chronon out. Nodes never format themselves, so format each once:
 #
 #   docker build -f deploy/Dockerfile -t chronon:local . && cd deploy
 #   for n in 1 2 3; do docker compose run --rm node-$n format --voters 1,2,3; done

@@ -1,12 +1,12 @@
-# A swarm on many machines: a job with an index a pod, and another that puts their results together once they are done.
+# Runs a simulator swarm on Kubernetes: an indexed job with one shard per pod, and a second job that merges the results.
 #
 #   kubectl apply -f deploy/swarm.yaml
 #   kubectl wait --for=condition=complete --timeout=2h job/chronon-swarm
 #   kubectl patch job/chronon-swarm-merge -p '{"spec":{"suspend":false}}'
 #   kubectl logs -f job/chronon-swarm-merge
 #
-# The image is built by deploy/Dockerfile and loaded into the nodes, or pushed to a registry whose name then stands here.
-# Seeds are told apart by their number modulo the number of pods: a pod that is started again goes on where it was.
+# Build the image from deploy/Dockerfile. Load it into the nodes, or push it to a registry and change `image` below.
+# Seeds are sharded by their number modulo the number of pods. A restarted pod resumes where it stopped.
 # The pods run as the user `chronon` (999). A volume that ignores fsGroup, such as NFS, must let it write.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -35,7 +35,7 @@ spec:
         - name: swarm
           image: chronon:local
           command: [sh, -c]
-          # Verdicts (10 to 15) are results, which the merge judges. Any other failure, such as a kill
+          # Verdicts (10 to 15) are results, which the merge job evaluates. Any other failure, such as a kill
           # (137), leaves seeds undone: the pod fails, and the next one of its index resumes.
           args:
             - |

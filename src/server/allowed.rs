@@ -1,33 +1,35 @@
-//! Where a node may post side effects: clients name targets, and operators say which are theirs to name.
+//! The allow-list of URLs that a node may post webhooks and side effects to. Clients choose the
+//! targets, so the operator must permit them.
 
 use http::Uri;
 use percent_encoding::percent_decode;
 
-/// Which URLs may be posted to: those of a few receivers.
+/// An allow-list of URL prefixes.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Allowed(Vec<Receiver>);
 
-/// Where a URL may lead.
+/// One allowed URL prefix.
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct Receiver {
     scheme: String,
     host: String,
-    /// `None` is any.
+    /// `None` allows any port.
     port: Option<u16>,
-    /// What the path begins with.
+    /// The required path prefix.
     path: String,
 }
 
 impl Allowed {
-    /// Reads a list such as `https://hooks.example.com/,http://127.0.0.1:*/in/`, where a star stands for any port; `None` when a
-    /// part of it is no such thing.
+    /// Parses a list such as
+    /// `https://hooks.example.com/,http://127.0.0.1:*/in/`, where `*` allows any port. Returns `None`
+    /// if an item is invalid.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let receiver = |part: &str| Receiver::parse(part).filter(|_| !part.contains('?'));
         parts.map(receiver).collect::<Option<_>>().map(Self)
     }
 
-    /// Whether anybody could be allowed to post to `target`.
+    /// Returns true if `target` is a URL that some allow-list could permit.
     pub fn is_target(target: &str) -> bool {
         Receiver::parse(target).is_some_and(|receiver| receiver.port.is_some())
     }
@@ -49,7 +51,7 @@ impl Receiver {
         let (scheme, rest) =
             url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
         let authority = &rest[..rest.find('/')?];
-        // A star is no port to the reader of URLs: it is put aside.
+        // The URL parser rejects `*` as a port, so remove it first.
         let (any_port, url) = match authority.strip_suffix(":*") {
             Some(host) => (true, format!("{scheme}://{host}{}", &rest[authority.len()..])),
             None => (false, url.to_owned()),
@@ -72,7 +74,8 @@ impl Receiver {
     }
 }
 
-/// Whether a path leads where it seems to: who resolves dots or hidden slashes might come out elsewhere.
+/// Returns true if the path has no dot segments or encoded slashes, which a server could resolve to
+/// a path outside the prefix.
 fn is_plain(path: &str) -> bool {
     let lower = path.to_ascii_lowercase();
     let is_hidden = ["%2f", "%5c", "\\"].iter().any(|hidden| lower.contains(hidden));

@@ -1,4 +1,5 @@
-//! The founding facts of a cluster, as they are written into the first data directory of each of its nodes.
+//! Cluster bootstrap: builds the identity (cluster id, node id and groups) that is written to a new
+//! data directory.
 
 use std::path::Path;
 
@@ -8,12 +9,12 @@ use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId};
 use super::disk::{self, InspectError};
 use crate::disk::sync_disk::{self, FormatError};
 
-/// Sessions of a group unless said otherwise.
+/// The default limit on client sessions per group.
 pub const SESSIONS_MAX: u32 = 4096;
-/// Groups of events keep what was published in their archives: unless said otherwise the last gibibyte.
+/// The default archive of an `events` group, which retains the last 1 GiB of published events.
 const EVENTS_ARCHIVE: Archiving = Archiving { chunk_bytes: 4 << 20, chunks_max: 256 };
 
-/// The identity of a node that holds a replica of every group.
+/// Returns the identity of a node that holds a replica of every group.
 pub fn identity(
     cluster: ClusterId,
     node: NodeId,
@@ -33,23 +34,25 @@ pub fn identity(
     Identity { cluster, node, groups: groups.into_iter().map(found).collect() }
 }
 
-/// Why a directory holds no cluster of one node.
+/// An error in opening or creating a single-node cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
-    /// It cannot be read.
+    /// The data directory cannot be read.
     #[error(transparent)]
     Inspect(#[from] InspectError),
-    /// It cannot be formatted.
+    /// The data directory cannot be formatted.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// There is no randomness for a name.
-    #[error("the operating system gives no random bytes: {0}")]
+    /// The operating system provided no random bytes for the cluster id.
+    #[error("cannot get random bytes from the operating system: {0}")]
     Entropy(getrandom::Error),
 }
 
-/// The only node of a cluster of its own, with these groups, each with its kind: as `data_dir` has it, which is formatted on first use.
+/// Returns the identity of the single-node cluster in `data_dir`. On first use, formats the
+/// directory with `groups`, given as pairs of id and kind.
 ///
 /// # Errors
+///
 /// [`FoundingError`].
 pub fn lone_node(data_dir: &Path, groups: &[(u32, &str)]) -> Result<Identity, FoundingError> {
     lone_node_named(data_dir, groups, ClusterId::new)
@@ -62,13 +65,13 @@ pub fn lone_chronosdb_node(data_dir: &Path, groups: &[(u32, &str)]) -> Result<Id
 
 /// Returns true if the cluster hashes keys to partitions as ChronosDB does.
 ///
-/// Duplicates and look-ups depend on the hash, so it must be the same on every node and at every
-/// start. It therefore follows from the cluster id and not from a flag.
+/// Deduplication and look-ups depend on the hash, so it must be the same on every node and at every
+/// boot. It therefore follows from the cluster id and not from a flag.
 pub fn is_for_chronosdb(cluster: ClusterId) -> bool {
     cluster.get() >> 64 == CHRONOSDB_PREFIX
 }
 
-/// The upper half of the id of a cluster that was founded for ChronosDB clients: "cronosdb" in ASCII.
+/// The upper half of the id of a cluster created for ChronosDB clients: "cronosdb" in ASCII.
 const CHRONOSDB_PREFIX: u128 = 0x6372_6f6e_6f73_6462;
 
 fn lone_node_named(
@@ -80,7 +83,7 @@ fn lone_node_named(
     if holds_anything {
         return Ok(disk::inspect(data_dir)?.identity);
     }
-    // No two have side effects of one name.
+    // A random cluster id keeps the side-effect ids of different clusters distinct.
     let mut drawn = [0; 16];
     getrandom::fill(&mut drawn).map_err(FoundingError::Entropy)?;
     let (cluster, node) = (name(u128::from_le_bytes(drawn)), NodeId::new(1));

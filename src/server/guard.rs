@@ -1,4 +1,5 @@
-//! Panics: in an application's code they come back as what they said; anywhere else they end the process.
+//! Panic handling. A panic in application code is caught and returned as its message. Any other
+//! panic aborts the process.
 
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
@@ -12,12 +13,12 @@ thread_local! {
 
 static HOOK: Once = Once::new();
 
-/// What a node's application is run under.
+/// The guard that catches panics in a node's application.
 pub(super) const GUARD: Guard = Guard::new(run);
 
 fn run(what: &mut dyn FnMut()) -> Result<(), String> {
     GUARDED.set(true);
-    // Whatever it leaves half changed is thrown away.
+    // The caller discards any state that the panic leaves inconsistent.
     let result = panic::catch_unwind(AssertUnwindSafe(what));
     GUARDED.set(false);
     result.map_err(|thrown| match thrown.downcast::<String>() {
@@ -26,9 +27,9 @@ fn run(what: &mut dyn FnMut()) -> Result<(), String> {
     })
 }
 
-/// From here on a panic outside of an application ends the process, whichever thread it is in: a node that lacks one of its
-/// threads would wait for it for ever.
-pub(super) fn end_the_process_at_others() {
+/// Installs a hook that aborts the process on a panic in any thread, except in application code. A
+/// node that lost one of its threads would wait for it forever.
+pub(super) fn abort_on_other_panics() {
     HOOK.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {

@@ -1,4 +1,9 @@
-//! The production driver: it carries inputs to the node and effects away from it, and decides nothing.
+//! Runs a Chronon node on real disks, sockets and clocks.
+//!
+//! The node in `chronon-core` is a pure state machine. This crate is its production driver: the
+//! [`runtime`] feeds it inputs and performs its effects, and makes no protocol decisions. The crate
+//! also holds the node's configuration, metrics and webhook client. Use it through
+//! `chronon::server`, which re-exports the supported API.
 
 pub mod allowed;
 pub mod bootstrap;

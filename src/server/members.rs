@@ -1,11 +1,11 @@
-//! Which changes make a node a member of a group, or none, for whoever gives the orders. One that was done already is left out, so that
-//! what was interrupted may be begun again.
+//! Plans the membership changes that add, remove or replace a node in a group. Completed steps are
+//! left out, so an interrupted operation can be run again.
 
 use chronon_core::types::{MembershipChange, NodeId};
 
 use chronon_wire::status::{GroupReport, MemberReport};
 
-/// A node is to hold the group's log, and to vote if `votes`.
+/// Returns the changes that add `node` as a learner and, if `votes` is set, promote it to voter.
 pub fn to_join(group: &GroupReport, node: NodeId, address: &str, votes: bool) -> Vec<MembershipChange> {
     let known = member(group, node);
     let learns = known.is_none().then(|| MembershipChange::AddLearner { node, address: address.to_owned() });
@@ -14,12 +14,13 @@ pub fn to_join(group: &GroupReport, node: NodeId, address: &str, votes: bool) ->
     learns.into_iter().chain(promoted).collect()
 }
 
-/// A node is to leave.
+/// Returns the changes that remove `node`.
 pub fn to_leave(group: &GroupReport, node: NodeId) -> Vec<MembershipChange> {
     member(group, node).map(|_| MembershipChange::Remove { node }).into_iter().collect()
 }
 
-/// A new node is to vote where another one does; of a group in which that one has no vote, nobody is to.
+/// Returns the changes that replace the voter `node` with `by`; none if `node` does not vote in the
+/// group.
 pub fn to_replace(group: &GroupReport, node: NodeId, by: NodeId, address: &str) -> Vec<MembershipChange> {
     if member(group, node).is_none_or(|known| !known.votes) {
         return Vec::new();
@@ -29,7 +30,7 @@ pub fn to_replace(group: &GroupReport, node: NodeId, by: NodeId, address: &str) 
     changes
 }
 
-/// Whether a change has been made.
+/// Returns true if the change has taken effect.
 pub fn is_done(group: &GroupReport, change: &MembershipChange) -> bool {
     let votes = |node| votes(group, node);
     match change {
@@ -42,7 +43,7 @@ pub fn is_done(group: &GroupReport, change: &MembershipChange) -> bool {
     }
 }
 
-/// Whether a node votes in a group.
+/// Returns true if `node` is a voter of the group.
 pub fn votes(group: &GroupReport, node: NodeId) -> bool {
     member(group, node).is_some_and(|member| member.votes)
 }

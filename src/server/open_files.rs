@@ -1,22 +1,23 @@
-//! How many files this process may have open, and who may have them: whoever connects must not take those that the disk needs.
+//! Divides the process's file-descriptor limit among its ports, so that connections cannot use up
+//! the descriptors that the disk needs.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Connections that there is room for.
+/// The maximum number of connections of each kind.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ConnectionLimits {
-    /// Of clients that speak the protocol of the nodes, gateways among them.
+    /// Native-protocol clients, including gateways.
     pub requests: usize,
-    /// Over gRPC.
+    /// gRPC clients.
     pub grpc: usize,
-    /// Over HTTP.
+    /// HTTP clients.
     pub http: usize,
-    /// To receivers outside.
+    /// Outgoing webhook connections.
     pub posts: usize,
 }
 
 impl ConnectionLimits {
-    /// Raises the limit of this process as far as it may, and divides it.
+    /// Raises the process's soft limit on open files to the hard limit, and divides it.
     pub fn claim() -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let raised = Rlimit { current: maximum, maximum };
@@ -26,7 +27,11 @@ impl ConnectionLimits {
         };
         let room = Self::within(limit.unwrap_or(u64::MAX));
         if room.grpc < GRPC_FEW {
-            tracing::warn!(limit, connections = room.grpc, "few files may be open at once (ulimit -n)");
+            tracing::warn!(
+                limit,
+                connections = room.grpc,
+                "the limit on open files allows only a few gRPC connections; raise it (ulimit -n)"
+            );
         }
         room
     }
@@ -41,10 +46,10 @@ impl ConnectionLimits {
     }
 }
 
-/// What the disk, the links between nodes and the process itself need.
+/// Descriptors reserved for the disk, the peer links and the process itself.
 const OWN: u64 = 320;
 const LEAST: u64 = 8;
-/// Fewer connections than this are worth a word.
+/// A gRPC limit below this causes a warning.
 const GRPC_FEW: usize = 1000;
 
 /// The former name of [`ConnectionLimits`].

@@ -1,19 +1,19 @@
-//! HTTP requests to receivers outside: what they are told beside the body, and what their answers mean.
+//! The HTTP client that posts webhooks and side effects, and classifies the responses.
 //!
 //! ```text
 //! POST target
 //! Idempotency-Key: the same in every attempt
-//! Fencing-Token: group:token; who has seen a higher token of the group refuses lower ones
-//! Chronon-Cluster: whose groups these are
+//! Fencing-Token: group:token; a receiver should reject tokens below the group's highest
+//! Chronon-Cluster: the cluster that the group belongs to
 //! ```
 //!
-//! | answer | is |
+//! | Response | Result |
 //! |---|---|
-//! | 2xx; whole, if somebody wants to know what it says | done |
-//! | 408, 409, 425, 429, 5xx, none, or one that breaks off | a failure: tried again, after `Retry-After` at least |
-//! | any other | a refusal, of which whoever posts makes what he will |
+//! | 2xx, including its body if the caller wants it | done |
+//! | 408, 409, 425, 429, 5xx, none, or truncated | failed: retry, no sooner than `Retry-After` |
+//! | any other | refused: the caller decides what follows |
 //!
-//! A target that the node may not post to is a failure as well: an operator may allow it.
+//! A target outside the allow-list also counts as failed, because an operator may allow it later.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -37,28 +37,29 @@ use super::allowed::Allowed;
 use chronon_wire::causes::in_words;
 use chronon_wire::tls;
 
-/// Whom a node may post to, and whom it believes to be them.
+/// The targets that a node may post to, and the CAs that it verifies them with.
 #[derive(Clone, Debug)]
 pub struct Receivers {
-    /// Where it may post.
+    /// The allow-list of targets.
     pub allowed: Allowed,
-    /// Who may sign the certificates of receivers beside the authorities that everybody trusts.
+    /// CAs that are trusted in addition to the public roots.
     pub authorities: RootCertStore,
 }
 
 impl Receivers {
-    /// Those that have certificates of the authorities that everybody trusts.
+    /// Allows the given targets, and trusts only the public roots.
     pub fn new(allowed: Allowed) -> Self {
         Self { allowed, authorities: RootCertStore::empty() }
     }
 }
 
-/// Posts, to where it may. Its connections belong to the runtime that it is first used in.
+/// An HTTP client restricted to the allowed targets. Its connections belong to the Tokio runtime in
+/// which it is first used.
 #[derive(Debug)]
 pub struct Poster {
     allowed: Allowed,
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    /// So that receivers tell its tokens from those of other clusters.
+    /// The cluster id, so that receivers can separate the fencing tokens of different clusters.
     cluster: String,
 }
 
@@ -71,33 +72,34 @@ pub struct Post<'a> {
     pub headers: &'a [(&'a str, String)],
     pub content_type: &'a str,
     pub body: Bytes,
-    /// Whether somebody wants what a receiver answers that has taken it; else its word that it has is enough.
+    /// True if the caller needs the body of a successful response, and not only its status.
     pub wants_answer: bool,
     pub timeout: Duration,
 }
 
-/// What became of a request.
+/// The result of a request.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Posted {
-    /// It was taken; the answer's body, if somebody wants it.
+    /// The receiver accepted it. Holds the response body, if requested.
     Done(Vec<u8>),
-    /// It may be taken later, and not before it has rested.
+    /// It failed for the reason `why`, and may be retried after at least `rest`.
     Failed { why: String, rest: Duration },
-    /// The receiver does not want it as it is.
+    /// The receiver rejected it permanently.
     Refused { status: StatusCode, why: String },
 }
 
 impl Poster {
-    /// Of this cluster, to these receivers.
+    /// Creates a client that posts on behalf of `cluster`.
     ///
     /// # Panics
-    /// When the cryptography that this is built with cannot do TLS.
+    ///
+    /// Panics if the crypto provider does not support the default TLS versions.
     pub fn new(cluster: ClusterId, receivers: Receivers) -> Self {
         let Receivers { allowed, authorities: mut trusted } = receivers;
         trusted.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .expect("ring has what the usual versions of TLS need")
+            .expect(tls::USUAL_VERSIONS)
             .with_root_certificates(trusted)
             .with_no_client_auth();
         let connector =
@@ -110,17 +112,17 @@ impl Poster {
         Self { allowed, client, cluster: format!("{:032x}", cluster.get()) }
     }
 
-    /// Whether it may post there.
+    /// Returns true if the allow-list permits `target`.
     pub fn allows(&self, target: &str) -> bool {
         self.allowed.allows(target)
     }
 
-    /// Waits until there is an answer, or none in time.
+    /// Sends the request, and waits for the response or the timeout.
     pub async fn post(&self, post: Post<'_>) -> Posted {
         if !self.allows(post.target) {
             let why =
                 format!("{} is none of the targets that this node may post to (key `webhooks`)", post.target);
-            return Posted::Failed { why, rest: REST_OF_THE_FORBIDDEN };
+            return Posted::Failed { why, rest: FORBIDDEN_BACKOFF };
         }
         let within = post.timeout;
         let failed = |why| Posted::Failed { why, rest: Duration::ZERO };
@@ -136,14 +138,14 @@ impl Poster {
         let request = self.request(post).map_err(|error| error.to_string())?;
         let response = self.client.request(request).await.map_err(|error| with_remedy(&error))?;
         let (status, rest) = (response.status(), retry_after(response.headers(), SystemTime::now()));
-        let body = beginning(response.into_body());
+        let body = read_body(response.into_body());
         if status.is_success() && !wants_answer {
-            // To the end, so that the connection may be used again.
-            drop(tokio::spawn(timeout(READ_ON_MAX, body)));
+            // Drain the body, so that the connection can be reused.
+            drop(tokio::spawn(timeout(DRAIN_TIMEOUT, body)));
             return Ok(Posted::Done(Vec::new()));
         }
         match body.await {
-            Ok(answer) => Ok(judge(status, answer, rest)),
+            Ok(answer) => Ok(classify(status, answer, rest)),
             Err(why) => Ok(Posted::Failed { why, rest }),
         }
     }
@@ -162,8 +164,8 @@ impl Poster {
     }
 }
 
-/// As much of a body as anybody wants to know.
-async fn beginning(
+/// Reads a response body, truncated to the size limit of a side effect's answer.
+async fn read_body(
     mut body: impl HttpBody<Data = Bytes, Error: std::error::Error> + Unpin,
 ) -> Result<Vec<u8>, String> {
     let mut answer = BytesMut::new();
@@ -185,7 +187,7 @@ fn with_remedy(error: &dyn std::error::Error) -> String {
     }
 }
 
-fn judge(status: StatusCode, answer: Vec<u8>, rest: Duration) -> Posted {
+fn classify(status: StatusCode, answer: Vec<u8>, rest: Duration) -> Posted {
     if status.is_success() {
         return Posted::Done(answer);
     }
@@ -200,28 +202,28 @@ fn judge(status: StatusCode, answer: Vec<u8>, rest: Duration) -> Posted {
     }
 }
 
-/// How long the receiver asks to be left alone: seconds, or until a date (RFC 9110, 10.2.3).
+/// Parses `Retry-After`, which is a number of seconds or a date (RFC 9110, 10.2.3).
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Duration {
     let text = headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).map(str::trim);
     let rest = text.and_then(|text| match text.parse() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),
         Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok(),
     });
-    rest.unwrap_or_default().min(REST_MAX)
+    rest.unwrap_or_default().min(RETRY_AFTER_MAX)
 }
 
-/// What a body is of which nothing is known.
+/// The content type of a body of unknown format.
 pub const BYTES: &str = "application/octet-stream";
-/// A target that is not allowed now may be, once an operator has looked at the node.
-const REST_OF_THE_FORBIDDEN: Duration = Duration::from_secs(30);
+/// The retry delay for a target outside the allow-list, which an operator may yet allow.
+const FORBIDDEN_BACKOFF: Duration = Duration::from_secs(30);
 const AGENT: &str = concat!("chronon/", env!("CARGO_PKG_VERSION"));
-/// How long the rest of an answer is read that nobody wants.
-const READ_ON_MAX: Duration = Duration::from_secs(1);
-/// Connections that are kept for the next request to a receiver, and for how long.
+/// The timeout for draining an unwanted response body.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of idle connections pooled per host, and their lifetime.
 const IDLE_CONNECTIONS_MAX: usize = 32;
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// Nobody is left alone for longer.
-const REST_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The upper limit on `Retry-After`.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
 
 #[cfg(test)]
 mod tests {

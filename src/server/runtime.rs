@@ -1,14 +1,15 @@
-//! One thread owns the node, its sockets and its disk.
+//! The event loop of a node. One thread owns the node, its sockets and its disk.
 //!
 //! ```text
-//! loop: wait until something is ready or the node's deadline has come
-//!       feed everything that is ready through Node::step, carrying effects away
-//!       nothing was ready, or too often something: step(Timeout), if it is due
-//!       write, once a connection
+//! loop: wait for readiness or for the node's deadline
+//!       feed every ready input to Node::step and perform the effects
+//!       if nothing was ready, or after FEEDS_MAX busy rounds: step(Timeout), if it is due
+//!       write once to each connection
 //! ```
 //!
-//! A node that has something to flush sets its deadline to "now". As `Timeout` waits until every ready input was fed,
-//! one flush and one message carry all that has arrived meanwhile: that is what makes group commit.
+//! A node with data to flush sets its deadline to "now". `Timeout` is deferred until every ready
+//! input has been fed, so one flush and one message cover all of them. This implements group
+//! commit.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,32 +35,32 @@ use super::wake::Wake;
 use super::webhooks::Webhooks;
 use crate::disk::backend::Backend;
 use crate::net::address_book::AddressBook;
-use crate::net::clients::{Clients, Question};
+use crate::net::clients::{ClientRequest, Clients};
 use crate::net::connection::SCRATCH_BYTES;
 use crate::net::peer_resolver::Place;
-use crate::net::peers::{Own, Peers};
+use crate::net::peers::{LocalNode, Peers};
 use crate::status_cell::StatusCell;
 use chronon_wire::protocol::{Greeting, LookUp, Worked};
 use chronon_wire::status::StatusReport;
 
-/// What a node is run with.
+/// The configuration of a [`Runtime`].
 #[derive(Debug)]
 pub struct RuntimeConfig {
     /// The node's own configuration.
     pub node: NodeConfig,
-    /// What drives its disk.
+    /// The disk backend.
     pub disk: Backend,
-    /// Where the other nodes listen for peers.
+    /// The peer addresses of the other nodes.
     pub peers: BTreeMap<NodeId, Place>,
-    /// Where nodes listen for requests; peers that link up are added.
+    /// The client addresses of the nodes. Peers are added as they connect.
     pub nodes: AddressBook,
-    /// Who gets side effects.
+    /// The permitted receivers of side effects.
     pub webhooks: Receivers,
-    /// Clients that may be connected at once, gateways among them.
+    /// Maximum number of client connections, including those of gateways.
     pub clients_max: usize,
 }
 
-/// The sockets that the outside connects to.
+/// The node's listening sockets.
 #[derive(Debug)]
 pub struct Listeners {
     /// For other nodes.
@@ -68,29 +69,29 @@ pub struct Listeners {
     pub requests: StdListener,
 }
 
-/// Why a running node came to an end.
+/// The reason why a node stopped running.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
-    /// The node stopped itself.
+    /// The node halted itself.
     #[error("the node has halted: {0}")]
     Halted(HaltWords),
-    /// The operating system failed us.
+    /// A system call failed.
     #[error("cannot {what}: {cause}")]
     Io {
-        /// What was being done.
+        /// The operation.
         what: &'static str,
-        /// The system's word.
+        /// The I/O error.
         cause: io::Error,
     },
-    /// There is no randomness to be had.
-    #[error("the operating system gives no random bytes: {0}")]
+    /// The operating system provided no random bytes.
+    #[error("cannot get random bytes from the operating system: {0}")]
     Entropy(getrandom::Error),
-    /// Somebody has stopped it.
+    /// [`Stop::stop`] was called.
     #[error("the node was stopped")]
     Stopped,
 }
 
-/// A halt's reason in words for an operator.
+/// A [`HaltReason`] that displays as a message for operators.
 #[derive(Debug)]
 pub struct HaltWords(pub HaltReason);
 
@@ -102,15 +103,13 @@ impl std::fmt::Display for HaltWords {
             HaltReason::Storage { what } => write!(f, "the data directory cannot be used: {what}"),
             HaltReason::Diverged { group, op } => write!(
                 f,
-                "up to op {op} the log of group {group} came to other outcomes here than on a majority of its voters: this node runs a \
-                 build that behaves otherwise, its memory has failed, or the application is not deterministic. Start it with the build \
-                 of the others; if it stops again, replace it by a new node"
+                "this node's state of group {group} diverged from a majority of the voters at or before op {op}: the node runs a build that behaves differently, its memory is faulty, or the application is not deterministic. Restart it with the same build as the others; if it halts again, replace it with a new node"
             ),
         }
     }
 }
 
-/// A node with everything around it.
+/// A node together with its disk, sockets and clock.
 pub struct Runtime<A: ChrApplication> {
     node: Node<A, Counted>,
     disk: Box<dyn VirtualDisk>,
@@ -124,36 +123,38 @@ pub struct Runtime<A: ChrApplication> {
     clock: Clock,
     identity: Greeting,
     status: StatusCell,
-    /// When what was published is too old; `None` while nothing has changed since.
+    /// Time at which the status must be published again; `None` if nothing has changed.
     status_due: Option<Instant>,
     events: Events,
-    /// Rounds in a row that had something to feed.
+    /// The number of consecutive rounds that had input.
     feeds: u32,
     effects: Effects,
     scratch: Vec<u8>,
     inbox: Inbox,
     metrics: DriverMetrics,
-    /// Barriers that the disk has not completed, and since when it has them.
+    /// Outstanding barriers and their submission times.
     barriers: BTreeMap<DiskOpId, Instant>,
     stop: Stop,
-    /// When the node is told again to hand over what it leads, once it is to.
-    leaves_next: Option<Instant>,
+    /// Time of the next leadership-transfer attempt, once a graceful shutdown has begun.
+    next_transfer: Option<Instant>,
 }
 
-/// What was read and not yet fed; kept between rounds for its room alone.
+/// Inputs that were read but not yet fed. Kept between rounds only to reuse the allocations.
 #[derive(Default)]
 struct Inbox {
     disk: Vec<DiskDone>,
     messages: Vec<(NodeId, Message)>,
-    questions: Vec<Question>,
+    questions: Vec<ClientRequest>,
     attempts: Vec<(GroupId, AttemptDone)>,
 }
 
 impl<A: ChrApplication> Runtime<A> {
-    /// Puts a node of this application together; it does nothing until [`Runtime::run`].
+    /// Assembles a node for `application`. It does nothing until [`Runtime::run`].
     ///
     /// # Errors
-    /// [`RuntimeError`] when the operating system refuses a thread, an event queue or randomness.
+    ///
+    /// [`RuntimeError`] if the operating system cannot provide a thread, an event queue or random
+    /// bytes.
     pub fn new(
         application: A,
         config: RuntimeConfig,
@@ -163,18 +164,18 @@ impl<A: ChrApplication> Runtime<A> {
         metrics: DriverMetrics,
     ) -> Result<Self, RuntimeError> {
         let io = |what| move |cause| RuntimeError::Io { what, cause };
-        let poll = Poll::new().map_err(io("make an event queue"))?;
-        let wake = Wake::new().map_err(io("make an event counter"))?;
+        let poll = Poll::new().map_err(io("create an event queue"))?;
+        let wake = Wake::new().map_err(io("create an eventfd"))?;
         let stop = Stop::new(wake.clone());
         let counter = wake.as_raw_fd();
         poll.registry()
             .register(&mut SourceFd(&counter), DISK, Interest::READABLE)
             .map_err(io("watch the disk"))?;
-        let patience = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
-        let webhooks = Webhooks::new(config.node.cluster, config.webhooks, patience, wake.clone())
+        let timeout = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
+        let webhooks = Webhooks::new(config.node.cluster, config.webhooks, timeout, wake.clone())
             .map_err(io("start webhooks"))?;
-        let disk = config.disk.start_or_give_way(directory, wake).map_err(io("start the disk"))?;
-        let requests = listeners.requests.local_addr().map_err(io("tell where it listens"))?;
+        let disk = config.disk.start_with_fallback(directory, wake).map_err(io("start the disk"))?;
+        let requests = listeners.requests.local_addr().map_err(io("read the listen address"))?;
         let peer_listener = listen(listeners.peers, PEER_LISTENER, &poll)?;
         let request_listener = listen(listeners.requests, REQUEST_LISTENER, &poll)?;
         let mut entropy = [0; 32];
@@ -188,7 +189,7 @@ impl<A: ChrApplication> Runtime<A> {
             peer_listener,
             request_listener,
             peers: Peers::new(
-                Own { cluster: identity.cluster, node: identity.node, requests, book: config.nodes },
+                LocalNode { cluster: identity.cluster, node: identity.node, requests, book: config.nodes },
                 &config.peers,
                 now,
             ),
@@ -207,22 +208,24 @@ impl<A: ChrApplication> Runtime<A> {
             metrics,
             barriers: BTreeMap::new(),
             stop,
-            leaves_next: None,
+            next_transfer: None,
         })
     }
 
-    /// What stops it.
+    /// Returns a handle that stops the node.
     pub fn stop(&self) -> Stop {
         self.stop.clone()
     }
 
-    /// Runs the node until it halts, is stopped, or the operating system fails; the process is there for nothing else.
+    /// Runs the node until it halts, is stopped, or a system call fails. A panic outside the
+    /// application aborts the process.
     pub fn run(self) -> RuntimeError {
-        guard::end_the_process_at_others();
+        guard::abort_on_other_panics();
         self.run_within()
     }
 
-    /// The same, in a process that has other things to do: it lives on when a thread of the node panics.
+    /// Like [`Runtime::run`], for a node embedded in another program: a panic does not abort the
+    /// process.
     pub fn run_within(mut self) -> RuntimeError {
         loop {
             if self.stop.is_to_stop() {
@@ -235,7 +238,7 @@ impl<A: ChrApplication> Runtime<A> {
         }
     }
 
-    /// One round of the loop.
+    /// Runs one iteration of the event loop.
     fn round(&mut self) -> Result<(), RuntimeError> {
         self.wait()?;
         self.feeds = if self.feed()? { self.feeds + 1 } else { 0 };
@@ -259,13 +262,14 @@ impl<A: ChrApplication> Runtime<A> {
         Ok(())
     }
 
-    /// Hands over what is led here, again and again: nobody may be able to take it yet.
+    /// Tries to transfer leadership of every group. Repeats periodically, because no successor may
+    /// be ready yet.
     fn leave(&mut self) -> Result<(), RuntimeError> {
         let now = Instant::now();
-        if self.leaves_next.is_some_and(|next| now < next) {
+        if self.next_transfer.is_some_and(|next| now < next) {
             return Ok(());
         }
-        self.leaves_next = Some(now + LEAVES_EACH);
+        self.next_transfer = Some(now + TRANSFER_INTERVAL);
         self.step(Input::Leave)?;
         let is_shared = |group| self.node.membership(group).is_some_and(|members| members.voters.len() > 1);
         let groups = self.node.status().groups;
@@ -275,11 +279,11 @@ impl<A: ChrApplication> Runtime<A> {
         Ok(())
     }
 
-    /// Waits for readiness, or until there is something to do without.
+    /// Waits for readiness or the next deadline.
     fn wait(&mut self) -> Result<(), RuntimeError> {
-        let patience = self.patience();
+        let timeout = self.timeout();
         let mut events = std::mem::replace(&mut self.events, Events::with_capacity(0));
-        match self.poll.poll(&mut events, patience) {
+        match self.poll.poll(&mut events, timeout) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(cause) => return Err(RuntimeError::Io { what: "wait for events", cause }),
@@ -299,8 +303,8 @@ impl<A: ChrApplication> Runtime<A> {
         Ok(())
     }
 
-    /// How long nothing needs to be done unless something becomes ready.
-    fn patience(&self) -> Option<Duration> {
+    /// Returns the time until the next deadline.
+    fn timeout(&self) -> Option<Duration> {
         if self.peers.is_readable() || self.clients.is_readable() {
             return Some(Duration::ZERO);
         }
@@ -308,7 +312,7 @@ impl<A: ChrApplication> Runtime<A> {
         let node = self.node.deadline().map(|deadline| self.clock.until(deadline));
         let peers = self.peers.deadline().map(|due| due.saturating_duration_since(now));
         let status = self.status_due.map(|due| due.saturating_duration_since(now));
-        let leaves = self.leaves_next.map(|next| next.saturating_duration_since(now));
+        let leaves = self.next_transfer.map(|next| next.saturating_duration_since(now));
         let clients = self.clients.deadline().map(|due| due.saturating_duration_since(now));
         [node, peers, status, leaves, clients].into_iter().flatten().min()
     }
@@ -335,7 +339,7 @@ impl<A: ChrApplication> Runtime<A> {
         }
     }
 
-    /// Feeds everything that is ready; false when nothing was.
+    /// Feeds all ready inputs to the node. Returns false if there were none.
     fn feed(&mut self) -> Result<bool, RuntimeError> {
         let mut inbox = std::mem::take(&mut self.inbox);
         self.disk.poll(&mut inbox.disk);
@@ -346,7 +350,8 @@ impl<A: ChrApplication> Runtime<A> {
             && inbox.messages.is_empty()
             && inbox.questions.is_empty()
             && inbox.attempts.is_empty());
-        // First: whatever else comes may be so late that the node would give up on them.
+        // Feed these first, or a later input could make the node time out an attempt that has
+        // finished.
         for (group, done) in inbox.attempts.drain(..) {
             self.step(Input::SideEffectDone { group, done })?;
         }
@@ -361,14 +366,14 @@ impl<A: ChrApplication> Runtime<A> {
         }
         for question in inbox.questions.drain(..) {
             match question {
-                Question::Request { route, request } => self.step(Input::Client { route, request })?,
-                Question::Query { route, query } => self.step(Input::Query { route, query })?,
-                Question::LookUp { route, look_up: LookUp { group, sought } } => {
+                ClientRequest::Request { route, request } => self.step(Input::Client { route, request })?,
+                ClientRequest::Query { route, query } => self.step(Input::Query { route, query })?,
+                ClientRequest::LookUp { route, look_up: LookUp { group, sought } } => {
                     self.step(Input::LookUp { route, group, sought })?;
                 }
-                Question::Order { route, order } => self.step(Input::Order { route, order })?,
-                Question::Work { route, work } => self.step(Input::Work { route, work })?,
-                Question::Status { route } => {
+                ClientRequest::Order { route, order } => self.step(Input::Order { route, order })?,
+                ClientRequest::Work { route, work } => self.step(Input::Work { route, work })?,
+                ClientRequest::Status { route } => {
                     let report = self.report();
                     self.clients.report(route, &report);
                 }
@@ -403,7 +408,7 @@ impl<A: ChrApplication> Runtime<A> {
                     self.clients.worked(route, &Worked { number, answer });
                 }
                 Effect::Found { route, found } => self.clients.found(route, &found),
-                Effect::Meet { node, address } => self.peers.meet(node, &address, Instant::now()),
+                Effect::Meet { node, address } => self.peers.add_peer(node, &address, Instant::now()),
                 Effect::Halt(reason) => return Err(RuntimeError::Halted(HaltWords(reason))),
             }
         }
@@ -427,9 +432,9 @@ impl<A: ChrApplication> Runtime<A> {
     }
 }
 
-/// The driver's clocks.
+/// The monotonic and wall clocks that the node is given.
 struct Clock {
-    /// Where the monotonic clock begins.
+    /// The origin of the monotonic clock.
     origin: Duration,
 }
 
@@ -453,13 +458,14 @@ impl Clock {
     }
 }
 
-/// It goes on while the machine sleeps, as the wall clock does: who wakes has seen no leap of that.
+/// Reads `CLOCK_BOOTTIME`. Like the wall clock it advances during suspend, so a resume does not
+/// look like a clock jump.
 fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
-/// Nanoseconds of a span; the end of u64 is 584 years away.
+/// Converts to nanoseconds, saturating at 584 years.
 fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
@@ -472,24 +478,25 @@ fn listen(listener: StdListener, token: Token, poll: &Poll) -> Result<TcpListene
     Ok(listener)
 }
 
-/// Tokens are never used twice: a client's is its route.
+/// Allocates a token. Tokens are never reused, because a client's token is also its route.
 fn take_token(next: &mut usize) -> Token {
     let token = Token(*next);
     *next += 1;
     token
 }
 
-/// The disk, and attempts that have ended.
+/// The token for disk completions and finished side-effect attempts.
 const DISK: Token = Token(0);
 const PEER_LISTENER: Token = Token(1);
 const REQUEST_LISTENER: Token = Token(2);
 const FIRST_CONNECTION: usize = 16;
 
-/// Rounds for which a due timeout waits at most: inputs that never cease must not keep the node from flushing.
+/// Maximum number of rounds for which a due timeout is deferred, so that continuous input cannot
+/// prevent a flush.
 const FEEDS_MAX: u32 = 8;
 /// Events taken from the operating system at once.
 const EVENTS_MAX: usize = 256;
-/// How soon a node that is to leave is told so again.
-const LEAVES_EACH: Duration = Duration::from_millis(20);
-/// How old the published status may be.
+/// The interval between leadership-transfer attempts during shutdown.
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum age of the published status.
 const STATUS_EVERY: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ use chronon_core::types::GroupId;
 
 use chronon_wire::status::{AHEAD_TOLD, CutOff, EndpointReport, OverlongReport, StatusReport};
 
-/// The latest report, for those who may not ask the node's thread.
+/// The latest status report, readable from any thread.
 #[derive(Clone, Debug, Default)]
 pub struct StatusCell {
     report: Arc<Mutex<StatusReport>>,
@@ -29,13 +29,14 @@ pub struct ArchiveHold {
 }
 
 impl StatusCell {
-    /// Whether the node leads a group.
+    /// Returns true if the node is the primary of `group`.
     pub fn leads(&self, group: GroupId) -> bool {
         let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         report.groups.iter().any(|report| report.group == group.get() && report.role == "primary")
     }
 
-    /// Whether the node runs, and takes part in nothing: it is no member of its cluster, or its disk is not what others know.
+    /// Returns true if the node runs but does not participate: it is not a cluster member, or its
+    /// disk was rolled back.
     pub fn is_outside(&self) -> bool {
         let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         let is_outside =
@@ -43,18 +44,18 @@ impl StatusCell {
         is_outside || report.amnesia.is_some()
     }
 
-    /// Whether this machine's clock shows what the cluster takes for the present.
+    /// Returns true if this machine's clock agrees with the cluster's time.
     pub fn tells_time(&self) -> bool {
         let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         !report.clock_leaps && !report.is_outvoted() && !report.lacks_clock() && report.ahead() < AHEAD_TOLD
     }
 
-    /// Why the node can do nothing for clients, as [`StatusReport::cut_off`].
+    /// Returns [`StatusReport::cut_off`] of the latest report.
     pub fn cut_off(&self) -> Option<CutOff> {
         self.report.lock().unwrap_or_else(PoisonError::into_inner).cut_off()
     }
 
-    /// What the archive of a group has too much of, if the node leads that.
+    /// Returns the excess of a group's archive, if the node is the group's primary.
     pub fn overlong(&self, group: GroupId) -> Option<OverlongReport> {
         let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
         let led = report.groups.iter().find(|known| known.group == group.get() && known.role == "primary");
@@ -84,12 +85,12 @@ impl StatusCell {
         self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What the gateway posts to.
+    /// Returns the status of the gateway's webhook endpoints.
     pub(super) fn endpoints(&self) -> Vec<EndpointReport> {
         self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The gateway tells what it posts to.
+    /// Publishes the status of the gateway's webhook endpoints.
     pub fn set_endpoints(&self, endpoints: Vec<EndpointReport>) {
         *self.endpoints.lock().unwrap_or_else(PoisonError::into_inner) = endpoints;
     }

@@ -1,4 +1,4 @@
-//! How a running node is told to end.
+//! Signals a running node to transfer leadership or to stop.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,57 +7,59 @@ use std::time::{Duration, Instant};
 
 use super::wake::Wake;
 
-/// Tells a running node to end, from any thread.
+/// A handle that stops a running node from any thread.
 #[derive(Clone, Debug)]
 pub struct Stop {
-    wishes: Arc<Wishes>,
+    signals: Arc<Signals>,
     wake: Wake,
 }
 
 #[derive(Debug, Default)]
-struct Wishes {
+struct Signals {
     leaves: AtomicBool,
-    /// It leads nothing any more that somebody else could.
+    /// True once the node leads no group that has another voter.
     has_left: AtomicBool,
     stops: AtomicBool,
 }
 
 impl Stop {
     pub(super) fn new(wake: Wake) -> Self {
-        Self { wishes: Arc::default(), wake }
+        Self { signals: Arc::default(), wake }
     }
 
-    /// The node hands over what it leads and goes on; back once others lead that, or after `patience`. Whether they do.
+    /// Makes the node transfer leadership of its groups, and waits up to `patience`. Returns true
+    /// if the transfer completed. The node keeps running.
     pub fn leave(&self, patience: Duration) -> bool {
-        self.wishes.leaves.store(true, Ordering::Release);
+        self.signals.leaves.store(true, Ordering::Release);
         self.wake.wake();
         let began = Instant::now();
-        while !self.wishes.has_left.load(Ordering::Acquire) {
+        while !self.signals.has_left.load(Ordering::Acquire) {
             if began.elapsed() >= patience {
                 return false;
             }
-            thread::sleep(LOOK_EACH);
+            thread::sleep(POLL_INTERVAL);
         }
         true
     }
 
-    /// The node ends as if it had been killed: what it has accepted is on its disk.
+    /// Stops the node abruptly, as a kill would. Everything that it has accepted is already on
+    /// disk.
     pub fn stop(&self) {
-        self.wishes.stops.store(true, Ordering::Release);
+        self.signals.stops.store(true, Ordering::Release);
         self.wake.wake();
     }
 
     pub(super) fn is_to_leave(&self) -> bool {
-        self.wishes.leaves.load(Ordering::Acquire)
+        self.signals.leaves.load(Ordering::Acquire)
     }
 
     pub(super) fn is_to_stop(&self) -> bool {
-        self.wishes.stops.load(Ordering::Acquire)
+        self.signals.stops.load(Ordering::Acquire)
     }
 
     pub(super) fn has_left(&self) {
-        self.wishes.has_left.store(true, Ordering::Release);
+        self.signals.has_left.store(true, Ordering::Release);
     }
 }
 
-const LOOK_EACH: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);

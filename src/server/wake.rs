@@ -1,4 +1,4 @@
-//! What wakes the thread that owns the node: an event counter that its event queue watches.
+//! Wakes the node's thread from other threads, through an eventfd that its event loop watches.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -7,30 +7,33 @@ use std::sync::Arc;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
 use rustix::io::Errno;
 
-/// Wakes who watches it. Clones wake the same.
+/// A wake-up signal. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Wake(Arc<OwnedFd>);
 
 impl Wake {
-    /// One that nobody watches yet.
+    /// Creates a signal.
     ///
     /// # Errors
-    /// When the process may open no more files.
+    ///
+    /// Fails if the process has run out of file descriptors.
     pub fn new() -> io::Result<Self> {
         let counter = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         Ok(Self(Arc::new(counter)))
     }
 
-    /// Wakes, now or, if nobody sleeps, before the next sleep.
+    /// Wakes the waiting thread. If none is waiting, the next wait returns immediately.
     pub(super) fn wake(&self) {
-        // The counter's end is 2^64 away, and nothing else can fail.
+        // The write fails only if the 64-bit counter overflows.
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
 
-    /// Sleeps until it was woken since it slept last, for a thread that watches nothing else.
+    /// Blocks until a wake-up has been signalled since the last wait. For threads without an event
+    /// loop.
     ///
     /// # Errors
-    /// The system's word.
+    ///
+    /// Fails on an I/O error.
     pub fn wait(&self) -> io::Result<()> {
         let mut watched = [PollFd::new(&self.0, PollFlags::IN)];
         loop {

@@ -1,4 +1,4 @@
-//! Side effects as HTTP requests.
+//! Executes an application's side effects as HTTP POST requests.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,10 +12,11 @@ use tokio::sync::mpsc::{self, UnboundedSender};
 use super::poster::{BYTES, Post, Posted, Poster as Http, Receivers};
 use super::wake::Wake;
 
-/// Posts attempts from a thread of its own, and wakes who waits for their ends.
+/// A thread that posts side-effect attempts and wakes the node when they finish.
 #[derive(Debug)]
 pub(super) struct Webhooks {
-    /// The thread ends with this. What is on its way then may take effect; nobody waits for it any more.
+    /// Dropping this ends the thread. Requests in flight may still take effect, but their results
+    /// are discarded.
     attempts: UnboundedSender<(GroupId, Attempt)>,
     poster: Arc<Poster>,
 }
@@ -29,7 +30,7 @@ struct Poster {
 }
 
 impl Webhooks {
-    /// Ends wake `wake`; an attempt that takes longer than `timeout` has failed.
+    /// Starts the thread. Finished attempts signal `wake`. An attempt fails after `timeout`.
     pub(super) fn new(
         cluster: ClusterId,
         receivers: Receivers,
@@ -39,7 +40,7 @@ impl Webhooks {
         let (http, ended) = (Http::new(cluster, receivers), Mutex::default());
         let poster = Arc::new(Poster { http, timeout, ended, wake });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        // The core bounds how many are on their way.
+        // The core bounds the number of attempts in flight.
         let (attempts, mut begun) = mpsc::unbounded_channel();
         let posting = Arc::clone(&poster);
         thread::Builder::new().name("webhooks".to_owned()).spawn(move || {
@@ -52,9 +53,9 @@ impl Webhooks {
         Ok(Self { attempts, poster })
     }
 
-    /// Begins an attempt; its end is among the [`Webhooks::ended`] later.
+    /// Starts an attempt. [`Webhooks::ended`] later returns its result.
     pub(super) fn execute(&self, group: GroupId, attempt: Attempt) {
-        // The thread is there for as long as this is.
+        // The thread lives as long as `self`.
         let _is_begun = self.attempts.send((group, attempt));
     }
 
@@ -66,7 +67,7 @@ impl Webhooks {
 
 impl Poster {
     fn lock(&self) -> MutexGuard<'_, Vec<(GroupId, AttemptDone)>> {
-        // A list is whole after every push.
+        // A panic cannot leave the list inconsistent.
         self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -129,7 +130,8 @@ mod tests {
         }
     }
 
-    /// What becomes of an attempt at a receiver that answers with these bytes, and what the receiver was sent.
+    /// Posts to a receiver that responds with `answer`. Returns the result and the lines of the
+    /// request.
     fn post_to(answer: &'static [u8]) -> (AttemptResult, Vec<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/in", listener.local_addr().unwrap());

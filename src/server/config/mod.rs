@@ -1,7 +1,8 @@
-//! The configuration of `chronon serve`: flag, else `CHRONON_` variable, else the key of a TOML file, else a default.
+//! The configuration of `chronon serve`.
 //!
-//! Whatever a value came from, it is the same text read by the same rule, and an error says where it stands, which key
-//! it is, what was found and what is allowed.
+//! A flag overrides a `CHRONON_` variable, which overrides the TOML file, which overrides the
+//! default. Values from all sources are parsed by the same rules. An error names the source, the
+//! key, the value and what is allowed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,53 +19,56 @@ use super::allowed::Allowed;
 use crate::disk::backend::Backend;
 use crate::net::peer_resolver::Place;
 
-/// What a node is served with.
+/// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ServeConfig {
-    /// Where the node keeps its data.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// What drives its disk.
+    /// The disk backend.
     pub disk: Backend,
-    /// How its journal is written.
+    /// The settings of the storage engine.
     pub engine: EngineConfig,
-    /// The cluster it belongs to.
+    /// The cluster id.
     pub cluster: ClusterId,
-    /// Which node it is.
+    /// The node id.
     pub node: NodeId,
-    /// Where it listens for clients.
+    /// The listen address for native client requests.
     pub requests: SocketAddr,
-    /// Where it listens for other nodes.
+    /// The listen address for other nodes.
     pub peers_listen: SocketAddr,
-    /// Where it serves HTTP.
+    /// The listen address for HTTP.
     pub http: SocketAddr,
-    /// Where it serves gRPC, if the cluster has groups for events.
+    /// The listen address for gRPC, used if the cluster has event groups.
     pub grpc: SocketAddr,
-    /// What gRPC is served with over TLS; without it anybody on the way reads along.
+    /// The TLS files for gRPC. Without them gRPC is unencrypted.
     pub grpc_tls: Option<TlsFiles>,
-    /// Where the nodes of the cluster listen for each other; this node's own place in it is allowed and ignored.
+    /// The peer address of each node. An entry for this node is allowed and ignored.
     pub peers: BTreeMap<NodeId, Place>,
-    /// Where the other nodes listen for clients: whom a gateway sends what they lead.
+    /// The client addresses of the other nodes, to which the gateway sends requests for the groups
+    /// that they lead.
     pub peers_requests: BTreeMap<NodeId, SocketAddr>,
-    /// Where side effects may be posted.
+    /// The URLs that side effects may be posted to.
     pub webhooks: Allowed,
-    /// Who may sign the certificates of receivers beside the authorities that everybody trusts, in PEM.
+    /// A PEM file of CA certificates that webhook receivers are verified with, in addition to the
+    /// public roots.
     pub webhook_ca: Option<PathBuf>,
-    /// How far the wall clock of a node may be off.
+    /// The maximum error allowed for a node's wall clock.
     pub clock_tolerance: Nanos,
 }
 
-/// Files for TLS, all in PEM.
+/// The PEM files of a TLS server.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct TlsFiles {
-    /// What the node shows: its certificate, and those between that and the authority.
+    /// The node's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The authority that signs the certificates of clients; without one whoever connects is served.
+    /// The CA that signs client certificates. Without it, clients need no certificate.
     pub client_ca: Option<PathBuf>,
 }
 
-/// Every key of a [`ServeConfig`], and what it may be. The names of flags and variables derive from the keys.
+/// Every key of a [`ServeConfig`], with a description of its values. Flag and variable names derive
+/// from the keys.
 pub const KEYS: [(&str, &str); 17] = [
     ("data_dir", "the path of a formatted data directory"),
     ("disk", "io_uring or sync"),
@@ -81,7 +85,7 @@ pub const KEYS: [(&str, &str); 17] = [
     ("peers_requests", "a list such as 1=10.0.0.1:9100,2=10.0.0.2:9100, each node once"),
     (
         "webhooks",
-        "a list such as https://hooks.example.com/,http://127.0.0.1:*/in/: scheme, host and port of a URL, and what its path begins with",
+        "a list such as https://hooks.example.com/,http://127.0.0.1:*/in/: each a scheme, host, port and path prefix",
     ),
     ("webhook_ca", AUTHORITY),
     ("clock_tolerance_ms", "milliseconds from 1 to 60000"),
@@ -91,17 +95,17 @@ pub const KEYS: [(&str, &str); 17] = [
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
 const SWITCHES: [(&str, &str); 1] = [("chronosdb", "true or false")];
 
-const AUTHORITY: &str = "the path of an authority's certificate in PEM";
+const AUTHORITY: &str = "the path of a CA certificate in PEM";
 const ADDRESS: &str = "an IP address and a port, such as 127.0.0.1:9100";
 
-/// Where a value came from.
+/// The source of a configuration value.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Source {
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag(String),
-    /// A variable of the environment.
+    /// An environment variable.
     Variable(String),
-    /// A place in a file.
+    /// A position in a configuration file.
     File {
         /// The file.
         path: PathBuf,
@@ -110,7 +114,7 @@ pub enum Source {
         /// The column in it, from 1.
         column: usize,
     },
-    /// Nowhere: it is the default.
+    /// The built-in default.
     Default,
 }
 
@@ -125,19 +129,19 @@ impl fmt::Display for Source {
     }
 }
 
-/// A value as it was given.
+/// An unparsed value and its source.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Given {
     /// The value.
     pub text: String,
-    /// Where it came from.
+    /// Its source.
     pub source: Source,
 }
 
 /// Values by key.
 pub type Settings = BTreeMap<&'static str, Given>;
 
-/// Why there is no configuration.
+/// An error in the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -145,7 +149,7 @@ pub enum ConfigError {
     File {
         /// The file.
         path: PathBuf,
-        /// The system's word.
+        /// The I/O error.
         cause: std::io::Error,
     },
     /// The file is not TOML.
@@ -157,27 +161,27 @@ pub enum ConfigError {
         line: usize,
         /// The column in it, from 1.
         column: usize,
-        /// What is wrong.
+        /// The parser's error.
         what: String,
     },
-    /// A key that means nothing.
+    /// A key is unknown.
     #[error("{place}: unknown key `{key}`; allowed are {}", all_keys())]
     UnknownKey {
-        /// Where it stands.
+        /// The position of the key.
         place: Source,
         /// The key.
         key: String,
     },
-    /// A value that its key does not take.
+    /// A value is invalid for its key.
     #[error("{place}: key `{key}`: {found:?} is not allowed; it takes {allowed}")]
     Value {
-        /// Where it stands.
+        /// The source of the value.
         place: Source,
         /// The key.
         key: &'static str,
-        /// What was found.
+        /// The invalid value.
         found: String,
-        /// What is allowed.
+        /// A description of the valid values.
         allowed: &'static str,
     },
     /// A key without a default was not given.
@@ -193,12 +197,12 @@ pub enum ConfigError {
     },
 }
 
-/// The flag of a key, without its dashes.
+/// Returns the flag of a key, without the leading dashes.
 pub fn flag(key: &str) -> String {
     key.replace('_', "-")
 }
 
-/// The variable of a key.
+/// Returns the environment variable of a key.
 pub fn variable(key: &str) -> String {
     format!("CHRONON_{}", key.to_uppercase())
 }
@@ -230,10 +234,11 @@ pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
 }
 
 impl ServeConfig {
-    /// Makes a configuration of the settings; of two, `first` has the word.
+    /// Validates the settings. Values in `first` override those in `second`.
     ///
     /// # Errors
-    /// [`ConfigError`] naming key, value and place.
+    ///
+    /// [`ConfigError`] naming the key, the value and its source.
     pub fn resolve(first: Settings, second: Settings) -> Result<Self, ConfigError> {
         let mut settings = second;
         settings.extend(first);
@@ -285,18 +290,18 @@ pub fn parse_switch(text: &str) -> Option<bool> {
     }
 }
 
-/// A cluster id in hex.
+/// Parses a cluster id in hex.
 pub fn parse_cluster(text: &str) -> Option<ClusterId> {
     let plain = !text.starts_with('+');
     u128::from_str_radix(text, 16).ok().filter(|_| plain).map(ClusterId::new)
 }
 
-/// A node id: a whole number from 1.
+/// Parses a node id: an integer of at least 1.
 pub fn parse_node(text: &str) -> Option<NodeId> {
     u64::from_str(text).ok().filter(|number| *number > 0).map(NodeId::new)
 }
 
-/// `1=ADDRESS,2=ADDRESS`; nothing at all is an empty list.
+/// Parses `1=ADDRESS,2=ADDRESS`. An empty string is an empty list.
 fn parse_peers<T: FromStr>(text: &str) -> Option<BTreeMap<NodeId, T>> {
     let mut peers = BTreeMap::new();
     for peer in text.split(',').map(str::trim).filter(|peer| !peer.is_empty()) {
@@ -309,7 +314,7 @@ fn parse_peers<T: FromStr>(text: &str) -> Option<BTreeMap<NodeId, T>> {
     Some(peers)
 }
 
-/// A certificate and its key, or nothing about TLS at all.
+/// Reads the TLS keys. If any is set, both the certificate and its key are required.
 fn tls_files(settings: &Settings) -> Result<Option<TlsFiles>, ConfigError> {
     let path = |key| path(settings, key);
     match (path("grpc_certificate")?, path("grpc_key")?, path("grpc_client_ca")?) {
@@ -320,7 +325,8 @@ fn tls_files(settings: &Settings) -> Result<Option<TlsFiles>, ConfigError> {
     }
 }
 
-/// A path that need not be given. An empty one is a mistake, as of a template that was not filled in: it must not turn TLS off.
+/// Reads an optional path. An empty one is an error, so that an unfilled template cannot turn TLS
+/// off.
 fn path(settings: &Settings, key: &'static str) -> Result<Option<PathBuf>, ConfigError> {
     settings.contains_key(key).then(|| get(settings, key, parse_path)).transpose()
 }
@@ -348,7 +354,7 @@ fn get<T>(
     })
 }
 
-/// A value of the file in the form a flag would have.
+/// Converts a TOML value to the text that a flag would have.
 fn as_text(value: &toml::Value) -> String {
     match value {
         toml::Value::String(text) => text.clone(),
@@ -370,7 +376,7 @@ fn all_keys() -> String {
     Vec::from_iter(keys().map(|(key, _)| key)).join(", ")
 }
 
-/// Line and column of a byte, both from 1.
+/// Returns the line and column of a byte offset, both from 1.
 fn position(text: &str, offset: usize) -> (usize, usize) {
     let before = text.get(..offset).unwrap_or(text);
     let line = before.matches('\n').count() + 1;

@@ -12,7 +12,7 @@ node = 2
 peers = { 1 = "10.0.0.1:9200", 3 = "10.0.0.3:9200" }
 "#;
 
-/// Reads `text` as a file called `c.toml` and resolves it; an error comes back in words.
+/// Resolves `text` as a file called `c.toml`. Returns an error as its message.
 fn resolve(flags: Settings, text: &str) -> Result<ServeConfig, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("c.toml");
@@ -86,7 +86,7 @@ fn an_empty_path_does_not_turn_tls_off() {
     for key in ["grpc_client_ca", "webhook_ca"] {
         let error = error(&format!("{WHOLE}{key} = \"\""));
         assert!(
-            error.ends_with("\"\" is not allowed; it takes the path of an authority's certificate in PEM"),
+            error.ends_with("\"\" is not allowed; it takes the path of a CA certificate in PEM"),
             "{error}"
         );
     }

@@ -1,9 +1,9 @@
-//! Memory that begins at a multiple of the block, as `O_DIRECT` demands.
+//! Block-aligned buffers, as `O_DIRECT` requires.
 
 use bytes::Bytes;
 use chronon_core::engine::{BLOCK_BYTES, Gather};
 
-/// A buffer of a fixed length that begins at a multiple of [`BLOCK_BYTES`].
+/// A fixed-length buffer aligned to [`BLOCK_BYTES`].
 #[derive(Debug)]
 pub struct AlignedBuffer {
     room: Vec<u8>,
@@ -12,7 +12,7 @@ pub struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// A buffer of `bytes` zeros.
+    /// Allocates `bytes` zeros.
     pub fn new(bytes: usize) -> Self {
         let room = vec![0; bytes + BLOCK_BYTES];
         let start = room.as_ptr().align_offset(BLOCK_BYTES);
@@ -27,19 +27,19 @@ impl AlignedBuffer {
         &mut self.room[self.start..self.start + self.bytes]
     }
 
-    /// The bytes, without copying them.
+    /// Converts the buffer without copying.
     pub(crate) fn into_bytes(self) -> Bytes {
         Bytes::from(self.room).slice(self.start..self.start + self.bytes)
     }
 }
 
-/// Whether a device takes these bytes where they lie.
+/// Returns true if `bytes` starts at a block-aligned address.
 pub(crate) fn is_aligned(bytes: &[u8]) -> bool {
     bytes.as_ptr().addr().is_multiple_of(BLOCK_BYTES)
 }
 
-/// The same bytes, of several pieces each where a device takes it: one that lies otherwise is copied. The allocator of `chronon` begins
-/// long allocations at a block; another one may not.
+/// Aligns every piece of a multi-piece write, by copying those that are unaligned. The `chronon`
+/// binary's allocator aligns large allocations to a block, but other allocators may not.
 pub fn align_pieces(data: Gather) -> Gather {
     let aligned = |piece: &Bytes| {
         if is_aligned(piece) {

@@ -1,7 +1,7 @@
-//! A thread that performs disk operations one after the other and reports each.
+//! A thread that performs blocking disk operations in order and reports each completion.
 //!
-//! Files are opened with `O_DSYNC`, so a completed write is durable and a barrier has nothing left to do but to answer
-//! in its turn. It answers `Failed` when a write since the last barrier failed: it must never claim what is not so.
+//! Files are opened with `O_DSYNC`, so a completed write is durable and a barrier only has to
+//! complete in order. A barrier reports `Failed` if any write since the previous barrier failed.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -22,43 +22,43 @@ use super::ring::Room;
 use super::{DataDirectory, Pace, Unfinished};
 use crate::wake::Wake;
 
-/// Handles of open files, shared by the workers of a disk so that an allocation can close what it replaced.
+/// Open file handles. The workers of a disk share them, so that an allocation can close the file
+/// that it replaced.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFiles {
     for_writes: Handles,
     for_reads: Handles,
 }
 
-/// Those that were used last, the latest first. The scrub reads every chunk of an archive, and there may be more of these than a
-/// process may have open.
+/// An LRU cache of file handles, most recent first. The scrubber reads every archive chunk, and
+/// there may be more chunks than a process can keep open.
 #[derive(Debug, Default)]
 struct Handles(Mutex<VecDeque<(FileId, Arc<File>)>>);
 
-/// Performs operations in the order in which they come.
+/// The state of a worker, which performs operations in submission order.
 pub(crate) struct DurabilityWorker {
     directory: Arc<DataDirectory>,
     files: Arc<OpenFiles>,
     done: SyncSender<DiskDone>,
     wake: Wake,
-    /// Writes that go on where the one before ends, collected to be written at once, and barriers among them.
+    /// Contiguous writes, and the barriers between them, collected for one system call.
     run: Vec<Pending>,
-    /// Whole files that followed each other, collected to be made durable at once.
+    /// Consecutive whole-file writes, collected to be synced together.
     puts: Vec<((DiskOpId, FileId), Unfinished)>,
-    /// Where writes are copied that do not lie as a device wants them; most workers never see one.
+    /// The bounce buffer for unaligned writes. Most workers never need it.
     buffer: Option<AlignedBuffer>,
-    /// Whether a write failed since the last barrier.
+    /// True if a write has failed since the last barrier.
     writes_failed: bool,
-    /// When the last file was there that it made.
+    /// Time at which this worker last created a file.
     made_at: Option<Instant>,
 }
 
-/// What waits for the next system call.
+/// An operation that waits for the next system call.
 enum Pending {
     Write(Write),
     Barrier(DiskOpId),
 }
 
-/// A write taken from its operation.
 struct Write {
     id: DiskOpId,
     file: FileId,
@@ -67,7 +67,7 @@ struct Write {
 }
 
 impl Write {
-    /// Its bytes, if a device does not take them from where they lie.
+    /// Returns the data if it is a single unaligned piece.
     fn unaligned(&self) -> Option<&[u8]> {
         self.data.whole().map(|bytes| &bytes[..]).filter(|bytes| !is_aligned(bytes))
     }
@@ -93,10 +93,10 @@ impl DurabilityWorker {
         }
     }
 
-    /// Works until nobody can submit any more.
+    /// Performs operations until the queue is closed.
     pub(crate) fn work(mut self, ops: &Receiver<DiskOp>) {
-        let mut is_brisk = false;
-        while let Some(first) = next_operation(ops, &mut is_brisk) {
+        let mut is_busy = false;
+        while let Some(first) = next_operation(ops, &mut is_busy) {
             for op in std::iter::once(first).chain(ops.try_iter().take(BATCH_OPERATIONS_MAX)) {
                 self.perform(op);
             }
@@ -156,36 +156,38 @@ impl DurabilityWorker {
         }
     }
 
-    /// Files that follow each other are wanted as soon as may be; of others there is another one in use meanwhile.
+    /// Chooses the pace of a new file. Files created in quick succession are needed urgently.
+    /// Otherwise the previous file is still in use, and there is time.
     fn pace(&self) -> Pace {
-        let is_hurried = self.made_at.is_some_and(|at| at.elapsed() < HURRIED_WITHIN);
-        if is_hurried { Pace::Hurried } else { Pace::Yielding }
+        let is_urgent = self.made_at.is_some_and(|at| at.elapsed() < URGENT_WITHIN);
+        if is_urgent { Pace::Urgent } else { Pace::Yielding }
     }
 
-    /// Notes that a file of this length was made.
+    /// Records the creation of a file, unless it is empty.
     fn made(&mut self, bytes: u64) {
         if bytes > 0 {
             self.made_at = Some(Instant::now());
         }
     }
 
-    /// Reports an operation on the last of `files`, after which these are not what they were.
+    /// Closes the handles of `files`, which an operation on the last of them has replaced, and
+    /// reports that operation.
     fn replaced(&mut self, id: DiskOpId, files: RangeInclusive<FileId>, what: &str, result: io::Result<()>) {
         self.files.close(&files);
         let outcome = outcome(&self.directory, what, *files.end(), result.map(|()| DiskOutcome::Done));
         self.report(id, outcome);
     }
 
-    /// Whether `write` goes on where the run ends. A run without writes is extended by anything.
+    /// Returns true if `write` can be appended to the run. A run without writes accepts any write.
     fn extends_run(&self, write: &Write) -> bool {
         let Some(last) = writes(&self.run).next_back() else { return true };
         let bytes: usize = writes(&self.run).chain([write]).map(|write| write.data.bytes()).sum();
         let goes_on = last.file == write.file && last.offset + last.data.bytes() as u64 == write.offset;
-        let lies_well = last.unaligned().is_none() && write.unaligned().is_none();
-        goes_on && lies_well && self.run.len() < RUN_MAX && bytes <= RUN_BYTES_MAX
+        let is_aligned_run = last.unaligned().is_none() && write.unaligned().is_none();
+        goes_on && is_aligned_run && self.run.len() < RUN_MAX && bytes <= RUN_BYTES_MAX
     }
 
-    /// Writes what was collected with as few system calls as it takes, and answers it in its order.
+    /// Writes the run with as few system calls as possible, and reports its operations in order.
     fn write_run(&mut self) {
         let outcome = match writes(&self.run).next().map(|first| first.file) {
             None => DiskOutcome::Done,
@@ -213,30 +215,32 @@ impl DurabilityWorker {
     }
 }
 
-/// While operations follow each other at once the worker stays awake for the next: to be woken takes a fifth of the time of a short
-/// flush. It does not yield meanwhile, for on a busy machine it would have its turn again milliseconds later.
-fn next_operation(ops: &Receiver<DiskOp>, is_brisk: &mut bool) -> Option<DiskOp> {
+/// Waits for the next operation. Under load the worker spins first, because a wake-up costs a fifth
+/// of a short flush. It does not yield, because on a busy machine it would run again only
+/// milliseconds later.
+fn next_operation(ops: &Receiver<DiskOp>, is_busy: &mut bool) -> Option<DiskOp> {
     let began = Instant::now();
-    while *is_brisk && began.elapsed() < AWAKE_FOR {
+    while *is_busy && began.elapsed() < SPIN_TIME {
         if let Ok(op) = ops.try_recv() {
             return Some(op);
         }
         std::hint::spin_loop();
     }
     let op = ops.recv().ok();
-    *is_brisk = began.elapsed() < 2 * AWAKE_FOR;
+    *is_busy = began.elapsed() < 2 * SPIN_TIME;
     op
 }
 
-/// Wakes once for all: who is woken by a write would find its barrier missing, and sleep once more.
+/// Sends the completions and wakes the node once. If woken after each write, the node would miss
+/// the barrier and sleep again.
 fn report(to: &SyncSender<DiskDone>, wake: &Wake, completions: impl Iterator<Item = DiskDone>) {
-    // The receiver is gone only when the disk was dropped: nobody waits for these then.
+    // Sending fails only after the disk was dropped, and then nothing waits for the completions.
     if completions.filter_map(|done| to.send(done).ok()).count() > 0 {
         wake.wake();
     }
 }
 
-/// What an operation on `file` came to; `what` says which, for the log.
+/// Converts the result of an operation on `file` and logs errors. `what` names the operation.
 pub(crate) fn outcome(
     directory: &DataDirectory,
     what: &str,
@@ -261,9 +265,9 @@ pub(crate) fn outcome(
     }
 }
 
-/// A worker's thread and the queue into it.
+/// A worker thread and its queue.
 pub(crate) struct Worker {
-    /// `None` once the worker was told to end.
+    /// `None` once the worker is shutting down.
     queue: Option<SyncSender<DiskOp>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -282,7 +286,7 @@ impl Worker {
 }
 
 impl Drop for Worker {
-    /// Waits for the thread, so that the directory's lock is free when the disk is gone.
+    /// Joins the thread, so that the directory's lock is released by the time the disk is dropped.
     fn drop(&mut self) {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
@@ -300,7 +304,7 @@ impl OpenFiles {
         self.for_reads.get(file, || directory.open_for_reads(file))
     }
 
-    /// Forgets the handles of files that were replaced.
+    /// Drops the handles of replaced files.
     fn close(&self, files: &RangeInclusive<FileId>) {
         for Handles(handles) in [&self.for_writes, &self.for_reads] {
             handles.lock().unwrap_or_else(PoisonError::into_inner).retain(|(open, _)| !files.contains(open));
@@ -309,7 +313,8 @@ impl OpenFiles {
 }
 
 impl Handles {
-    /// A file is opened under the lock: one that is replaced meanwhile is closed afterwards, and its old handle never stays.
+    /// Returns a cached handle or opens the file. Opening under the lock ensures that a concurrent
+    /// replacement closes the handle afterwards, so no stale handle stays cached.
     fn get(&self, file: FileId, open: impl FnOnce() -> io::Result<File>) -> io::Result<Arc<File>> {
         let mut handles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let place = handles.iter().position(|(open, _)| *open == file);
@@ -330,7 +335,7 @@ fn writes(run: &[Pending]) -> impl DoubleEndedIterator<Item = &Write> {
     })
 }
 
-/// Writes the run: from where its writes lie, or, of a single one that a device does not take from there, a copy.
+/// Writes the run without copying, except for a single unaligned write.
 fn write(file: &File, run: &[Pending], buffer: &mut Option<AlignedBuffer>) -> io::Result<()> {
     let Some(first) = writes(run).next() else { return Ok(()) };
     if let Some(bytes) = first.unaligned() {
@@ -367,38 +372,40 @@ fn write_copied(file: &File, mut offset: u64, bytes: &[u8], buffer: &mut Aligned
     Ok(())
 }
 
-/// Reads into aligned memory, which nobody has to clear before: it may be a whole segment.
+/// Reads into aligned, uninitialized memory. Zeroing it would be costly for a whole segment.
 fn read(file: &File, offset: u64, bytes: usize) -> io::Result<Blob> {
     let mut room = Room::new(bytes);
     room.fill(file, offset)?;
     Ok(Blob(room.into_bytes()))
 }
 
-/// For who hears of `done` from a worker. The kernel tends to wake it on that worker's processor and in its place, so the disk would
-/// stand idle while a whole segment is looked at: first the worker gets to ask for the next one.
-pub(crate) fn let_reader_go_on(done: &DiskDone) {
-    if matches!(&done.outcome, DiskOutcome::Read(read) if read.as_slice().len() >= LONG_LOOK_BYTES) {
+/// Yields after a long read has completed. The kernel tends to wake the node on the worker's CPU
+/// and preempt the worker, which would leave the disk idle while the node scans a whole segment.
+/// Yielding lets the worker start the next read first.
+pub(crate) fn yield_to_reader(done: &DiskDone) {
+    if matches!(&done.outcome, DiskOutcome::Read(read) if read.as_slice().len() >= YIELD_READ_BYTES) {
         thread::yield_now();
     }
 }
 
-/// To look at so much takes about a millisecond.
-const LONG_LOOK_BYTES: usize = 8 << 20;
-/// So long a worker looks for more before it sleeps.
-const AWAKE_FOR: Duration = Duration::from_micros(50);
-/// A file that is wanted so soon after the one before is in a hurry.
-const HURRIED_WITHIN: Duration = Duration::from_millis(250);
-/// Operations that a worker holds at most; more than that wait elsewhere for their turn.
+/// Scanning this many bytes takes about a millisecond.
+const YIELD_READ_BYTES: usize = 8 << 20;
+/// Time for which a worker spins before it sleeps.
+const SPIN_TIME: Duration = Duration::from_micros(50);
+/// A file requested this soon after the previous one is written at full speed.
+const URGENT_WITHIN: Duration = Duration::from_millis(250);
+/// Maximum number of operations in a worker's queue. Further ones wait in the disk's own queue.
 pub(crate) const OPERATIONS_IN_FLIGHT_MAX: usize = 1024;
-/// Files that are kept open for reads, and as many for writes: a small part of what `open_files.rs` keeps from connections.
+/// Number of files kept open for reads, and again for writes: a small part of what `open_files.rs`
+/// reserves.
 pub(crate) const HANDLES_MAX: usize = 32;
-/// Bytes that are copied for one system call; a multiple of the block.
+/// Size of the bounce buffer, a multiple of the block size.
 const COPY_BYTES: usize = 4 << 20;
-/// Bytes that go to the disk together, unless they are one write.
+/// Maximum size of a run of several writes.
 const RUN_BYTES_MAX: usize = 32 << 20;
-/// Whole files that wait together, each of which is open.
+/// Maximum number of files synced together. Each holds a descriptor.
 const PUTS_MAX: usize = 16;
 /// Operations taken from the queue at once.
 const BATCH_OPERATIONS_MAX: usize = 64;
-/// Writes and barriers that wait together.
+/// Maximum number of writes and barriers in a run.
 const RUN_MAX: usize = 128;

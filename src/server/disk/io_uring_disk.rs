@@ -1,14 +1,17 @@
-//! [`IoUringDisk`]: a data directory behind [`VirtualDisk`], driven by io_uring from the thread that owns the node.
+//! A [`VirtualDisk`] that uses io_uring directly from the node's thread.
 //!
 //! ```text
-//! submit --> copied into a buffer that the kernel has mapped --> kick: one system call for all of them
-//! poll   <-- completions, after a wake-up; no other thread has them in between
+//! submit --> copy into a registered buffer --> kick: one system call for all operations
+//! poll   <-- completions, after a wake-up; no other thread is involved
 //! ```
 //!
-//! Files are opened with `O_DIRECT` and `O_DSYNC`: a write completes when it is durable, and flushes of the device are
-//! ordered behind their own writes by the kernel. A barrier is then over when the writes before it are, and costs
-//! nothing; several flushes of the journal overlap. New files take long and are rare: a thread of their own makes them. So it is
-//! with long reads, which another thread does one after the other: of several that a device has at once, none is over before all are.
+//! Files are opened with `O_DIRECT` and `O_DSYNC`, so a write completes when it is durable, and the
+//! kernel orders each device flush after its own write. A barrier therefore costs nothing: it
+//! completes when the writes before it have. Several journal flushes can overlap.
+//!
+//! File creation is slow and rare, so a separate thread does it. Another thread performs long reads
+//! one at a time, because a device that is given several at once finishes none of them before all
+//! are done.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -24,50 +27,50 @@ use chronon_core::types::Blob;
 use super::DataDirectory;
 use super::aligned::{align_pieces, is_aligned};
 use super::durability_worker::{
-    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, let_reader_go_on, outcome,
+    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, outcome, yield_to_reader,
 };
 use super::ring::{self, FileSlot, Finished, HUGE_PAGE_BYTES, Memory, Ring, Room, Transfer};
 use crate::wake::Wake;
 
-/// A node's disk. It belongs to the thread that polls it first.
+/// A node's disk on io_uring. Only the thread that first polls it may use it.
 pub struct IoUringDisk {
     directory: Arc<DataDirectory>,
     ring: Ring,
     files: RingFiles,
     buffers: Buffers,
-    /// Counts reads and writes, in the order in which they were submitted.
+    /// The sequence number of the last submitted read or write.
     last: u64,
     writes: BTreeMap<u64, Write>,
     reads: BTreeMap<u64, Read>,
-    /// Reads and writes of which not everything is on its way yet.
+    /// Reads and writes that have not been fully pushed to the ring.
     queue: VecDeque<u64>,
-    /// Barriers, each behind the last write that it waits for.
+    /// Barriers, each with the sequence number that it waits for.
     barriers: VecDeque<(DiskOpId, u64)>,
-    /// Writes that failed, and that no barrier has told of.
+    /// Failed writes that no barrier has reported yet.
     failed: Vec<u64>,
     allocator: Worker,
     reader: Worker,
-    /// What these two have done.
+    /// Completions from the allocator and reader threads.
     performed: Receiver<DiskDone>,
     allocating: BTreeMap<DiskOpId, RangeInclusive<FileId>>,
     done: Vec<DiskDone>,
     wake: Wake,
 }
 
-/// A write that is not over.
+/// An unfinished write.
 struct Write {
     id: DiskOpId,
     file: FileId,
     offset: u64,
     data: Gather,
-    /// Bytes that were handed to the ring.
+    /// Bytes pushed to the ring so far.
     handed: usize,
-    /// Transfers of it that are on their way.
+    /// The number of its transfers in flight.
     pieces: u32,
     outcome: DiskOutcome,
 }
 
-/// A read that is not over.
+/// An unfinished read.
 struct Read {
     id: DiskOpId,
     file: FileId,
@@ -76,17 +79,18 @@ struct Read {
 }
 
 impl IoUringDisk {
-    /// Takes a locked directory. `wake` is called after completions became available.
+    /// Starts the disk on a locked directory. Completions signal `wake`.
     ///
     /// # Errors
-    /// When the kernel refuses io_uring, or a thread.
+    ///
+    /// Fails if the kernel refuses io_uring or a thread cannot be started.
     pub fn start(directory: Arc<DataDirectory>, wake: Wake) -> io::Result<Self> {
         let ring = Ring::new(FILES_MAX + 1, &wake)?;
-        // What a process that dies has on its way may still be written: until then the kernel keeps the ring, and the ring
-        // keeps the lock, so that no other process reads what is about to change.
+        // The in-flight writes of a dead process may still reach the disk. The kernel keeps the
+        // ring until they finish, and the ring holds the lock, so no other process can read data
+        // that is about to change.
         ring.open(FileSlot(FILES_MAX), directory.lock())?;
-        let buffers =
-            Buffers { free: ring.buffers(&[BUFFER_BYTES; BUFFERS]), laid_together: VecDeque::new() };
+        let buffers = Buffers { free: ring.buffers(&[BUFFER_BYTES; BUFFERS]), collapsed: VecDeque::new() };
         let (sender, performed) = sync_channel(OPERATIONS_IN_FLIGHT_MAX);
         let files = Arc::new(OpenFiles::default());
         let start = |name, done| {
@@ -114,25 +118,25 @@ impl IoUringDisk {
         })
     }
 
-    /// Whether the kernel gives this process a ring such as a disk needs.
+    /// Checks that the kernel provides a ring with the features that the disk needs.
     pub(crate) fn probe() -> io::Result<()> {
         Ring::new(FILES_MAX + 1, &Wake::new()?).map(drop)
     }
 
     fn enter(&mut self) {
         if let Err(error) = self.ring.enter() {
-            // What is on its way may be lost, and nothing that waits for it would ever hear.
+            // In-flight operations may be lost, and the node would wait for them forever.
             panic!("cannot drive the disk: io_uring_enter: {error}");
         }
     }
 
-    /// Hands what waits to the ring, in order, as far as there is room.
-    fn hand_out(&mut self) {
+    /// Pushes queued operations to the ring in order, until it is full.
+    fn push_queued(&mut self) {
         while let Some(number) = self.queue.front().copied() {
             let handed = if self.writes.contains_key(&number) {
-                self.hand_out_write(number)
+                self.push_write(number)
             } else {
-                self.hand_out_read(number)
+                self.push_read(number)
             };
             if !handed {
                 return;
@@ -141,8 +145,8 @@ impl IoUringDisk {
         }
     }
 
-    /// False when there was no room for all of it.
-    fn hand_out_write(&mut self, number: u64) -> bool {
+    /// Returns false if the ring or the buffers ran out before the whole write was pushed.
+    fn push_write(&mut self, number: u64) -> bool {
         let write = self.writes.get_mut(&number).expect("it was just looked at");
         let length = write.data.bytes();
         match self.files.slot(&mut self.ring, &self.directory, write.file, Direction::Write) {
@@ -170,8 +174,8 @@ impl IoUringDisk {
         true
     }
 
-    /// False when there was no room for it.
-    fn hand_out_read(&mut self, number: u64) -> bool {
+    /// Returns false if the ring is full.
+    fn push_read(&mut self, number: u64) -> bool {
         let Read { id, file, offset, bytes } = self.reads[&number];
         match self.files.slot(&mut self.ring, &self.directory, file, Direction::Read) {
             Ok(_) if !self.ring.has_room() => return false,
@@ -196,7 +200,7 @@ impl IoUringDisk {
                 self.done.push(DiskDone { id, outcome: outcome(&self.directory, "read", file, bytes) });
             }
             memory => {
-                self.buffers.put_back(memory);
+                self.buffers.recycle(memory);
                 let write = self.writes.get_mut(&transfer.token).expect("a write is over once");
                 write.pieces -= 1;
                 let piece = outcome(&self.directory, "write", write.file, result.map(|()| DiskOutcome::Done));
@@ -208,7 +212,7 @@ impl IoUringDisk {
         }
     }
 
-    /// Answers a write if all of it is over.
+    /// Completes a write if all its transfers have finished.
     fn settle_write(&mut self, number: u64) {
         let write = &self.writes[&number];
         if write.pieces > 0 || write.handed < write.data.bytes() {
@@ -222,7 +226,7 @@ impl IoUringDisk {
         self.settle_barriers();
     }
 
-    /// Answers every barrier whose writes are over: they are durable unless one failed.
+    /// Completes every barrier whose writes have finished. A barrier fails if one of them failed.
     fn settle_barriers(&mut self) {
         let first = self.writes.keys().next().copied().unwrap_or(u64::MAX);
         while let Some((id, last)) = self.barriers.pop_front_if(|(_, last)| *last < first) {
@@ -263,9 +267,9 @@ impl VirtualDisk for IoUringDisk {
                 self.reads.insert(self.last, Read { id, file, offset, bytes: bytes as usize });
             }
         }
-        self.hand_out();
+        self.push_queued();
         if !self.done.is_empty() {
-            // It was over at once, and nobody else tells.
+            // The operation completed immediately, so the kernel will not signal it.
             self.wake.wake();
         }
     }
@@ -273,7 +277,8 @@ impl VirtualDisk for IoUringDisk {
     fn kick(&mut self) {
         self.enter();
         if self.ring.has_arrived() || self.ring.is_due() {
-            // The kernel's word for it may have been heard before: who sleeps next must not wait for another one.
+            // The kernel's signal may already have been consumed. Signal again, or the node would
+            // sleep on pending work.
             self.wake.wake();
         }
     }
@@ -284,7 +289,7 @@ impl VirtualDisk for IoUringDisk {
             while let Some(finished) = self.ring.next_finished() {
                 self.finished(finished);
             }
-            self.hand_out();
+            self.push_queued();
             self.enter();
         }
         if self.ring.is_due() {
@@ -294,27 +299,28 @@ impl VirtualDisk for IoUringDisk {
             if let Some(files) = self.allocating.remove(&performed.id) {
                 self.files.close(&self.ring, &files);
             }
-            let_reader_go_on(&performed);
+            yield_to_reader(&performed);
             self.done.push(performed);
         }
         done.append(&mut self.done);
     }
 }
 
-/// What a file is open for.
+/// The access mode of an open file.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum Direction {
     Read,
     Write,
 }
 
-/// Which files are in the ring's table, where they take no descriptor. A file is opened once for reads and once for writes.
+/// The files registered with the ring, where they use no descriptor. A file is opened once for
+/// reads and once for writes.
 #[derive(Default)]
 struct RingFiles {
     slots: BTreeMap<(FileId, Direction), FileSlot>,
-    /// Places of the table that files were closed in.
+    /// Slots freed by closed files.
     free: Vec<FileSlot>,
-    /// Places that were ever used.
+    /// The number of slots ever used.
     used: u32,
 }
 
@@ -339,10 +345,10 @@ impl RingFiles {
         Ok(slot)
     }
 
-    /// A free place; when there is none, all files are closed, to be opened again when they are needed.
+    /// Returns a free slot. If there is none, closes all files; they are reopened on demand.
     fn free_slot(&mut self, ring: &mut Ring) -> io::Result<FileSlot> {
         if self.free.is_empty() && self.used == FILES_MAX {
-            // The kernel looks a place up when it is told of a transfer, and not later.
+            // The kernel resolves a slot when a transfer is submitted, so submit before closing.
             ring.enter()?;
             for slot in std::mem::take(&mut self.slots).into_values() {
                 ring.close(slot)?;
@@ -355,35 +361,37 @@ impl RingFiles {
         }))
     }
 
-    /// Forgets files that were replaced.
+    /// Closes replaced files.
     fn close(&mut self, ring: &Ring, files: &RangeInclusive<FileId>) {
         let open = (*files.start(), Direction::Read)..=(*files.end(), Direction::Write);
         for ((file, _), slot) in self.slots.extract_if(open, |_, _| true) {
             match ring.close(slot) {
                 Ok(()) => self.free.push(slot),
-                // The place stays taken: it is never used again.
+                // The slot is leaked and never used again.
                 Err(error) => tracing::warn!(%error, %file, "cannot close a file that was replaced"),
             }
         }
     }
 }
 
-/// Memory that is written from.
+/// The source buffers of writes.
 struct Buffers {
-    /// Buffers that the kernel has mapped, and that no transfer owns.
+    /// Registered buffers that no transfer owns.
     free: Vec<Memory>,
-    /// Where the last long writes began that were not copied: their memory is used again and again.
-    laid_together: VecDeque<usize>,
+    /// Start addresses of recent zero-copy writes that were collapsed into huge pages. Their memory
+    /// is reused often.
+    collapsed: VecDeque<usize>,
 }
 
 impl Buffers {
-    /// Memory with the next of `data` behind `handed` bytes, or with all the rest; `None` while there is no buffer left.
+    /// Returns memory that holds some or all of `data` after the first `handed` bytes, or `None` if
+    /// no buffer is free.
     fn hold(&mut self, data: &Gather, handed: usize) -> Option<Memory> {
         let Some(whole) = data.whole() else { return Some(Memory::gathered(data.clone())) };
         let data = &whole.slice(handed..);
         if data.len() > BUFFER_BYTES && is_aligned(data) {
             self.lay_together(data);
-            // To map it costs less than to copy it.
+            // Mapping it is cheaper than copying it.
             return Some(Memory::Shared(data.clone()));
         }
         let mut memory = self.free.pop()?;
@@ -391,7 +399,7 @@ impl Buffers {
         Some(memory)
     }
 
-    fn put_back(&mut self, memory: Memory) {
+    fn recycle(&mut self, memory: Memory) {
         if matches!(memory, Memory::Registered(..) | Memory::Own(_)) {
             self.free.push(memory);
         }
@@ -399,19 +407,19 @@ impl Buffers {
 
     fn lay_together(&mut self, data: &Bytes) {
         let start = data.as_ptr().addr();
-        if data.len() >= HUGE_PAGE_BYTES && !self.laid_together.contains(&start) {
+        if data.len() >= HUGE_PAGE_BYTES && !self.collapsed.contains(&start) {
             ring::lay_together(data);
-            self.laid_together.truncate(BUFFERS - 1);
-            self.laid_together.push_front(start);
+            self.collapsed.truncate(BUFFERS - 1);
+            self.collapsed.push_front(start);
         }
     }
 }
 
-/// Places in the ring's table of files, beside that of the directory's lock.
+/// Slots in the ring's file table, not counting that of the directory's lock.
 pub(crate) const FILES_MAX: u32 = 256;
-/// Buffers that the kernel has mapped, and their length: most flushes are short. In all less than what an unprivileged
-/// process may lock.
+/// The number and size of the registered buffers. Most flushes are short. The total is below the
+/// locked-memory limit of an unprivileged process.
 const BUFFERS: usize = 16;
 const BUFFER_BYTES: usize = 64 << 10;
-/// Reads of this length and more are long.
+/// Reads of at least this size go to the reader thread.
 pub(crate) const LONG_READ_BYTES: usize = 2 << 20;

@@ -1,4 +1,4 @@
-//! A node's data directory: where its files lie, how they are opened, and whose process may touch them.
+//! A node's data directory: its file layout, its lock, and the disk backends that access it.
 //!
 //! ```text
 //! DIR/manifest
@@ -7,7 +7,7 @@
 //! DIR/archive/00000000-0000000000000001.chunk
 //! ```
 //!
-//! The directory itself is locked for as long as a process uses it: two nodes on one journal would destroy it.
+//! A process locks the directory while using it, because two nodes would corrupt a shared journal.
 
 pub mod aligned;
 pub mod backend;
@@ -34,7 +34,7 @@ use rustix::fs::{Access, OFlags};
 
 use crate::disk::aligned::AlignedBuffer;
 
-/// Why a data directory cannot be used.
+/// An error in creating or opening a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// There is no such directory.
@@ -43,21 +43,22 @@ pub enum DirectoryError {
         /// The directory.
         path: PathBuf,
     },
-    /// The path leads to something else.
+    /// The path is not a directory.
     #[error("data directory {}: this is a file, not a directory", .path.display())]
     NotADirectory {
         /// The path.
         path: PathBuf,
     },
-    /// It holds no node.
+    /// The directory has not been formatted.
     #[error("data directory {}: it is not formatted (no file `manifest`); `chronon format` makes a new one", .path.display())]
     NotFormatted {
         /// The directory.
         path: PathBuf,
     },
-    /// It held a node, and nothing tells any more which, or what its files are.
+    /// The directory has a journal, but its manifest, which identifies the node and its files, is
+    /// missing.
     #[error(
-        "data directory {}: it has a journal, and its file `manifest` is gone; have a node of a new id take its place \
+        "data directory {}: it has a journal, but its `manifest` file is missing; replace the node with one that has a new id \
          (`chronon cluster replace`), or restore a backup",
         .path.display()
     )]
@@ -65,28 +66,28 @@ pub enum DirectoryError {
         /// The directory.
         path: PathBuf,
     },
-    /// Formatting would destroy something.
-    #[error("data directory {}: it is not empty (it holds `{found}`); only an empty one is formatted", .path.display())]
+    /// The directory is not empty, so formatting would destroy data.
+    #[error("data directory {}: it is not empty (it holds `{found}`); only an empty directory can be formatted", .path.display())]
     NotEmpty {
         /// The directory.
         path: PathBuf,
-        /// The first thing in it.
+        /// The name of the first entry found.
         found: String,
     },
-    /// A process uses it.
+    /// Another process holds the lock.
     #[error("data directory {}: another process is using it", .path.display())]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("data directory {}: cannot {what}: {cause}", .path.display())]
     Io {
         /// The directory.
         path: PathBuf,
-        /// What was being done.
+        /// The operation.
         what: &'static str,
-        /// The system's word.
+        /// The I/O error.
         cause: io::Error,
     },
 }
@@ -95,25 +96,26 @@ pub enum DirectoryError {
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,
-    /// Holds the lock; it goes when the process does, however that ends.
+    /// Holds the lock, which the kernel releases however the process ends.
     lock: File,
-    /// The chunk of each group up to which this process has removed all.
+    /// For each group, the chunk number up to which this process has removed all chunks.
     removed: Mutex<BTreeMap<GroupId, u64>>,
 }
 
-/// Of a directory.
-const OWNER_ALONE: u32 = 0o700;
+/// Directory permissions that give access to the owner only.
+const OWNER_ONLY: u32 = 0o700;
 
 impl DataDirectory {
-    /// Makes `path` an empty data directory, ready to be formatted.
+    /// Creates an empty data directory at `path`, ready to be formatted.
     ///
     /// # Errors
-    /// [`DirectoryError`], in particular when anything is there already.
+    ///
+    /// [`DirectoryError`], in particular if the directory is not empty.
     pub fn create(path: &Path) -> Result<Self, DirectoryError> {
         let io = |what| move |cause| DirectoryError::Io { path: path.to_owned(), what, cause };
-        // Payloads and secrets are nobody else's business.
+        // The directory holds payloads and secrets.
         let mut own = fs::DirBuilder::new();
-        own.recursive(true).mode(OWNER_ALONE);
+        own.recursive(true).mode(OWNER_ONLY);
         own.create(path).map_err(io("create it"))?;
         let lock = lock(path)?;
         if let Some(entry) = contents(path).map_err(io("list it"))?.next() {
@@ -149,45 +151,49 @@ impl DataDirectory {
         Ok(directory)
     }
 
-    /// Opens a formatted data directory for a node to run on.
+    /// Opens a formatted data directory and checks that a node can run on it.
     ///
     /// # Errors
-    /// As for [`DataDirectory::open`], and when it may not be written to.
+    ///
+    /// As for [`DataDirectory::open`], and if the directory is not writable.
     pub fn open_to_serve(path: &Path) -> Result<Self, DirectoryError> {
         let io = |what| move |cause| DirectoryError::Io { path: path.to_owned(), what, cause };
         let directory = Self::open(path)?;
-        // Of a write that fails, the node knows no more than that.
+        // Check permissions now, because the node learns no cause when a write fails later.
         for written in [path, &directory.path_of(FileId::Manifest)] {
             rustix::fs::access(written, Access::WRITE_OK)
                 .map_err(io::Error::from)
                 .map_err(io("write to it"))?;
         }
-        // A folder that is gone would be missed only by the first snapshot or chunk. What it held, the manifest names.
+        // Recreate missing folders, or the first snapshot or chunk would fail. The manifest still
+        // records which files they held.
         for folder in [JOURNAL, SNAPSHOTS, ARCHIVE].map(|folder| path.join(folder)) {
             if !folder.is_dir() {
-                fs::DirBuilder::new().mode(OWNER_ALONE).create(folder).map_err(io("create its folders"))?;
+                fs::DirBuilder::new().mode(OWNER_ONLY).create(folder).map_err(io("create its folders"))?;
                 sync_directory(path).map_err(io("sync it"))?;
             }
         }
         Ok(directory)
     }
 
-    /// Who it belongs to.
+    /// Returns the identity of the node that owns the directory.
     ///
     /// # Errors
-    /// [`InspectError`] when its manifest cannot be read.
+    ///
+    /// [`InspectError`] if the manifest cannot be read.
     pub fn identity(&self) -> Result<Identity, InspectError> {
-        let manifest = self.read_what_can_be_read(FileId::Manifest);
+        let manifest = self.read_best_effort(FileId::Manifest);
         let identity = chronon_core::engine::identity_of(manifest);
         identity.map_err(|what| InspectError::Storage { path: self.path.clone(), what })
     }
 
-    /// What holds the lock.
+    /// Returns the file that holds the lock.
     pub(super) fn lock(&self) -> &File {
         &self.lock
     }
 
-    /// Makes durable whatever earlier processes wrote: what is read from now on is not lost later.
+    /// Makes the writes of earlier processes durable, so that nothing read from now on can be lost
+    /// later.
     pub(super) fn flush_device(&self) -> io::Result<()> {
         match File::open(self.path_of(FileId::Manifest)) {
             Ok(manifest) => manifest.sync_data(),
@@ -197,8 +203,8 @@ impl DataDirectory {
         }
     }
 
-    /// Removes files that a process was killed over before they were whole. Nobody reads them, and for as long as none of the
-    /// same name is made they take the space of others.
+    /// Removes partial files left by a killed process. They are never read, and would waste space
+    /// until a file of the same name is created.
     pub(super) fn remove_unfinished(&self) -> io::Result<()> {
         for folder in
             [self.path.clone(), self.path.join(JOURNAL), self.path.join(SNAPSHOTS), self.path.join(ARCHIVE)]
@@ -217,7 +223,7 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// The numbers of the chunks of `group` that have a file.
+    /// Returns the numbers of the chunk files of `group`.
     fn listed_chunks(&self, group: GroupId) -> io::Result<Vec<u64>> {
         let number = |path: PathBuf| {
             let number = path.file_stem()?.to_str()?.split_once('-')?.1.parse().ok()?;
@@ -227,17 +233,17 @@ impl DataDirectory {
         files.filter_map(|file| file.map(|file| number(file.path())).transpose()).collect()
     }
 
-    /// Where the directory is.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where a file lies.
+    /// Returns the path of `file`.
     pub fn path_of(&self, file: FileId) -> PathBuf {
         Self::place(&self.path, file)
     }
 
-    /// Where a file of the directory at `path` lies.
+    /// Returns the path of `file` in the data directory at `path`.
     pub fn place(path: &Path, file: FileId) -> PathBuf {
         match file {
             FileId::Manifest => path.join("manifest"),
@@ -250,7 +256,7 @@ impl DataDirectory {
         }
     }
 
-    /// Opens a file so that a completed write is durable, past the page cache.
+    /// Opens a file for writes that bypass the page cache and are durable on completion.
     pub(super) fn open_for_writes(&self, file: FileId) -> io::Result<File> {
         open_direct(OpenOptions::new().write(true), OFlags::DSYNC, &self.path_of(file))
     }
@@ -260,8 +266,8 @@ impl DataDirectory {
         open_direct(OpenOptions::new().read(true), OFlags::empty(), &self.path_of(file))
     }
 
-    /// A whole file, with zeros for blocks that cannot be read; `None` when it cannot be opened.
-    fn read_what_can_be_read(&self, file: FileId) -> Option<ReadFile> {
+    /// Reads a whole file, with zeros for unreadable blocks. Returns `None` if it cannot be opened.
+    fn read_best_effort(&self, file: FileId) -> Option<ReadFile> {
         let file = self.open_for_reads(file).ok()?;
         let bytes = usize::try_from(file.metadata().ok()?.len()).ok()?;
         let mut buffer = AlignedBuffer::new(bytes.next_multiple_of(BLOCK_BYTES));
@@ -282,33 +288,34 @@ impl DataDirectory {
     }
 }
 
-/// Reads the data directory at `path` as a start would, while no process uses it; nothing is written.
+/// Reads the data directory at `path` as recovery would, without writing to it.
 ///
 /// # Errors
-/// [`InspectError`], in particular when a process uses it.
+///
+/// [`InspectError`], in particular if a process is using the directory.
 pub fn inspect(path: &Path) -> Result<Inspection, InspectError> {
     let directory = DataDirectory::open(path)?;
-    let inspected = chronon_core::engine::inspect(|file| directory.read_what_can_be_read(file));
+    let inspected = chronon_core::engine::inspect(|file| directory.read_best_effort(file));
     inspected.map_err(|what| InspectError::Storage { path: path.to_owned(), what })
 }
 
-/// Why a data directory cannot be looked at.
+/// An error in inspecting a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
-    /// It cannot be opened.
+    /// The directory cannot be opened.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// It holds nothing that can be read.
+    /// Its contents cannot be read.
     #[error("data directory {}: {what}", .path.display())]
     Storage {
         /// The directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason.
         what: String,
     },
 }
 
-/// Reads up to the end of `room` or of the file.
+/// Reads until `room` is full or the file ends.
 fn read_to(file: &File, room: &mut [u8], at: u64) -> io::Result<()> {
     let mut have = 0;
     while have < room.len() {
@@ -316,7 +323,7 @@ fn read_to(file: &File, room: &mut [u8], at: u64) -> io::Result<()> {
             0 => break,
             read => have += read,
         }
-        // The file ends within a block, and there is no reading on from there past the page cache.
+        // The file ends within a block, and `O_DIRECT` cannot read from an unaligned offset.
         if !have.is_multiple_of(BLOCK_BYTES) {
             break;
         }
@@ -324,11 +331,11 @@ fn read_to(file: &File, room: &mut [u8], at: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Opens with `O_DIRECT`, or through the page cache where the filesystem knows no other way.
+/// Opens with `O_DIRECT`, or without it if the file system does not support it.
 fn open_direct(options: &mut OpenOptions, others: OFlags, path: &Path) -> io::Result<File> {
     match options.custom_flags(flags(others | OFlags::DIRECT)).open(path) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-            tracing::warn!(file = %path.display(), "the filesystem refuses O_DIRECT: the page cache is used");
+            tracing::warn!(file = %path.display(), "the filesystem refuses O_DIRECT: falling back to the page cache");
             options.custom_flags(flags(others)).open(path)
         }
         other => other,
@@ -360,7 +367,7 @@ fn lock(path: &Path) -> Result<File, DirectoryError> {
         Ok(directory) => directory,
         Err(cause) => return Err(DirectoryError::Io { path, what: "open it", cause }),
     };
-    // A process that was just killed holds its lock until the kernel has let go of its memory.
+    // A process that was just killed holds its lock until the kernel has freed its memory.
     let deadline = Instant::now() + LOCK_WAIT_MAX;
     loop {
         match directory.try_lock() {
@@ -378,20 +385,20 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// The bits of flags as the standard library takes them.
+/// Converts flags to the type that the standard library takes.
 fn flags(flags: OFlags) -> i32 {
     flags.bits().cast_signed()
 }
 
-/// How long a start waits for the lock of a process that is ending.
+/// Time to wait for an exiting process to release the lock.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 const LOCK_RETRY_EVERY: Duration = Duration::from_millis(20);
 pub(super) const JOURNAL: &str = "journal";
 const SNAPSHOTS: &str = "snapshots";
 const ARCHIVE: &str = "archive";
-/// Extends the names of files that are being made.
+/// The extension of files that are still being written.
 const UNFINISHED: &str = "unfinished";
-/// Bytes asked for at once.
+/// Size of one read.
 const READ_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
@@ -415,7 +422,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("node");
         let first = DataDirectory::create(&path).unwrap();
-        first.allocate(FileId::Manifest, 4096, Pace::Hurried).unwrap();
+        first.allocate(FileId::Manifest, 4096, Pace::Urgent).unwrap();
         assert!(matches!(DataDirectory::open(&path).unwrap_err(), DirectoryError::InUse { .. }));
         drop(first);
         DataDirectory::open(&path).unwrap();
@@ -426,7 +433,7 @@ mod tests {
         let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let folder = tempfile::tempdir_in(beside).unwrap();
         let directory = DataDirectory::create(&folder.path().join("node")).unwrap();
-        directory.allocate(FileId::Segment(0), 4096, Pace::Hurried).unwrap();
+        directory.allocate(FileId::Segment(0), 4096, Pace::Urgent).unwrap();
         let file = directory.open_for_writes(FileId::Segment(0)).unwrap();
         let flags = rustix::fs::fcntl_getfl(&file).unwrap();
         assert!(flags.contains(OFlags::DSYNC | OFlags::DIRECT), "{flags:?}");

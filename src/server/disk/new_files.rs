@@ -1,4 +1,5 @@
-//! Files that are made as a whole: written under another name, synced, and given their own. Until then what was there is untouched.
+//! Atomic file creation: a file is written under a temporary name, synced, and then renamed. The
+//! old file is untouched until the rename.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -14,28 +15,28 @@ use rustix::fs::OFlags;
 use super::{ARCHIVE, DataDirectory, UNFINISHED, open_direct, sync_directory};
 use crate::disk::aligned::{AlignedBuffer, is_aligned};
 
-/// A file that the device has taken, and that is neither durable nor in its place.
+/// A file that has been written but not yet synced or renamed.
 #[derive(Debug)]
 pub(crate) struct Unfinished {
     file: File,
-    /// Where it is to lie.
+    /// The final path.
     path: PathBuf,
 }
 
-/// How a file is made beside the flushes of the journal, each of which waits until the device has made durable whatever it
-/// took before.
+/// The speed at which a new file is written. Journal flushes compete with it, because each waits
+/// until the device has made all earlier writes durable.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Pace {
-    /// As fast as the device takes it.
-    Hurried,
-    /// In short pieces, so that a flush waits for one of them; in longer ones while that is slower than [`YIELDING_BYTES_A_MS`]. Each is
-    /// durable before the next one: what a device was given and has not made durable, the next flush has to wait for.
+    /// As fast as the device allows.
+    Urgent,
+    /// In short pieces, each synced before the next, so that a journal flush waits for one piece at
+    /// most. The pieces get longer while the rate is below [`YIELDING_BYTES_A_MS`].
     Yielding,
 }
 
 impl DataDirectory {
-    /// Makes `file` exist with `bytes` zeros, durably. Until all of that is true, what was there before is untouched. A file
-    /// that is to be empty is cut where it lies: on a full disk there is no space for another one, however short.
+    /// Atomically and durably replaces `file` with `bytes` zeros. If `bytes` is 0, truncates it in
+    /// place, because a full disk has no space for a second file.
     pub(crate) fn allocate(&self, file: FileId, bytes: u64, pace: Pace) -> io::Result<()> {
         let path = self.path_of(file);
         if let (0, FileId::Archive { group, number }) = (bytes, file) {
@@ -54,7 +55,7 @@ impl DataDirectory {
         self.finish(&[begun]).into_iter().collect()
     }
 
-    /// Begins to make `file` hold `data` and nothing else; [`DataDirectory::finish`] does the rest.
+    /// Starts to replace `file` with `data`. [`DataDirectory::finish`] completes the replacement.
     pub(crate) fn begin_put(&self, file: FileId, data: &[u8], pace: Pace) -> io::Result<Unfinished> {
         let mut copy = AlignedBuffer::new(if is_aligned(data) { 0 } else { data.len() });
         let data = if is_aligned(data) {
@@ -65,7 +66,8 @@ impl DataDirectory {
         };
         self.begin(self.path_of(file), |unfinished| {
             if matches!(file, FileId::Archive { .. }) {
-                // To write over blocks that are there takes a third of the time. Without a spare the file is made.
+                // Overwriting allocated blocks takes a third of the time. If there is no spare, a
+                // new file is created.
                 let _ =
                     (0..SPARE_CHUNKS).find(|spare| fs::rename(self.spare_chunk(*spare), unfinished).is_ok());
             }
@@ -73,13 +75,13 @@ impl DataDirectory {
         })
     }
 
-    /// Makes these files durable, their names included; what became of each. The first sync has the device make all of them durable, in
-    /// less time than one after the other.
+    /// Syncs and renames the files, syncs their folders, and returns each file's result. The first
+    /// sync flushes the data of all of them, which is faster than one at a time.
     pub(crate) fn finish(&self, files: &[Unfinished]) -> Vec<io::Result<()>> {
         let place = |Unfinished { file, path }: &Unfinished| {
             let unfinished = path.with_extension(UNFINISHED);
             let placed = file.sync_all().and_then(|()| fs::rename(&unfinished, path));
-            placed.inspect_err(|_| self.give_up(&unfinished))
+            placed.inspect_err(|_| self.discard(&unfinished))
         };
         let placed: Vec<_> = files.iter().map(place).collect();
         let mut synced = BTreeSet::new();
@@ -88,7 +90,8 @@ impl DataDirectory {
             placed?;
             let folder = path.parent().unwrap_or(&self.path);
             if has_failed {
-                // A sync that follows a failed one may succeed though nothing was written (Rebello et al., ATC 2020, section 3).
+                // A sync that follows a failed one may succeed though nothing was written (Rebello
+                // et al., ATC 2020, section 3).
                 return Err(io::Error::other("its folder could not be synced"));
             }
             if synced.insert(folder.to_owned()) {
@@ -101,18 +104,20 @@ impl DataDirectory {
 
     fn begin(&self, path: PathBuf, write: impl FnOnce(&Path) -> io::Result<File>) -> io::Result<Unfinished> {
         let unfinished = path.with_extension(UNFINISHED);
-        let file = write(&unfinished).inspect_err(|_| self.give_up(&unfinished))?;
+        let file = write(&unfinished).inspect_err(|_| self.discard(&unfinished))?;
         Ok(Unfinished { file, path })
     }
 
-    /// Best effort: what is left over is never read, and the next one writes over it. There may be no space.
-    fn give_up(&self, unfinished: &Path) {
+    /// Frees space after a failure, since the disk may be full. Errors are ignored: a leftover file
+    /// is never read, and the next attempt overwrites it.
+    fn discard(&self, unfinished: &Path) {
         let _ = fs::remove_file(unfinished);
         let _ = self.remove_spare_chunks();
     }
 
-    /// Removes the chunks of `group` up to `last`. The folder may hold very many: it is read only where they are not a few behind
-    /// those that went before. If `last` is already gone, the spare files go too.
+    /// Removes the chunks of `group` up to `last`. The folder may be very large, so it is listed
+    /// only if `last` is not close to the previous removal. If `last` is already gone, also removes
+    /// the spare files.
     fn remove_chunks(&self, group: GroupId, last: u64) -> io::Result<()> {
         let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
         let numbers = match removed.get(&group) {
@@ -141,8 +146,8 @@ impl DataDirectory {
         })
     }
 
-    /// Removes a chunk. A later one may use its blocks, and makes this durable with its own name. Should the power
-    /// fail before, it is let go of once more.
+    /// Removes a chunk, keeping it as a spare if possible. The removal becomes durable when a later
+    /// chunk's name is synced. After a power loss before that, the chunk is removed again.
     fn retire_chunk(&self, path: &Path) -> io::Result<()> {
         let spares = (SPARE_BYTES / fs::metadata(path)?.len().max(1)).clamp(2, SPARE_CHUNKS);
         match (0..spares).map(|spare| self.spare_chunk(spare)).find(|spare| !spare.exists()) {
@@ -151,14 +156,14 @@ impl DataDirectory {
         }
     }
 
-    /// A chunk that was kept no more.
+    /// Returns the path of a spare: a removed chunk whose blocks await reuse.
     fn spare_chunk(&self, spare: u64) -> PathBuf {
         self.path.join(ARCHIVE).join(format!("spare-{spare}"))
     }
 }
 
-/// Makes a file of so many bytes, which is yet to be synced. `piece` has those from an offset on, so many at most, where a device takes them. Past
-/// the page cache, which would copy every byte.
+/// Writes a file of `bytes` bytes, which the caller must sync. `piece(offset, max)` returns the
+/// next aligned piece. Bypasses the page cache, which would copy every byte.
 fn write_whole<'a>(
     path: &Path,
     bytes: u64,
@@ -173,7 +178,7 @@ fn write_whole<'a>(
     while at < whole {
         let due = Duration::from_millis(((at + SHORT_PIECE_BYTES) / YIELDING_BYTES_A_MS) as u64);
         let most = match pace {
-            Pace::Hurried => LONG_PIECE_BYTES,
+            Pace::Urgent => LONG_PIECE_BYTES,
             Pace::Yielding if began.elapsed() <= due => SHORT_PIECE_BYTES,
             Pace::Yielding => LATE_PIECE_BYTES,
         };
@@ -190,20 +195,21 @@ fn write_whole<'a>(
     Ok(file)
 }
 
-/// So many chunks are removed by their names, whether or not they are there.
+/// Up to this many chunks are removed by name, without listing the folder.
 const UNLISTED_CHUNKS_MAX: u64 = 256;
-/// Chunks that are kept no more wait for others to take their blocks, this many: they go in bunches, and to give one back to the
-/// device takes as long as to write it.
+/// Maximum number of spare chunks. Chunks are removed in batches, and freeing a chunk's blocks
+/// takes as long as writing them.
 const SPARE_CHUNKS: u64 = 16;
-/// Fewer if they would take more than this.
+/// Limit on the total size of the spare chunks.
 const SPARE_BYTES: u64 = 96 << 20;
-/// Of a new file, written at once while nobody waits for it.
+/// Size of one write of a file that is not urgent.
 const SHORT_PIECE_BYTES: usize = 128 << 10;
-/// The same of one that is wanted: while the device makes something durable it takes nothing else, so the fewer the better.
+/// Size of one write of an urgent file. The device accepts nothing else while it flushes, so fewer
+/// writes are better.
 const LONG_PIECE_BYTES: usize = 8 << 20;
-/// What a new file is to grow by, however busy the device: 128 MiB a second.
+/// The minimum rate at which a new file grows, however busy the device is: 128 MiB per second.
 const YIELDING_BYTES_A_MS: usize = 128 << 10;
-/// What is written at once while a file falls behind that, and of zeros at most.
+/// Size of one write while a file is behind that rate. Also the largest write of zeros.
 const LATE_PIECE_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
@@ -227,11 +233,11 @@ mod tests {
         let directory = DataDirectory::create(&folder.path().join("node")).unwrap();
         let chunk = |number: u8| FileId::Archive { group: GroupId::new(1), number: number.into() };
         let held = |number| std::fs::read(directory.path_of(chunk(number))).ok();
-        put(&directory, chunk(1), &[9; 4096], Pace::Hurried);
-        let begin = |number| directory.begin_put(chunk(number), &[number; 4096], Pace::Hurried).unwrap();
+        put(&directory, chunk(1), &[9; 4096], Pace::Urgent);
+        let begin = |number| directory.begin_put(chunk(number), &[number; 4096], Pace::Urgent).unwrap();
         let begun = [1, 2, 3].map(begin);
         assert_eq!([1, 2, 3].map(held), [Some(vec![9; 4096]), None, None]);
-        // No file takes the place of a folder.
+        // Renaming a file onto a folder fails.
         std::fs::create_dir(directory.path_of(chunk(2))).unwrap();
         assert!(matches!(directory.finish(&begun)[..], [Ok(()), Err(_), Ok(())]));
         assert_eq!([1, 3].map(held), [Some(vec![1; 4096]), Some(vec![3; 4096])]);
@@ -245,17 +251,17 @@ mod tests {
         let chunk = |number| FileId::Archive { group: GroupId::new(1), number };
         let held = |number| std::fs::read(directory.path_of(chunk(number))).ok();
         let length = 3 << 20;
-        put(&directory, chunk(1), &vec![1; length], Pace::Hurried);
+        put(&directory, chunk(1), &vec![1; length], Pace::Urgent);
         let inode = |number| std::fs::metadata(directory.path_of(chunk(number))).unwrap().ino();
         let first = inode(1);
-        directory.allocate(chunk(1), 0, Pace::Hurried).unwrap();
+        directory.allocate(chunk(1), 0, Pace::Urgent).unwrap();
         assert_eq!(held(1), None);
-        put(&directory, chunk(2), &vec![2; length - 4096], Pace::Hurried);
+        put(&directory, chunk(2), &vec![2; length - 4096], Pace::Urgent);
         assert_eq!((inode(2), held(2)), (first, Some(vec![2; length - 4096])), "its blocks are used again");
         put(&directory, chunk(2), &vec![3; length], Pace::Yielding);
         assert_eq!(held(2), Some(vec![3; length]));
-        directory.allocate(chunk(2), 0, Pace::Hurried).unwrap();
-        directory.allocate(chunk(2), 0, Pace::Hurried).unwrap();
+        directory.allocate(chunk(2), 0, Pace::Urgent).unwrap();
+        directory.allocate(chunk(2), 0, Pace::Urgent).unwrap();
         let left = std::fs::read_dir(directory.path().join(super::ARCHIVE)).unwrap().count();
         assert_eq!(left, 0, "the second removal releases the spare file");
     }

@@ -1,5 +1,7 @@
-//! Transfers between files and aligned memory by io_uring. The one room of the project with unsafe code, but for `main.rs`: whatever the
-//! kernel reads or writes belongs to the ring until it has completed.
+//! A safe wrapper around io_uring for transfers between files and aligned memory.
+//!
+//! Apart from `main.rs`, this is the project's only unsafe code. Its invariant: the ring owns all
+//! memory that the kernel reads or writes until the transfer has completed.
 
 #![expect(unsafe_code, reason = "the kernel is given addresses")]
 
@@ -19,26 +21,26 @@ use rustix::io::Errno;
 use super::aligned::AlignedBuffer;
 use crate::wake::Wake;
 
-/// A place in the ring's table of files.
+/// An index into the ring's table of registered files.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct FileSlot(pub(crate) u32);
 
-/// Memory of a transfer. All of it begins at a multiple of the block.
+/// The block-aligned memory of a transfer.
 #[derive(Debug)]
 pub(crate) enum Memory {
-    /// To be written, and mapped by the kernel once and for all, under this number.
+    /// A write buffer that is registered with the kernel under this index.
     Registered(AlignedBuffer, u16),
-    /// To be written, and mapped for one transfer.
+    /// A write buffer that is mapped for one transfer.
     Own(AlignedBuffer),
-    /// The same, and not the disk's alone.
+    /// Shared bytes to write, mapped for one transfer.
     Shared(Bytes),
-    /// The same in several pieces, with the list of those that the kernel was last told of.
+    /// Several shared pieces to write, with the `iovec` list last given to the kernel.
     Gathered(Gather, Vec<Area>),
-    /// To be read into, and mapped for one transfer.
+    /// A read buffer that is mapped for one transfer.
     Room(Room),
 }
 
-/// An `iovec` that may go to another thread with the memory that it names.
+/// An `iovec` that is `Send`, so that it can move to another thread along with its memory.
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct Area {
@@ -51,60 +53,61 @@ const _: () = assert!(
         && offset_of!(Area, bytes) == offset_of!(libc::iovec, iov_len)
 );
 
-/// Memory without contents, until the kernel has read something into it.
+/// An aligned, uninitialized buffer for the kernel to read into.
 #[derive(Debug)]
 pub struct Room {
-    /// The room lies in the capacity of this, which has no length.
+    /// An empty vector whose spare capacity holds the buffer.
     memory: Vec<u8>,
     start: usize,
     bytes: usize,
-    /// How much of it has contents.
+    /// The number of initialized bytes.
     filled: usize,
 }
 
-/// What to move.
+/// A read or write request.
 #[derive(Debug)]
 pub(crate) struct Transfer {
-    /// Comes back with the completion.
+    /// Returned with the completion.
     pub(crate) token: u64,
     pub(crate) file: FileSlot,
-    /// Bytes from the start of the file, a multiple of the block.
+    /// The file offset, a multiple of the block size.
     pub(crate) offset: u64,
-    /// How many bytes, from the start of the memory.
+    /// The length, counted from the start of the memory.
     pub(crate) bytes: usize,
     pub(crate) memory: Memory,
 }
 
-/// A transfer that is over.
+/// A completed transfer.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub(crate) transfer: Transfer,
     pub(crate) result: io::Result<()>,
 }
 
-/// A ring. The thread that enters it first is the only one that may.
+/// An io_uring instance. Only the thread that first enters it may enter it again.
 pub(crate) struct Ring {
     ring: IoUring,
     enabled: bool,
     flights: Vec<Option<Flight>>,
     free: Vec<usize>,
-    /// Completions taken from the kernel: which flight, and its word.
+    /// Completions taken from the kernel: the flight's index and the result code.
     arrived: VecDeque<(usize, i32)>,
 }
 
-/// A transfer on its way.
+/// A transfer in flight.
 #[derive(Debug)]
 struct Flight {
     transfer: Transfer,
-    /// Bytes that have arrived: the kernel may move fewer than it was asked for.
+    /// Bytes transferred so far. The kernel may transfer fewer than requested.
     moved: usize,
 }
 
 impl Ring {
-    /// A ring whose completions wake, with a table for `files` files.
+    /// Creates a ring with `files` file slots, whose completions signal `wake`.
     ///
     /// # Errors
-    /// When the kernel refuses: it is too old, or io_uring is forbidden here.
+    ///
+    /// Fails if the kernel is too old or forbids io_uring.
     pub(crate) fn new(files: u32, wake: &Wake) -> io::Result<Self> {
         let ring = IoUring::builder()
             .setup_r_disabled()
@@ -126,7 +129,8 @@ impl Ring {
         Ok(Self { ring, enabled: false, flights, free, arrived: VecDeque::new() })
     }
 
-    /// Buffers of these lengths, which the kernel has mapped, if it lets itself be asked to: locked memory is limited.
+    /// Allocates buffers of the given lengths, and registers them with the kernel if the
+    /// locked-memory limit allows.
     pub(crate) fn buffers(&self, lengths: &[usize]) -> Vec<Memory> {
         let mut buffers: Vec<_> = lengths.iter().map(|bytes| AlignedBuffer::new(*bytes)).collect();
         let areas: Vec<_> = buffers
@@ -136,11 +140,11 @@ impl Ring {
                 libc::iovec { iov_base: area.as_mut_ptr().cast(), iov_len: area.len() }
             })
             .collect();
-        // SAFETY: the areas are memory of ours. The kernel keeps their pages; a transfer names one only while the
-        // flight owns its buffer.
+        // SAFETY: the areas are our own memory. The kernel pins their pages, and a transfer refers
+        // to one only while the flight owns its buffer.
         let registered = unsafe { self.ring.submitter().register_buffers(&areas) };
         if let Err(error) = &registered {
-            tracing::warn!(%error, "the kernel does not map the disk's buffers in advance");
+            tracing::warn!(%error, "cannot register io_uring buffers, so writes are slightly slower; check the locked-memory limit (ulimit -l)");
         }
         let memory = |(index, buffer)| {
             let index = u16::try_from(index).expect("there are few buffers");
@@ -149,12 +153,12 @@ impl Ring {
         buffers.into_iter().enumerate().map(memory).collect()
     }
 
-    /// Puts a file into the table, over what was there.
+    /// Registers a file in a slot, replacing the previous one.
     pub(crate) fn open(&self, FileSlot(place): FileSlot, file: &File) -> io::Result<()> {
         self.put(place, file.as_raw_fd())
     }
 
-    /// Takes a file out of the table. Transfers that the kernel was told of keep it.
+    /// Unregisters a file. Transfers already submitted keep it open.
     pub(crate) fn close(&self, FileSlot(place): FileSlot) -> io::Result<()> {
         self.put(place, -1)
     }
@@ -163,35 +167,35 @@ impl Ring {
         self.ring.submitter().register_files_update(place, &[file]).map(|_| ())
     }
 
-    /// Whether one more transfer may be on its way.
+    /// Returns true if another transfer can be pushed.
     pub(crate) fn has_room(&self) -> bool {
         !self.free.is_empty()
     }
 
-    /// Whether anything is on its way.
+    /// Returns true if no transfer is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.free.len() == self.flights.len()
     }
 
-    /// Takes a transfer; the kernel hears of it in [`Ring::enter`]. There must be room.
+    /// Queues a transfer for [`Ring::enter`] to submit. The ring must have room.
     pub(crate) fn push(&mut self, transfer: Transfer) {
         assert!(transfer.bytes <= transfer.memory.len(), "it fits its memory");
-        let index = self.free.pop().expect("whoever pushes asks for room");
+        let index = self.free.pop().expect("the caller checks has_room");
         self.flights[index] = Some(Flight { transfer, moved: 0 });
         self.ask(index);
     }
 
-    /// Asks the kernel for what is left of a flight.
+    /// Queues a submission entry for the remaining bytes of a flight.
     fn ask(&mut self, index: usize) {
-        let flight = self.flights[index].as_mut().expect("a flight that is asked for is on its way");
+        let flight = self.flights[index].as_mut().expect("the flight is in the table");
         let entry = flight.entry().user_data(index as u64);
-        // SAFETY: the flight owns the memory, and stays in the table until its completion came or the ring is gone,
-        // which waits for it.
+        // SAFETY: the flight owns the memory and stays in the table until it completes. Dropping
+        // the ring waits for that.
         let pushed = unsafe { self.ring.submission().push(&entry) };
         pushed.expect("the queue has a place for each flight, and each has one entry in it at most");
     }
 
-    /// Tells the kernel of what was pushed, and takes what has completed.
+    /// Submits the queued transfers and collects completions.
     pub(crate) fn enter(&mut self) -> io::Result<()> {
         self.enter_for(0)
     }
@@ -225,21 +229,23 @@ impl Ring {
         self.arrived.extend(arrived.map(|entry| (entry.user_data() as usize, entry.result())));
     }
 
-    /// Whether [`Ring::next_finished`] has anything to look at.
+    /// Returns true if [`Ring::next_finished`] has completions to process.
     pub(crate) fn has_arrived(&self) -> bool {
         !self.arrived.is_empty()
     }
 
-    /// Whether the kernel may have left something for the next [`Ring::enter`]. It wakes when the first thing falls due, and for no
-    /// later one: who sleeps on what is left, sleeps for ever. It may also say so in vain, until the next transfer is over.
+    /// Returns true if the kernel may have deferred work for the next [`Ring::enter`]. The kernel
+    /// signals only the first such item, so a thread that sleeps while any is left never wakes. May
+    /// return a false positive until the next transfer completes.
     pub(crate) fn is_due(&mut self) -> bool {
         !self.is_idle() && self.ring.submission().taskrun()
     }
 
-    /// The next transfer that is over, of those taken by [`Ring::enter`]. One of which only a part arrived goes on.
+    /// Returns the next completed transfer collected by [`Ring::enter`]. Resubmits partial
+    /// transfers.
     pub(crate) fn next_finished(&mut self) -> Option<Finished> {
         while let Some((index, word)) = self.arrived.pop_front() {
-            let flight = self.flights[index].as_mut().expect("what completes was on its way");
+            let flight = self.flights[index].as_mut().expect("a completion belongs to a flight");
             let result = match usize::try_from(word) {
                 Err(_) => Err(io::Error::from_raw_os_error(-word)),
                 Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -267,33 +273,37 @@ impl Ring {
     }
 }
 
-/// Asks the kernel to let these bytes lie together, in huge pages: a device takes them in fewer pieces then. They stay where they are.
+/// Asks the kernel to back `bytes` with huge pages, so that the device needs fewer segments to
+/// write them. Their address does not change.
 pub fn lay_together(bytes: &[u8]) {
     let start = bytes.as_ptr().map_addr(|address| address - address % HUGE_PAGE_BYTES).cast_mut();
     let length = (bytes.as_ptr_range().end.addr() - start.addr()).next_multiple_of(HUGE_PAGE_BYTES);
-    // SAFETY: neither addresses nor contents change, whoever uses the memory around. If the kernel refuses, all is as before.
+    // SAFETY: `MADV_COLLAPSE` changes neither addresses nor contents, including those of
+    // neighbouring memory. A failure has no effect.
     unsafe { libc::madvise(start.cast(), length, libc::MADV_COLLAPSE) };
 }
 
-/// Asks the kernel for huge pages where nothing lies yet: there are fewer to make, and a device fills them in fewer pieces.
+/// Requests huge pages for untouched memory. That means fewer page faults, and fewer segments for
+/// the device.
 fn make_huge(room: &mut [MaybeUninit<u8>]) {
     let length = room.len() - room.len() % HUGE_PAGE_BYTES;
-    // SAFETY: the room begins at a huge page, and neither addresses nor contents change. If the kernel refuses, all is as before.
+    // SAFETY: the buffer starts at a huge page, and the call changes neither addresses nor
+    // contents. A failure has no effect.
     unsafe { libc::madvise(room.as_mut_ptr().cast(), length, libc::MADV_HUGEPAGE) };
 }
 
 impl Drop for Ring {
-    /// The kernel may still write into what the flights own.
+    /// Waits for all transfers, because the kernel may still write to their memory.
     fn drop(&mut self) {
         loop {
             while self.next_finished().is_some() {}
             if self.is_idle() {
-                // The kernel takes a ring apart later; its files are free now.
+                // The kernel destroys a ring asynchronously, so release its files now.
                 let _ = self.ring.submitter().unregister_files();
                 return;
             }
             if let Err(error) = self.enter_for(1) {
-                tracing::error!(%error, "cannot wait for the disk's transfers: their memory is given up");
+                tracing::error!(%error, "cannot wait for in-flight disk operations; leaking their buffers");
                 std::mem::forget(std::mem::take(&mut self.flights));
                 return;
             }
@@ -320,7 +330,7 @@ impl Flight {
             Memory::Own(buffer) => write(&buffer.as_slice()[left]),
             Memory::Shared(data) => write(&data[left]),
             Memory::Gathered(data, areas) => {
-                // What one call does not take follows as after any transfer of which a part arrived.
+                // Pieces beyond the limit of one call are resubmitted like any partial transfer.
                 *areas = areas_behind(data, *moved).take(libc::UIO_MAXIOV as usize).collect();
                 opcode::Writev::new(file, areas.as_ptr().cast(), areas.len() as u32).offset(offset).build()
             }
@@ -328,7 +338,7 @@ impl Flight {
     }
 }
 
-/// Where all but the first `skipped` bytes lie.
+/// Returns the memory areas of `data` after its first `skipped` bytes.
 fn areas_behind(data: &Gather, mut skipped: usize) -> impl Iterator<Item = Area> {
     data.pieces().filter_map(move |piece| {
         let left = &piece[skipped.min(piece.len())..];
@@ -338,7 +348,7 @@ fn areas_behind(data: &Gather, mut skipped: usize) -> impl Iterator<Item = Area>
 }
 
 impl Room {
-    /// Room for so many bytes.
+    /// Allocates an uninitialized buffer of `bytes` bytes.
     pub fn new(bytes: usize) -> Self {
         let is_long = bytes >= HUGE_PAGE_BYTES;
         let align = if is_long { HUGE_PAGE_BYTES } else { BLOCK_BYTES };
@@ -355,10 +365,11 @@ impl Room {
         &mut self.memory.spare_capacity_mut()[self.start..self.start + self.bytes]
     }
 
-    /// Reads all that it has room for, from this offset of the file on.
+    /// Fills the buffer from `file`, starting at `offset`.
     ///
     /// # Errors
-    /// The system's word, also when the file ends before.
+    ///
+    /// Fails on an I/O error, or if the file ends early.
     pub fn fill(&mut self, file: &File, offset: u64) -> io::Result<()> {
         while self.filled < self.bytes {
             let (from, left) = (offset + self.filled as u64, self.filled..self.bytes);
@@ -372,7 +383,7 @@ impl Room {
         Ok(())
     }
 
-    /// What was read, without copying it.
+    /// Returns the bytes read, without copying them.
     pub fn into_bytes(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -380,18 +391,19 @@ impl Room {
 
 impl AsRef<[u8]> for Room {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: the kernel has read so much into the room, from its beginning, and nobody writes there any more.
+        // SAFETY: the kernel has initialized the first `filled` bytes, and nothing writes to them
+        // any more.
         unsafe { slice::from_raw_parts(self.memory.as_ptr().add(self.start), self.filled) }
     }
 }
 
 impl Memory {
-    /// Pieces of which each begins at a multiple of the block, to be written as a whole.
+    /// Wraps block-aligned pieces for a vectored write.
     pub(crate) fn gathered(data: Gather) -> Self {
         Self::Gathered(data, Vec::new())
     }
 
-    /// Copies as much of `data` as it takes, if that is what it is for.
+    /// Copies as much of `data` as fits, if this is an owned write buffer.
     pub(crate) fn fill(&mut self, data: &[u8]) {
         if let Self::Registered(buffer, _) | Self::Own(buffer) = self {
             let bytes = data.len().min(buffer.as_slice().len());
@@ -399,7 +411,7 @@ impl Memory {
         }
     }
 
-    /// How many bytes it takes.
+    /// Returns the capacity in bytes.
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Registered(buffer, _) | Self::Own(buffer) => buffer.as_slice().len(),
@@ -410,12 +422,12 @@ impl Memory {
     }
 }
 
-/// Whether asking again is all that is needed.
+/// Returns true if the operation should simply be retried.
 fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::EBUSY))
 }
 
-/// What the processor maps as a whole.
+/// The size of a huge page.
 pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
-/// Transfers that may be on their way at once.
+/// Maximum number of transfers in flight.
 const TRANSFERS_MAX: u32 = 64;

@@ -1,4 +1,4 @@
-//! [`SyncDisk`]: a data directory behind [`VirtualDisk`], written by threads that block.
+//! A [`VirtualDisk`] that uses blocking I/O on three threads.
 //!
 //! ```text
 //! node thread --- submit ---> writer     writes and barriers, in order  --+
@@ -6,8 +6,9 @@
 //!                       +---> reader     reads                          --+--> poll, after a wake-up
 //! ```
 //!
-//! What is no flush has a thread of its own: to prewrite a segment takes a hundred times as long as a flush, and no
-//! acknowledgement may wait behind it. Nor may a read: a manifest is in force only when it was read back.
+//! Zeroing a segment takes a hundred times as long as a flush, and no acknowledgement may wait
+//! behind it. Reads may not wait behind it either, because a manifest becomes current only after it
+//! has been read back.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,38 +19,38 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use chronon_core::engine::{self, DiskDone, DiskOp, DiskOutcome, Identity, VirtualDisk};
 
 use super::durability_worker::{
-    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, let_reader_go_on,
+    DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, yield_to_reader,
 };
 use super::{DataDirectory, DirectoryError};
 use crate::wake::Wake;
 
-/// Why a data directory was not formatted.
+/// An error in formatting a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
     /// The directory cannot be used.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// Nobody can be what the identity says.
+    /// The identity is invalid.
     #[error(transparent)]
     Identity(#[from] engine::FormatError),
     /// No thread could be started.
     #[error("cannot start the disk's thread: {0}")]
     Thread(#[from] io::Error),
-    /// The disk did not do as it was told.
+    /// A disk operation failed.
     #[error(
         "data directory {directory}: formatting stopped at `{operation}`: {outcome}; remove the directory before trying again"
     )]
     Disk {
         /// The directory.
         directory: String,
-        /// What was being done.
+        /// The operation.
         operation: String,
-        /// How it ended.
+        /// Its outcome.
         outcome: String,
     },
 }
 
-/// A node's disk.
+/// A node's disk on blocking threads.
 pub struct SyncDisk {
     writer: Worker,
     allocator: Worker,
@@ -60,10 +61,11 @@ pub struct SyncDisk {
 }
 
 impl SyncDisk {
-    /// Starts the threads of a locked directory. `wake` is called after completions became available.
+    /// Starts the threads for a locked directory. Completions signal `wake`.
     ///
     /// # Errors
-    /// When a thread cannot be started.
+    ///
+    /// Fails if a thread cannot be started.
     pub fn start(directory: Arc<DataDirectory>, wake: Wake) -> io::Result<Self> {
         let files = Arc::new(OpenFiles::default());
         let (sender, done) = sync_channel(OPERATIONS_IN_FLIGHT_MAX);
@@ -95,7 +97,7 @@ impl SyncDisk {
 
 impl VirtualDisk for SyncDisk {
     fn submit(&mut self, op: DiskOp) {
-        // The bound keeps every channel from blocking: none ever holds more than its capacity.
+        // This bound keeps every channel within its capacity, so no send blocks.
         if self.in_flight < OPERATIONS_IN_FLIGHT_MAX {
             self.pass_on(op);
         } else {
@@ -106,16 +108,17 @@ impl VirtualDisk for SyncDisk {
     fn poll(&mut self, done: &mut Vec<DiskDone>) {
         while let Ok(completion) = self.done.try_recv() {
             self.completed();
-            let_reader_go_on(&completion);
+            yield_to_reader(&completion);
             done.push(completion);
         }
     }
 }
 
-/// Makes `path` the first data directory of `identity`. It must be empty, or not exist yet.
+/// Formats `path` as a new data directory for `identity`. It must be empty or not exist.
 ///
 /// # Errors
-/// [`FormatError`]; what was written by then is no data directory, and no node starts from it.
+///
+/// [`FormatError`]. No node can start from a partly formatted directory.
 pub fn format(path: &Path, identity: &Identity) -> Result<(), FormatError> {
     let ops = engine::format(identity)?;
     let mut disk = SyncDisk::start(Arc::new(DataDirectory::create(path)?), Wake::new()?)?;

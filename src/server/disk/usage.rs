@@ -1,5 +1,5 @@
-//! What a data directory takes of its file system, for whoever asks while the node runs. It only lists: what is in the files is for the
-//! node alone.
+//! Reports the disk usage of a running node's data directory. It reads only metadata, never file
+//! contents.
 
 use std::fs;
 use std::io;
@@ -8,19 +8,19 @@ use std::time::SystemTime;
 
 use super::JOURNAL;
 
-/// A data directory, from outside.
+/// A handle for measuring a data directory without locking it.
 #[derive(Clone, Debug)]
 pub struct DiskUsage {
-    /// Where it is.
+    /// The path of the directory.
     pub data_dir: PathBuf,
 }
 
-/// What its journal takes.
+/// The disk usage of the journal.
 #[derive(Clone, Debug)]
 pub struct JournalUsage {
-    /// Its segments, by name.
+    /// The segment files, sorted by name.
     pub segments: Vec<SegmentUsage>,
-    /// Bytes that the file system has left.
+    /// Free bytes on the file system.
     pub available_bytes: u64,
 }
 
@@ -31,15 +31,16 @@ pub struct SegmentUsage {
     pub name: String,
     /// Its length.
     pub bytes: u64,
-    /// When it was last written.
+    /// Time of the last write.
     pub written_at: SystemTime,
 }
 
 impl DiskUsage {
-    /// What the journal takes now.
+    /// Returns the journal's current disk usage.
     ///
     /// # Errors
-    /// When the file system refuses.
+    ///
+    /// Fails on an I/O error.
     pub fn journal(&self) -> io::Result<JournalUsage> {
         let mut segments = Vec::new();
         for entry in fs::read_dir(self.data_dir.join(JOURNAL))? {

@@ -1,5 +1,7 @@
-//! How long the oldest side effect of a group has not ended. Its op says which it is, and when that was applied here says since when: for
-//! as long as this process runs, and as far back as it remembers.
+//! Estimates the age of each group's oldest unfinished side effect.
+//!
+//! The age counts from the time at which this process applied the op that emitted it. It is limited
+//! by the process's uptime and by the length of the recorded history.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,20 +9,20 @@ use std::time::{Duration, Instant};
 
 use chronon_wire::status::StatusReport;
 
-/// Of all groups. A clone is the same.
+/// The age trackers of all groups. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ages(Arc<Mutex<BTreeMap<u32, Age>>>);
 
 #[derive(Debug, Default)]
 struct Age {
-    /// The op of the oldest one, and since when it has been there.
+    /// The op of the oldest side effect, and the time at which it was applied.
     oldest: Option<(u64, Instant)>,
-    /// What was applied when, in this order.
+    /// Samples of the applied op, oldest first.
     applied: VecDeque<(u64, Instant)>,
 }
 
 impl Ages {
-    /// The node was like this then.
+    /// Records the node's status at `now`.
     pub(super) fn note(&self, report: &StatusReport, now: Instant) {
         let mut ages = self.ages();
         for group in &report.groups {
@@ -59,9 +61,9 @@ impl Age {
     }
 }
 
-/// How exact it is,
+/// The sampling interval.
 const NOTE_EVERY: Duration = Duration::from_secs(1);
-/// and how far back it goes while the group is busy: an hour.
+/// The number of samples: one hour of history for a busy group.
 const NOTES_MAX: usize = 3600;
 
 #[cfg(test)]
@@ -78,7 +80,7 @@ mod tests {
         assert_eq!(age.oldest, Some((9, start)));
         age.note(20, Some(9), start + 5 * second);
         age.note(30, Some(9), start + 10 * second);
-        // The one of op 15 was applied when op 20 was at the latest.
+        // Op 15 was applied no later than op 20.
         age.note(31, Some(15), start + 11 * second);
         assert_eq!(age.oldest, Some((15, start + 5 * second)));
         age.note(31, None, start + 12 * second);

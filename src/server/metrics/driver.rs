@@ -1,4 +1,5 @@
-//! What the driver of a node counts and measures: its disk, and the rare paths of the core that an operator wants to know of.
+//! Metrics of the runtime: flush latency, and counters of rare events in the core such as view
+//! changes and disk repairs.
 
 use std::time::{Duration, Instant};
 
@@ -12,17 +13,17 @@ use super::Labels;
 use super::ages::Ages;
 use chronon_wire::status::StatusReport;
 
-/// What the driver of a node counts. A clone is the same.
+/// The metrics of a node's runtime. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct DriverMetrics {
-    /// What the node passes.
+    /// Counters driven by the core's coverage marks.
     pub marks: Counted,
     flush: Histogram,
-    /// Since when side effects have not ended.
+    /// The ages of unfinished side effects.
     pub(super) ages: Ages,
 }
 
-/// Counts some of the marks that a node passes.
+/// A [`Marks`] sink that counts the coverage marks that matter to operators.
 #[derive(Clone, Debug)]
 pub struct Counted {
     views: Counter,
@@ -42,17 +43,17 @@ impl Default for DriverMetrics {
 
 impl DriverMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
-        let help = "From when writes were handed to the disk until they were durable";
+        let help = "Time from submitting writes to the disk until they were durable";
         to.register_with_unit("flush", help, Unit::Seconds, self.flush.clone());
         self.marks.register(to);
     }
 
-    /// Writes were durable so long after they had been handed to the disk.
+    /// Records the time from submitting writes until they were durable.
     pub fn flushed(&self, after: Duration) {
         self.flush.observe(after.as_secs_f64());
     }
 
-    /// The node was like this now.
+    /// Records the node's current status.
     pub fn seen(&self, report: &StatusReport) {
         self.ages.note(report, Instant::now());
     }
@@ -61,7 +62,7 @@ impl DriverMetrics {
 impl Default for Counted {
     fn default() -> Self {
         let repaired = Family::<Labels, Counter>::default();
-        // There from the start, at zero.
+        // Create every series up front, so that it is exported as 0.
         for what in [ENTRY, CHUNK, MANIFEST, SNAPSHOT] {
             drop(repaired.get_or_create(&vec![("what", what.to_owned())]));
         }
@@ -73,12 +74,12 @@ impl Default for Counted {
 impl Counted {
     fn register(&self, to: &mut Registry) {
         to.register("view_changes", "Views that replicas of this node have entered", self.views.clone());
-        to.register("disk_faults_found", "Times that this node found what rotted", self.found.clone());
-        let repaired = "What rotted on this node's disk and was written again, from memory or from a peer";
+        to.register("disk_faults_found", "Corruptions found on this node's disk", self.found.clone());
+        let repaired = "Corruptions on this node's disk that were repaired from memory or from a peer";
         to.register("disk_faults_repaired", repaired, self.repaired.clone());
-        let fenced = "Ends of attempts at side effects that came under a token or lease that held no more";
+        let fenced = "Side-effect results rejected because their fencing token or lease was stale";
         to.register("side_effects_fenced", fenced, self.fenced.clone());
-        let failed = "Attempts at side effects that failed, as this node has applied them";
+        let failed = "Failed side-effect attempts applied on this node";
         to.register("side_effects_failed", failed, self.failed.clone());
     }
 
@@ -120,7 +121,7 @@ impl Marks for Counted {
             Mark::SideEffectRests | Mark::SideEffectRefused | Mark::SideEffectGivenUp => {
                 self.failed.inc();
             }
-            // For simulators.
+            // The other marks matter only in the simulator.
             _ => {}
         }
     }

@@ -1,4 +1,4 @@
-//! What a gateway counts and measures.
+//! Metrics of the gateway: publishes, deliveries, topics, consumer groups, webhooks and TLS.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +11,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::labels::label;
 use super::{Labels, Seconds, signed};
 
-/// What a gateway counts and measures.
+/// The metrics of a gateway. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct GatewayMetrics {
     published: Family<Labels, Counter>,
@@ -20,7 +20,7 @@ pub struct GatewayMetrics {
     redeliveries: Counter,
     lateness: Histogram,
     settled: Family<Labels, Counter>,
-    /// Members of consumer groups that this gateway is.
+    /// The number of consumer-group members at this gateway.
     pub members: Gauge,
     scheduled: Family<Labels, Gauge>,
     ready: Family<Labels, Gauge>,
@@ -38,14 +38,15 @@ pub struct GatewayMetrics {
     certificate_expires: Family<Labels, Seconds>,
 }
 
-/// Why a connection over TLS did not come about.
+/// The reason why a TLS handshake failed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HandshakeFailure {
-    /// The client has no certificate, and needs one.
+    /// The client sent no certificate, but one is required.
     NoCertificate,
-    /// The client's certificate is not of the authority, has expired, or is otherwise of no use.
+    /// The client's certificate is from another CA, expired or otherwise invalid.
     BadCertificate,
-    /// Anything else: the client refuses the node's certificate, does not speak TLS, or has gone.
+    /// Any other reason: the client rejected the node's certificate, does not use TLS, or
+    /// disconnected.
     Other,
 }
 
@@ -60,20 +61,20 @@ impl HandshakeFailure {
     }
 }
 
-/// What a topic holds, as the replicas of this node have it.
+/// The totals of a topic, read from this node's replicas.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TopicTotals {
     /// Events that are not due yet.
     pub scheduled: u64,
     /// Events that are ready and not settled by every consumer group.
     pub ready: u64,
-    /// Message ids that are remembered.
+    /// Message ids retained for deduplication.
     pub message_ids: u64,
-    /// For how long, in the partition that forgets them first.
+    /// The shortest deduplication window among the partitions.
     pub dedup_window: Duration,
 }
 
-/// How a consumer group stands, as the replicas of this node have it.
+/// The totals of a consumer group, read from this node's replicas.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ConsumerTotals {
     /// Events that are ready and not settled.
@@ -92,7 +93,7 @@ impl Default for GatewayMetrics {
         let (publish, lateness) =
             (exponential_buckets(0.000_25, 2.0, 16), exponential_buckets(0.001, 4.0, 10));
         let handshakes_failed = Family::<Labels, Counter>::default();
-        // There from the start, at zero.
+        // Create every series up front, so that it is exported as 0.
         for failure in
             [HandshakeFailure::NoCertificate, HandshakeFailure::BadCertificate, HandshakeFailure::Other]
         {
@@ -126,35 +127,27 @@ impl Default for GatewayMetrics {
 
 impl GatewayMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
-        to.register(
-            "published",
-            "Events that clients published, by what became of them",
-            self.published.clone(),
-        );
-        to.register_with_unit("publish", "From a publish to its answer", Unit::Seconds, self.publish.clone());
+        to.register("published", "Events that clients published, by status", self.published.clone());
+        to.register_with_unit("publish", "Latency of publish requests", Unit::Seconds, self.publish.clone());
         to.register("deliveries", "Deliveries that were handed to consumers", self.deliveries.clone());
-        to.register(
-            "redeliveries",
-            "Those among them that were not the first attempt",
-            self.redeliveries.clone(),
-        );
-        let lateness = "From when an event was due to its first delivery; what waited for a consumer counts";
+        to.register("redeliveries", "Deliveries after the first attempt", self.redeliveries.clone());
+        let lateness = "Time from an event's due time to its first delivery, including time spent waiting for a consumer";
         to.register_with_unit("delivery_lateness", lateness, Unit::Seconds, self.lateness.clone());
-        to.register("settlements", "Deliveries that consumers settled, by how", self.settled.clone());
+        to.register("settlements", "Deliveries that consumers settled, by result", self.settled.clone());
         to.register(
             "members",
-            "Members of consumer groups at this gateway, one a partition",
+            "Members of consumer groups at this gateway, counted once per partition",
             self.members.clone(),
         );
         let mut of_topics = |name, help: &str, gauge: &Family<Labels, Gauge>| {
-            to.register(name, format!("{help}, as the replicas of this node have it"), gauge.clone());
+            to.register(name, format!("{help}, according to this node's replicas"), gauge.clone());
         };
         of_topics("topic_scheduled_events", "Events that are not due yet", &self.scheduled);
         of_topics("topic_ready_events", "Events that not every consumer group has settled", &self.ready);
-        of_topics("topic_message_ids", "Message ids that are remembered", &self.message_ids);
+        of_topics("topic_message_ids", "Message ids retained for deduplication", &self.message_ids);
         of_topics(
             "topic_dedup_window_seconds",
-            "For how long message ids are remembered: less than configured where there are too many",
+            "Effective deduplication window (shorter than configured if there are too many message ids)",
             &self.dedup_window,
         );
         of_topics(
@@ -162,8 +155,12 @@ impl GatewayMetrics {
             "Events that are ready and that the group has not settled",
             &self.lag,
         );
-        of_topics("consumer_group_open_deliveries", "Deliveries that consumers have", &self.open);
-        of_topics("consumer_group_dead_letters", "Deliveries that were given up", &self.dead);
+        of_topics(
+            "consumer_group_open_deliveries",
+            "Deliveries that consumers have received and not settled",
+            &self.open,
+        );
+        of_topics("consumer_group_dead_letters", "Dead-lettered deliveries", &self.dead);
         of_topics(
             "consumer_group_expired_events",
             "Events that had expired before the group had settled them",
@@ -175,46 +172,48 @@ impl GatewayMetrics {
             self.dead_dropped.clone(),
         );
         to.register_with_unit(
+            "group_timer_overdue",
+            "Time by which the next timer of a consensus group is overdue",
+            Unit::Seconds,
+            self.overdue.clone(),
+        );
+        to.register_with_unit(
             "group_alarm_overdue",
-            "How long the next timer of a group of partitions has been due",
+            "Former name of chronon_group_timer_overdue_seconds",
             Unit::Seconds,
             self.overdue.clone(),
         );
         to.register(
             "endpoint_breaker",
-            "Whether an endpoint that this node posts to is left alone: 0 it is not, 1 one event is posted to see, 2 it is",
+            "Circuit breaker of an endpoint that this node posts to: 0 closed, 1 half-open, 2 open",
             self.breakers.clone(),
         );
-        to.register(
-            "endpoint_posts",
-            "What was posted to endpoints, by what became of it",
-            self.posts.clone(),
-        );
+        to.register("endpoint_posts", "Webhook requests to endpoints, by result", self.posts.clone());
         to.register(
             "tls_handshakes_failed",
-            "Connections for gRPC over TLS that did not come about, by why",
+            "Failed TLS handshakes on the gRPC port, by reason",
             self.handshakes_failed.clone(),
         );
         to.register_with_unit(
             "tls_certificate_expiry_timestamp",
-            "When the certificate that gRPC is served with expires, in Unix time",
+            "Expiry of the gRPC server certificate, in Unix time",
             Unit::Seconds,
             self.certificate_expires.clone(),
         );
     }
 
-    /// A connection over TLS did not come about.
+    /// Counts a failed TLS handshake.
     pub fn handshake_failed(&self, failure: HandshakeFailure) {
         self.handshakes_failed.get_or_create(&failure.labels()).inc();
     }
 
-    /// The certificate that is shown expires then.
+    /// Sets the expiry time of the server certificate.
     pub fn certificate_expires(&self, at: SystemTime) {
         let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         self.certificate_expires.get_or_create(&Vec::new()).set(since.as_secs_f64());
     }
 
-    /// What a topic held when it was looked at.
+    /// Sets the gauges of a topic.
     pub fn topic(&self, topic: &str, totals: TopicTotals) {
         let labels = topic_labels(topic);
         self.scheduled.get_or_create(&labels).set(signed(totals.scheduled));
@@ -223,7 +222,7 @@ impl GatewayMetrics {
         self.dedup_window.get_or_create(&labels).set(signed(totals.dedup_window.as_secs()));
     }
 
-    /// How a consumer group stood when it was looked at.
+    /// Sets the gauges of a consumer group.
     pub fn consumer_group(&self, topic: &str, group: &str, totals: ConsumerTotals) {
         let labels = group_labels(topic, group);
         self.lag.get_or_create(&labels).set(signed(totals.lag));
@@ -260,12 +259,13 @@ impl GatewayMetrics {
         self.dead_dropped.remove(&labels);
     }
 
-    /// How late a group of partitions was with what is due when it was looked at.
+    /// Sets the time by which a group's next timer is overdue.
     pub fn overdue(&self, group: u32, by: Duration) {
         self.overdue.get_or_create(&vec![("group", group.to_string())]).set(by.as_secs_f64());
     }
 
-    /// The endpoints that this node posts to, and how far the circuit of each is open; the first ones by name have series of their own.
+    /// Replaces the circuit-breaker gauges with `seen`, given as (topic, endpoint, state). Only the
+    /// first 1000 endpoints get a series.
     pub fn breakers<'a>(&self, seen: impl Iterator<Item = (&'a str, &'a str, i64)>) {
         self.breakers.clear();
         for (topic, endpoint, open) in seen.take(SERIES_MAX) {
@@ -274,18 +274,18 @@ impl GatewayMetrics {
         }
     }
 
-    /// An event was posted.
+    /// Counts a webhook request by its result.
     pub fn posted(&self, result: &str) {
         self.posts.get_or_create(&vec![("result", result.to_owned())]).inc();
     }
 
-    /// Events were answered after this span.
+    /// Counts published events and records the latency of their request.
     pub fn published(&self, status: &str, events: u64, after: Duration) {
         self.published.get_or_create(&vec![("status", status.to_owned())]).inc_by(events);
         self.publish.observe(after.as_secs_f64());
     }
 
-    /// A delivery was handed to its consumer.
+    /// Counts a delivery to a consumer.
     pub fn delivered(&self, attempt: u32, late: Duration) {
         self.deliveries.inc();
         if attempt > 1 {
@@ -295,7 +295,7 @@ impl GatewayMetrics {
         }
     }
 
-    /// A consumer has settled so many deliveries.
+    /// Counts deliveries that a consumer has settled.
     pub fn settled(&self, how: &str, count: u64) {
         self.settled.get_or_create(&vec![("result", how.to_owned())]).inc_by(count);
     }
@@ -309,5 +309,5 @@ fn group_labels(topic: &str, group: &str) -> Labels {
     vec![("topic", label(topic)), ("consumer_group", label(group))]
 }
 
-/// Endpoints that have series.
+/// Maximum number of endpoints with a series.
 const SERIES_MAX: usize = 1000;

@@ -1,7 +1,7 @@
-//! Users' names as label values.
+//! Escapes user-chosen names for use as Prometheus label values.
 //!
-//! The exposition format escapes backslashes, quotes and line feeds, and the encoder does that.
-//! The format has no escape for other control characters, so they are spelled out here.
+//! The exposition format escapes backslashes, quotes and line feeds, and the encoder does that. The
+//! format has no escape for other control characters, so they are spelled out here.
 
 /// Spells out each control character as `\u{1b}`. The backslash of a literal `\u{` is spelled out
 /// too, which keeps distinct names distinct. All other names stay as they are.

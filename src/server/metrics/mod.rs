@@ -1,5 +1,8 @@
-//! What a node counts and measures, for Prometheus. Names begin with `chronon_`; units are base units; no label grows with what clients
-//! do, but for topics and consumer groups, of which the first ones have series of their own.
+//! A node's Prometheus metrics.
+//!
+//! Names start with `chronon_` and use base units. Clients cannot increase label cardinality,
+//! except through topics, consumer groups and endpoints, of which only a bounded number get a
+//! series.
 
 mod ages;
 mod driver;
@@ -23,14 +26,14 @@ use node::NodeMetrics;
 type Labels = Vec<(&'static str, String)>;
 type Seconds = Gauge<f64, AtomicU64>;
 
-/// All metrics of a process. A clone is the same.
+/// All metrics of a process. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
     node: NodeMetrics,
-    /// What its driver counts.
+    /// The metrics of the runtime.
     pub driver: DriverMetrics,
-    /// What its gateway counts.
+    /// The metrics of the gateway.
     pub gateway: GatewayMetrics,
 }
 
@@ -47,7 +50,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Everything as text, with what `report` says of the node.
+    /// Renders all metrics in the Prometheus text format, taking the node's gauges from `report`.
     pub fn text(&self, report: &StatusReport) -> String {
         self.node.set(report, &self.driver.ages);
         let mut out = String::new();
@@ -59,7 +62,8 @@ impl Metrics {
     }
 }
 
-/// The plain format of Prometheus, which names a counter as its samples, with their ending, and knows no units and no end.
+/// Converts OpenMetrics text to the classic Prometheus format, in which a counter's name ends in
+/// `_total` and there are no `UNIT` or `EOF` lines.
 fn plain(text: &str) -> String {
     let kinds = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let counters: BTreeSet<&str> = kinds.filter_map(|kind| kind.strip_suffix(" counter")).collect();
@@ -90,7 +94,7 @@ mod tests {
     use chronon_core::types::{Mark, Marks as _};
 
     use super::Metrics;
-    use chronon_wire::status::StatusReport;
+    use chronon_wire::status::{GroupReport, StatusReport};
 
     #[test]
     fn what_was_counted_is_written_with_base_units_and_no_empty_help() {
@@ -120,5 +124,21 @@ mod tests {
             assert!(text.lines().any(|written| written == line), "{line} is not in\n{text}");
         }
         assert!(!text.contains("# UNIT") && !text.contains("# EOF"), "{text}");
+    }
+
+    #[test]
+    fn renamed_metrics_are_exported_under_both_names() {
+        let metrics = Metrics::default();
+        metrics.gateway.overdue(3, Duration::from_millis(1500));
+        let diverged = GroupReport { differs_at: Some(7), ..GroupReport::default() };
+        let text = metrics.text(&StatusReport { groups: vec![diverged], ..StatusReport::default() });
+        for line in [
+            "chronon_groups_diverged 1",
+            "chronon_groups_differing 1",
+            "chronon_group_timer_overdue_seconds{group=\"3\"} 1.5",
+            "chronon_group_alarm_overdue_seconds{group=\"3\"} 1.5",
+        ] {
+            assert!(text.lines().any(|written| written == line), "{line} is not in\n{text}");
+        }
     }
 }

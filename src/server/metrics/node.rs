@@ -1,4 +1,4 @@
-//! What a node's report says, set anew for each scrape.
+//! Gauges that are set from the node's status report on every scrape.
 
 use std::time::Instant;
 
@@ -10,7 +10,6 @@ use super::ages::Ages;
 use super::{Labels, Seconds, signed};
 use chronon_wire::status::{GroupReport, StatusReport};
 
-/// What the node's report says, set anew for each scrape.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeMetrics {
     ready: Gauge,
@@ -18,7 +17,7 @@ pub(super) struct NodeMetrics {
     clock_outvoted: Gauge,
     clocks_disagree: Gauge,
     time_ahead: Seconds,
-    groups_differing: Gauge,
+    groups_diverged: Gauge,
     starts: Gauge,
     peers_linked: Gauge,
     primary: Family<Labels, Gauge>,
@@ -35,34 +34,39 @@ impl NodeMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
         to.register(
             "ready",
-            "Whether the node recovered, has space, sees a majority whose clocks agree, and every group has a primary",
+            "1 if the node has recovered, has disk space, reaches a majority whose clocks agree, and every group has a primary",
             self.ready.clone(),
         );
-        to.register("disk_full", "Whether no space is left on the disk", self.disk_full.clone());
-        let outvoted = "Whether this node's clock is off: a majority of the others outvotes it";
+        to.register("disk_full", "1 if the disk is full", self.disk_full.clone());
+        let outvoted = "1 if this node's clock disagrees with a majority of the other nodes";
         to.register("clock_outvoted", outvoted, self.clock_outvoted.clone());
-        let disagree = "Whether no majority of clocks agrees, so that nothing is accepted";
+        let disagree = "1 if no majority of clocks agrees, so that commands are rejected";
         to.register("clocks_disagree", disagree, self.clocks_disagree.clone());
         to.register_with_unit(
             "time_ahead",
-            "How far the time of some group's log is ahead of the clocks: it stands still until they have caught up",
+            "Largest lead of a group's log time over the clocks; that time does not advance until they catch up",
             Unit::Seconds,
             self.time_ahead.clone(),
         );
-        let differing = "Groups whose log came to other outcomes on some voter than here";
-        to.register("groups_differing", differing, self.groups_differing.clone());
+        let diverged = "Groups in which another voter computed a different state from the same log";
+        to.register("groups_diverged", diverged, self.groups_diverged.clone());
+        to.register(
+            "groups_differing",
+            "Former name of chronon_groups_diverged",
+            self.groups_diverged.clone(),
+        );
         to.register("starts", "Starts of the node on this data directory", self.starts.clone());
-        to.register("peers_linked", "Nodes to which there is a connection", self.peers_linked.clone());
-        to.register("group_primary", "Whether the node leads the group", self.primary.clone());
+        to.register("peers_linked", "Connected peers", self.peers_linked.clone());
+        to.register("group_primary", "1 if the node is the group's primary", self.primary.clone());
         to.register("group_view", "View of the group's replica", self.view.clone());
         to.register("group_head_op", "Highest op of the replica's log", self.head.clone());
         to.register("group_applied_op", "Highest op that the replica has applied", self.applied.clone());
-        to.register("group_side_effects", "Side effects that have not ended", self.side_effects.clone());
-        to.register("group_dead_side_effects", "Side effects that were given up", self.dead.clone());
-        to.register("group_halted", "Whether the group stands still on this node", self.halted.clone());
+        to.register("group_side_effects", "Unfinished side effects", self.side_effects.clone());
+        to.register("group_dead_side_effects", "Dead-lettered side effects", self.dead.clone());
+        to.register("group_halted", "1 if the group is halted on this node", self.halted.clone());
         to.register_with_unit(
             "group_side_effects_oldest",
-            "How long the oldest side effect has not ended, as far as this process has seen",
+            "Age of the oldest unfinished side effect, at most this process's uptime",
             Unit::Seconds,
             self.oldest.clone(),
         );
@@ -74,7 +78,7 @@ impl NodeMetrics {
         self.clock_outvoted.set(report.is_outvoted().into());
         self.clocks_disagree.set(report.lacks_clock().into());
         self.time_ahead.set(report.ahead().as_secs_f64());
-        self.groups_differing
+        self.groups_diverged
             .set(report.groups.iter().map(|group| i64::from(group.differs_at.is_some())).sum());
         self.starts.set(signed(report.incarnation));
         self.peers_linked.set(report.peers.iter().map(|peer| i64::from(peer.linked)).sum());

@@ -1,4 +1,5 @@
-//! Where the nodes of a cluster listen for requests: what the operator told goes before what they say themselves.
+//! Tracks the address on which each node accepts client requests. A configured address overrides
+//! the one that a node announces.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -6,41 +7,41 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use chronon_core::types::NodeId;
 
-/// The addresses, for the links, which hear of them, and for the gateway, which calls there.
+/// The client addresses of all nodes. Peer links fill it in, and the gateway reads it.
 #[derive(Clone, Debug)]
 pub struct AddressBook {
     told: Arc<BTreeMap<NodeId, SocketAddr>>,
-    said: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
+    announced: Arc<Mutex<BTreeMap<NodeId, SocketAddr>>>,
 }
 
 impl AddressBook {
-    /// With what the operator told, the own address among it.
+    /// Creates an address book from the configured addresses, including this node's.
     pub fn new(told: BTreeMap<NodeId, SocketAddr>) -> Self {
-        Self { told: Arc::new(told), said: Arc::default() }
+        Self { told: Arc::new(told), announced: Arc::default() }
     }
 
-    /// Where a node listens, as far as that is known.
+    /// Returns a node's address, if known.
     pub fn find(&self, node: NodeId) -> Option<SocketAddr> {
-        self.told.get(&node).copied().or_else(|| self.said().get(&node).copied())
+        self.told.get(&node).copied().or_else(|| self.announced().get(&node).copied())
     }
 
-    /// All that are known, by their nodes.
+    /// Returns all known addresses.
     pub fn all(&self) -> BTreeMap<NodeId, SocketAddr> {
-        let mut all = self.said().clone();
+        let mut all = self.announced().clone();
         all.extend(self.told.iter());
         all
     }
 
-    /// Notes what a peer says that is reached at `ip`. Where it listens on all addresses, or on one that only its own machine can
-    /// reach, it is at that one.
+    /// Records the address that a peer connected from `ip` announces. A wildcard address, or a
+    /// loopback address on another machine, is replaced by `ip`.
     pub(crate) fn note(&self, peer: NodeId, listens: SocketAddr, ip: IpAddr) {
         let vague = listens.ip().is_unspecified() || (listens.ip().is_loopback() && !ip.is_loopback());
         let address = if vague { SocketAddr::new(ip, listens.port()) } else { listens };
-        self.said().insert(peer, address);
+        self.announced().insert(peer, address);
     }
 
-    fn said(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, SocketAddr>> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+    fn announced(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, SocketAddr>> {
+        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -57,7 +58,7 @@ mod tests {
         text.parse().unwrap()
     }
 
-    /// Where node 2 is found that says `listens`, and is reached at `ip`.
+    /// Returns the address recorded for a node that announces `listens` from `ip`.
     fn found(listens: &str, ip: &str) -> Option<SocketAddr> {
         let book = AddressBook::new(BTreeMap::new());
         book.note(NodeId::new(2), at(listens), ip.parse().unwrap());

@@ -1,10 +1,10 @@
-//! Connections of clients: requests in, replies out.
+//! Serves the native-protocol connections of clients: reads requests and writes replies.
 //!
-//! Whoever sends what is not a frame, or does not fetch its replies, is closed; a client that is slow to read is not
-//! read from either until it has caught up, so that nothing piles up here.
+//! A connection is closed if it sends a malformed frame or does not read its replies. A slow reader
+//! is not read from until it has caught up, which bounds the buffers.
 //!
-//! Idle connections time out, and on a full port the one that has been idle longest makes room for a
-//! new one. Clients send a request again over a new connection, so neither loses anything.
+//! Idle connections time out, and on a full port the longest-idle one makes room for a new one.
+//! Clients resend a request over a new connection, so neither loses anything.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ use chronon_wire::status::StatusReport;
 #[derive(Debug)]
 pub(crate) struct Clients {
     greeting: Greeting,
-    /// As many as there is room for.
+    /// The connection limit.
     max: usize,
     clients: BTreeMap<Token, Client>,
     /// The time of the next search for idle connections.
@@ -41,9 +41,9 @@ pub(crate) struct Clients {
     warned: Option<Instant>,
 }
 
-/// What a client asked.
+/// A decoded client request.
 #[derive(Debug)]
-pub(crate) enum Question {
+pub(crate) enum ClientRequest {
     Request { route: Route, request: Request },
     Query { route: Route, query: Query },
     Status { route: Route },
@@ -73,7 +73,7 @@ impl Clients {
         Self { greeting, max, clients: BTreeMap::new(), sweep_due: Instant::now(), warned: None }
     }
 
-    /// Takes a connection that somebody opened, and tells it where it is.
+    /// Accepts a connection and sends it the node's greeting.
     pub(crate) fn accept(
         &mut self,
         stream: TcpStream,
@@ -82,7 +82,7 @@ impl Clients {
         registry: &Registry,
     ) {
         if !self.make_room() {
-            tracing::warn!(%address, "client refused: {} are connected already, and busy", self.max);
+            tracing::warn!(%address, "client refused: the limit of {} connections is reached, and none is idle", self.max);
             return;
         }
         match Connection::accepted(stream, address, token, registry) {
@@ -90,7 +90,7 @@ impl Clients {
                 write_one(CLIENTS, GREETING, &self.greeting, &mut connection.outgoing);
                 self.clients.insert(token, Client::new(connection, Instant::now()));
             }
-            Err(error) => tracing::warn!(%address, %error, "client lost as it was accepted"),
+            Err(error) => tracing::warn!(%address, %error, "cannot set up an accepted client connection"),
         }
     }
 
@@ -112,7 +112,7 @@ impl Clients {
         true
     }
 
-    /// The time by which [`Clients::flush`] is to be called even if nothing happens.
+    /// Returns the time by which [`Clients::flush`] must be called even if nothing happens.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         (!self.clients.is_empty()).then_some(self.sweep_due)
     }
@@ -124,20 +124,20 @@ impl Clients {
         }
     }
 
-    /// Whether a connection has more to be read.
+    /// Returns true if a connection has unread input.
     pub(crate) fn is_readable(&self) -> bool {
         self.clients.values().any(Client::is_readable)
     }
 
-    /// Reads all clients and appends what they ask.
-    pub(crate) fn receive(&mut self, scratch: &mut [u8], questions: &mut Vec<Question>) {
-        self.clients.retain(|token, client| match client.receive(*token, scratch, questions) {
+    /// Reads from all clients and appends their requests.
+    pub(crate) fn receive(&mut self, scratch: &mut [u8], incoming: &mut Vec<ClientRequest>) {
+        self.clients.retain(|token, client| match client.receive(*token, scratch, incoming) {
             Ok(()) => true,
             Err(error) => client.closed(&error),
         });
     }
 
-    /// Queues a reply. A client that has gone will ask again elsewhere.
+    /// Queues a reply. It is dropped if the client has disconnected; the client retries.
     pub(crate) fn reply(&mut self, route: Route, reply: &Reply) {
         if let Some(client) = self.client(route) {
             let is_packed = client.replies.push(reply, &mut client.connection.outgoing);
@@ -154,29 +154,29 @@ impl Clients {
         }
     }
 
-    /// Answers a question for the node's status.
+    /// Queues a status report.
     pub(crate) fn report(&mut self, route: Route, report: &StatusReport) {
         if let Some(client) = self.client(route) {
             write_one(CLIENTS, STATUS_ANSWER, report, &mut client.connection.outgoing);
         }
     }
 
-    /// Answers a worker.
+    /// Queues the response to a worker.
     pub(crate) fn worked(&mut self, route: Route, worked: &Worked) {
         if let Some(client) = self.client(route) {
             write_one(CLIENTS, WORKED, worked, &mut client.connection.outgoing);
         }
     }
 
-    /// Answers a question for an entry.
+    /// Queues the result of a log lookup.
     pub(crate) fn found(&mut self, route: Route, found: &LookupResult) {
         if let Some(client) = self.client(route) {
             write_one(CLIENTS, FOUND, found, &mut client.connection.outgoing);
         }
     }
 
-    /// The client that is to get an answer. One short frame can ask for gigabytes of answers, so the
-    /// backlog is checked before each.
+    /// Returns the client to respond to, unless its backlog is full. One short frame can request
+    /// gigabytes of responses, so the backlog is checked before each.
     fn client(&mut self, route: Route) -> Option<&mut Client> {
         let client = self.clients.get_mut(&Token(usize::try_from(route.0).ok()?))?;
         client.answered += 1;
@@ -184,7 +184,8 @@ impl Clients {
         (!client.is_overrun).then_some(client)
     }
 
-    /// Writes what is queued, one write a client, and closes connections that have timed out.
+    /// Writes the queued output, with one write per client, and closes connections that have timed
+    /// out.
     pub(crate) fn flush(&mut self) {
         let now = Instant::now();
         let sweeps = now >= self.sweep_due;
@@ -243,30 +244,31 @@ impl Client {
         &mut self,
         token: Token,
         scratch: &mut [u8],
-        questions: &mut Vec<Question>,
+        incoming: &mut Vec<ClientRequest>,
     ) -> Result<(), ConnectionError> {
         if !self.is_readable() {
             return Ok(());
         }
-        // What came before the end of a connection still counts, and so does what was wrong with it.
+        // Frames received before the connection closed are still processed, and their errors
+        // reported.
         let received = if self.has_frames { Ok(()) } else { self.connection.receive(scratch) };
-        let (route, before) = (Route(token.0 as u64), questions.len());
-        while questions.len() - before < ROUND_QUESTIONS_MAX
+        let (route, before) = (Route(token.0 as u64), incoming.len());
+        while incoming.len() - before < ROUND_REQUESTS_MAX
             && let Some(frame) = self.connection.next_frame()?
         {
             self.is_reader |= frame.kind == QUERIES;
-            take(&frame, route, questions)?;
+            take(&frame, route, incoming)?;
         }
-        let count = questions.len() - before;
+        let count = incoming.len() - before;
         if count > 0 {
             self.usage.asked(count, Instant::now());
         }
-        self.has_frames = count >= ROUND_QUESTIONS_MAX;
+        self.has_frames = count >= ROUND_REQUESTS_MAX;
         // The next read finds the end of the connection again.
         if self.has_frames { Ok(()) } else { received }
     }
 
-    /// Tells why a client is closed; false, as it is not to be kept.
+    /// Logs why the connection is closed. Returns false, for use in `retain`.
     fn closed(&self, error: &ConnectionError) -> bool {
         let address = self.connection.address();
         match error {
@@ -281,32 +283,32 @@ impl Client {
     }
 }
 
-fn take(frame: &Frame, route: Route, questions: &mut Vec<Question>) -> Result<(), ConnectionError> {
+fn take(frame: &Frame, route: Route, incoming: &mut Vec<ClientRequest>) -> Result<(), ConnectionError> {
     match frame.kind {
         REQUESTS => {
             let requests: Vec<Request> = decode_list(&frame.body)?;
-            questions.extend(requests.into_iter().map(|request| Question::Request { route, request }));
+            incoming.extend(requests.into_iter().map(|request| ClientRequest::Request { route, request }));
             Ok(())
         }
         QUERIES => {
             let queries: Vec<Query> = decode_list(&frame.body)?;
-            questions.extend(queries.into_iter().map(|query| Question::Query { route, query }));
+            incoming.extend(queries.into_iter().map(|query| ClientRequest::Query { route, query }));
             Ok(())
         }
         STATUS_QUESTION => {
-            questions.push(Question::Status { route });
+            incoming.push(ClientRequest::Status { route });
             Ok(())
         }
         LOOK_UP => {
-            questions.push(Question::LookUp { route, look_up: codec::decode(&frame.body)? });
+            incoming.push(ClientRequest::LookUp { route, look_up: codec::decode(&frame.body)? });
             Ok(())
         }
         ORDER => {
-            questions.push(Question::Order { route, order: codec::decode(&frame.body)? });
+            incoming.push(ClientRequest::Order { route, order: codec::decode(&frame.body)? });
             Ok(())
         }
         WORK => {
-            questions.push(Question::Work { route, work: codec::decode(&frame.body)? });
+            incoming.push(ClientRequest::Work { route, work: codec::decode(&frame.body)? });
             Ok(())
         }
         kind => Err(ConnectionError::Kind { kind }),
@@ -325,12 +327,12 @@ fn decode_list<T: Decode<()>>(body: &[u8]) -> Result<Vec<T>, CodecError> {
 
 /// Requests or queries in one frame. [`Packer`] puts far fewer into one.
 const FRAME_ITEMS_MAX: u64 = 65_536;
-/// After this many questions, a client's further frames wait for the next round.
-const ROUND_QUESTIONS_MAX: usize = 1024;
+/// After this many requests, a client's further frames wait for the next round.
+const ROUND_REQUESTS_MAX: usize = 1024;
 /// A request without an answer for this long was dropped. The longest poll takes 60 seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// A client with this much unread is not read from.
+/// Unread output at which the node stops reading from a client.
 const BACKLOG_BYTES_PAUSE: usize = 1 << 20;
-/// A client with this much unread is closed.
+/// Unread output at which the node closes a connection.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;

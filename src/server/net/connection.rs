@@ -1,4 +1,4 @@
-//! One non-blocking TCP connection: bytes in, frames out of them, bytes to be written.
+//! A non-blocking TCP connection that splits its input into frames and buffers its output.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use chronon_core::codec::frame::{Frame, FrameError, read_frame, read_timeless_fr
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
-/// Why a connection is of no more use.
+/// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
     #[error("the other side closed it")]
@@ -22,7 +22,7 @@ pub(crate) enum ConnectionError {
     Frame(#[from] FrameError),
     #[error("{0}")]
     Body(#[from] CodecError),
-    #[error("a frame of kind {kind}, which has no place here")]
+    #[error("unexpected frame of kind {kind}")]
     Kind { kind: u16 },
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// A connection that exists already.
+    /// Wraps an accepted connection.
     pub(crate) fn accepted(
         mut stream: TcpStream,
         address: SocketAddr,
@@ -52,10 +52,10 @@ impl Connection {
         Ok(Self::new(stream, address, token, true))
     }
 
-    /// Begins to connect; the first writable event tells that it succeeded.
+    /// Starts connecting. The first writable event signals success.
     pub(crate) fn dial(address: SocketAddr, token: Token, registry: &Registry) -> io::Result<Self> {
         let mut stream = TcpStream::connect(address)?;
-        end_when_cut(&stream)?;
+        set_user_timeout(&stream)?;
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(Self::new(stream, address, token, false))
     }
@@ -81,22 +81,23 @@ impl Connection {
         self.address
     }
 
-    /// Whether reading might give something.
+    /// Returns true if the socket may have input.
     pub(crate) fn is_readable(&self) -> bool {
         self.readable
     }
 
-    /// Takes a readiness event.
+    /// Handles a readiness event.
     pub(crate) fn ready(&mut self, event: &mio::event::Event) {
         self.readable |= event.is_readable() || event.is_read_closed() || event.is_error();
         if event.is_writable() && !self.writable {
             self.writable = true;
-            // Only a connection that was dialled begins unwritable; a failure to set this costs speed alone.
+            // Only a dialled connection starts unwritable. A failure here only costs latency.
             let _ = self.stream.set_nodelay(true);
         }
     }
 
-    /// Reads what has arrived, up to a bound, so that one connection cannot keep the others waiting.
+    /// Reads what has arrived, up to a bound, so that one connection cannot keep the others
+    /// waiting.
     pub(crate) fn receive(&mut self, scratch: &mut [u8]) -> Result<(), ConnectionError> {
         let mut budget = READ_BYTES_MAX;
         while self.readable && budget > 0 {
@@ -105,7 +106,7 @@ impl Connection {
                 Ok(count) => {
                     self.incoming.extend_from_slice(&scratch[..count]);
                     budget = budget.saturating_sub(count);
-                    // A short read has emptied the socket: what comes later raises a new event.
+                    // A short read has drained the socket. Later data raises a new event.
                     self.readable = count == scratch.len();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.readable = false,
@@ -116,22 +117,22 @@ impl Connection {
         Ok(())
     }
 
-    /// The next whole frame that was received.
+    /// Returns the next complete frame.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, ConnectionError> {
         Ok(read_frame(&mut self.incoming)?)
     }
 
-    /// The next frame that has arrived, whose body is alike in all protocol versions.
+    /// Returns the next complete frame, for bodies that are the same in all protocol versions.
     pub(crate) fn timeless_frame(&mut self) -> Result<Option<Frame>, ConnectionError> {
         Ok(read_timeless_frame(&mut self.incoming)?)
     }
 
-    /// Whether bytes were received that no frame has been cut from.
+    /// Returns true if some received bytes have not been consumed as a frame.
     pub(crate) fn has_input(&self) -> bool {
         !self.incoming.is_empty()
     }
 
-    /// Bytes not yet taken by the socket.
+    /// Returns the number of bytes not yet written to the socket.
     pub(crate) fn backlog(&self) -> usize {
         self.outgoing.len() - self.written
     }
@@ -159,20 +160,22 @@ impl Connection {
     }
 }
 
-/// Bytes that one read takes at most.
+/// Maximum size of one read.
 pub(crate) const SCRATCH_BYTES: usize = 256 << 10;
 /// Bytes read from one connection before the others have their turn.
 const READ_BYTES_MAX: usize = 1 << 20;
-/// Room that an empty buffer keeps.
+/// Capacity that an empty output buffer retains.
 const OUTGOING_BYTES_KEPT: usize = 1 << 20;
 
-/// Has a connection end when what was sent has not arrived for a while. The system alone would go on for a quarter of an hour, and ask ever
-/// more seldom: a network that is whole again would be of no use for as long as it was not. It also ends when the other side
-/// reads nothing for so long, so it is not for connections to clients.
-pub(crate) fn end_when_cut(stream: &impl AsFd) -> io::Result<()> {
-    let patience = u32::try_from(ARRIVES_WITHIN.as_millis()).unwrap_or(u32::MAX);
-    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, patience)?)
+/// Sets `TCP_USER_TIMEOUT`, so that the connection fails if sent data stays unacknowledged.
+///
+/// By default the kernel retransmits for 15 minutes with exponential backoff, so a healed partition
+/// would stay unusable for about as long as it had lasted. The timeout also fires if the other side
+/// stops reading, so do not use it on connections to clients.
+pub(crate) fn set_user_timeout(stream: &impl AsFd) -> io::Result<()> {
+    let timeout = u32::try_from(USER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, timeout)?)
 }
 
-/// Heartbeats alone are sent many times as often.
-const ARRIVES_WITHIN: Duration = Duration::from_secs(3);
+/// Many times the heartbeat interval.
+const USER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The use of one connection.
+/// The request activity of one connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     /// The time of the last request or answer, or else of the accept.
@@ -27,9 +27,9 @@ impl Usage {
         (self.since, self.unanswered) = (now, self.unanswered.saturating_sub(requests));
     }
 
-    /// Stops waiting for answers after `patience` of silence, on a port that may drop requests.
-    pub(crate) fn give_up_after(&mut self, patience: Duration, now: Instant) {
-        if now >= self.since + patience {
+    /// Stops waiting for answers after `timeout` of silence, on a port that may drop requests.
+    pub(crate) fn give_up_after(&mut self, timeout: Duration, now: Instant) {
+        if now >= self.since + timeout {
             self.unanswered = 0;
         }
     }

@@ -1,4 +1,4 @@
-//! A connection to a node's port for requests, for many tasks at once.
+//! An async connection to a node's request port, multiplexed between many tasks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -16,19 +16,19 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::net::connection::end_when_cut;
+use crate::net::connection::set_user_timeout;
 use chronon_wire::protocol::{
     ANSWERS, Answered, CLIENTS, FOUND, LOOK_UP, LookUp, Packer, QUERIES, REPLIES, REQUESTS, write_one,
 };
 
-/// The connection. What waits for an answer when it ends hears that it has ended.
+/// A multiplexed connection. If it closes, all outstanding calls fail with [`Ended`].
 #[derive(Debug)]
 pub struct Link {
     outgoing: mpsc::Sender<Outgoing>,
     waiting: Arc<Mutex<Waiting>>,
 }
 
-/// The node is gone, or does not answer any more.
+/// The error that the node has disconnected or stopped responding.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection to the node has ended")]
 pub struct Ended;
@@ -54,7 +54,7 @@ impl Link {
     pub async fn connect(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        end_when_cut(&stream)?;
+        set_user_timeout(&stream)?;
         let (reader, writer) = stream.into_split();
         let (outgoing, queue) = mpsc::channel(QUEUE_MAX);
         let waiting = Arc::new(Mutex::new(Waiting::default()));
@@ -78,7 +78,7 @@ impl Link {
         answer.await.map_err(|_| Ended)
     }
 
-    /// Asks, and waits for the answer. The number is the link's to give.
+    /// Sends a query and waits for its answer. The link assigns the query's number.
     pub async fn query(&self, mut query: Query) -> Result<QueryAnswer, Ended> {
         let answer = self.expect(|waiting, sender| {
             prune(&mut waiting.queries);
@@ -90,7 +90,7 @@ impl Link {
         answer.await.map_err(|_| Ended)
     }
 
-    /// Looks for an entry: one at a time, as the protocol says.
+    /// Looks up a log entry. The protocol allows one lookup at a time.
     pub async fn look_up(&self, look_up: LookUp) -> Result<LookupResult, Ended> {
         let answer = self.expect(|waiting, sender| waiting.look_ups.push_back(sender))?;
         self.outgoing.send(Outgoing::LookUp(look_up)).await.map_err(|_| Ended)?;
@@ -111,7 +111,7 @@ impl Link {
     }
 }
 
-/// Forgets those whose time was up before they were answered, when there are many.
+/// Removes the entries of callers that have timed out, once the map is large.
 fn prune<K: Ord, T>(waiting: &mut BTreeMap<K, oneshot::Sender<T>>) {
     if waiting.len() >= WAITING_MANY && waiting.len().is_power_of_two() {
         waiting.retain(|_, sender| !sender.is_closed());
@@ -122,13 +122,14 @@ fn lock(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
     waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Writes whatever has gathered, one write for all of it.
+/// Writes queued items in batches, with one write per batch.
 async fn write(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<Outgoing>) {
     let (mut requests, mut queries) = (Packer::new(CLIENTS, REQUESTS), Packer::new(CLIENTS, QUERIES));
     let (mut gathered, mut bytes) = (Vec::new(), Vec::new());
     while queue.recv_many(&mut gathered, GATHERED_MAX).await > 0 {
         for item in gathered.drain(..) {
-            // What no frame holds was refused before: the cluster's limits are far below.
+            // Every item fits into a frame, because the cluster's much lower limits were checked
+            // earlier.
             let _fits = match item {
                 Outgoing::Request(request) => requests.push(&request, &mut bytes),
                 Outgoing::Query(query) => queries.push(&query, &mut bytes),
@@ -148,7 +149,7 @@ async fn write(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<Outgoing>) 
     }
 }
 
-/// Hands every answer to who waits for it, until the connection ends.
+/// Passes each response to its caller, until the connection closes.
 async fn read(mut reader: OwnedReadHalf, waiting: Arc<Mutex<Waiting>>) {
     let mut incoming = BytesMut::with_capacity(READ_BYTES);
     loop {
@@ -167,7 +168,7 @@ async fn read(mut reader: OwnedReadHalf, waiting: Arc<Mutex<Waiting>>) {
             }
         };
         if let Err(error) = taken {
-            tracing::warn!(error, "a node does not speak the protocol");
+            tracing::warn!(error, "closing the connection to a node that sent a malformed frame");
             break;
         }
     }
@@ -197,16 +198,16 @@ fn take(frame: &Frame, waiting: &Mutex<Waiting>) -> Result<(), codec::CodecError
                 let _nobody_waits = sender.send(found);
             }
         }
-        // Who is at the other end.
+        // The greeting is ignored.
         _ => {}
     }
     Ok(())
 }
 
-/// Items that wait to be written, at most: who wants to send more waits.
+/// Capacity of the outgoing queue. Senders wait while it is full.
 const QUEUE_MAX: usize = 1024;
-/// Answers that are waited for, from which on it is looked whether somebody still does.
+/// The number of outstanding calls at which pruning starts.
 const WAITING_MANY: usize = 4096;
-/// Items that one write takes.
+/// Maximum number of items in one write.
 const GATHERED_MAX: usize = 256;
 const READ_BYTES: usize = 64 << 10;

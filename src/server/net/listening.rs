@@ -1,7 +1,7 @@
 //! Accepts the connections of the HTTP and gRPC ports, up to a limit.
 //!
-//! On a full port, a new connection replaces the one that has been idle longest. If all are busy, the
-//! new one is closed at once, so that its client can go elsewhere.
+//! On a full port, a new connection replaces the one that has been idle longest. If all are busy,
+//! the new one is closed at once, so that its client can go elsewhere.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,13 +23,14 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::idle::{IDLE_TIMEOUT, Usage, longest_idle};
 
-/// A listener with room for so many.
+/// A listener with a connection limit.
 #[derive(Debug)]
 pub struct Listening {
     listener: TcpListener,
     what: &'static str,
     max: usize,
-    /// One permit for each open socket, and one for a new socket whose predecessor is still closing.
+    /// One permit for each open socket, and one for a new socket whose predecessor is still
+    /// closing.
     sockets: Arc<Semaphore>,
     open: Open,
     accepted: u64,
@@ -60,7 +61,7 @@ pub struct Activity(Arc<Mutex<Usage>>);
 pub struct Call(Activity);
 
 impl Listening {
-    /// Has the runtime that this is called in watch `listener`, which does not block.
+    /// Registers the non-blocking `listener` with the current Tokio runtime.
     pub fn new(listener: std::net::TcpListener, what: &'static str, max: usize) -> io::Result<Self> {
         let listener = TcpListener::from_std(listener)?;
         let sockets = Arc::new(Semaphore::new(max.saturating_add(1).min(Semaphore::MAX_PERMITS)));
@@ -68,14 +69,16 @@ impl Listening {
         Ok(Self { listener, what, max, sockets, open, accepted: 0, warned_of_refusal, warned_of_eviction })
     }
 
-    /// The next connection. Cancelling this loses none.
+    /// Accepts the next connection. This is cancel safe.
     pub async fn next(&mut self) -> (Accepted, SocketAddr) {
         loop {
             let socket =
                 Arc::clone(&self.sockets).acquire_owned().await.expect("nobody closes the semaphore");
             match self.listener.accept().await {
                 Ok((stream, address)) if self.make_room() => return (self.admit(stream, socket), address),
-                Ok((_, address)) => self.refuse(&format!("{address}: {} are open and busy", self.max)),
+                Ok((_, address)) => {
+                    self.refuse(&format!("{address}: all {} allowed connections are open and busy", self.max))
+                }
                 Err(error) => {
                     self.refuse(&error.to_string());
                     sleep(PAUSE).await;
@@ -100,8 +103,8 @@ impl Listening {
     }
 
     fn admit(&mut self, stream: TcpStream, socket: OwnedSemaphorePermit) -> Accepted {
-        // Small answers must not wait for the acknowledgement of those before them. A connection that
-        // cannot be told so is about to end.
+        // Disable Nagle's algorithm, which delays small responses. This fails only on a connection
+        // that is closing.
         let _ = stream.set_nodelay(true);
         self.accepted += 1;
         let (evict, evicted) = oneshot::channel();
@@ -117,7 +120,7 @@ impl Listening {
         }
     }
 
-    /// All connections, until nobody wants them any more.
+    /// Returns a stream of connections. Accepting stops when the stream is dropped.
     pub fn incoming(mut self) -> ReceiverStream<io::Result<Accepted>> {
         let (sender, accepted) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -131,7 +134,7 @@ impl Listening {
         ReceiverStream::new(accepted)
     }
 
-    /// Logs why a connection was refused, unless that was said a moment ago.
+    /// Logs a refused connection, with rate limiting.
     fn refuse(&mut self, why: &str) {
         if is_warning_due(&mut self.warned_of_refusal) {
             tracing::warn!(over = self.what, why, "a connection is refused");
@@ -246,9 +249,9 @@ impl AsyncWrite for Accepted {
     }
 }
 
-/// Limits a warning about a full port to one in [`TELL_EACH`].
+/// Limits a warning about a full port to one in [`WARNING_INTERVAL`].
 pub fn is_warning_due(last: &mut Option<Instant>) -> bool {
-    let is_due = last.is_none_or(|last| last.elapsed() >= TELL_EACH);
+    let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
     if is_due {
         *last = Some(Instant::now());
     }
@@ -259,7 +262,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// After an error that the next connection would meet as well.
+/// The pause after an accept error, which an immediate retry would probably hit again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often it is said that connections are refused.
-const TELL_EACH: Duration = Duration::from_secs(10);
+/// Minimum interval between warnings about a full port.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,4 +1,5 @@
-//! Where a peer is: an address, or a name, which may come to mean another address while the node runs.
+//! Resolves peer addresses. A host name is resolved repeatedly, because its address may change
+//! while the node runs.
 
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -7,16 +8,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// A host and a port, as an operator writes them: `10.0.0.1:9200`, `[fd00::1]:9200`, `node-1.example.com:9200`.
+/// A configured host and port, such as `10.0.0.1:9200`, `[fd00::1]:9200` or
+/// `node-1.example.com:9200`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Place(String);
 
-/// What is neither.
+/// The error that a string is not a valid host and port.
 #[derive(Debug, thiserror::Error)]
-#[error("{0:?} is no address; it takes a host and a port, as in 10.0.0.1:9200 or node-1.example.com:9200")]
+#[error(
+    "{0:?} is not a valid address; give a host and a port, as in 10.0.0.1:9200 or node-1.example.com:9200"
+)]
 pub struct NoPlace(String);
 
-/// A place, and the address that it means now.
+/// A [`Place`] and its most recently resolved address.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerResolver {
     place: Place,
@@ -48,20 +52,22 @@ impl fmt::Display for Place {
 }
 
 impl Place {
-    /// The address that it means now. Asks the system, which may take long.
+    /// Resolves the address with the system resolver, which may block for a long time.
     ///
     /// # Errors
-    /// When the system knows none.
+    ///
+    /// Fails if the name cannot be resolved.
     pub fn find(&self) -> std::io::Result<SocketAddr> {
         let addresses: Vec<SocketAddr> = self.0.to_socket_addrs()?.collect();
-        // Who listens on 0.0.0.0, as most do, is not at the IPv6 address of the same name.
+        // Prefer IPv4: most nodes listen on 0.0.0.0, which does not accept IPv6 connections.
         let address = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());
         address.copied().ok_or_else(|| std::io::Error::other("the name has no address"))
     }
 }
 
 impl PeerResolver {
-    /// A name is looked up by a thread of its own, again and again, as long as this is there.
+    /// Creates a resolver. For a host name, a thread repeats the lookup until the resolver is
+    /// dropped.
     pub(crate) fn new(place: Place) -> Self {
         let known: Option<SocketAddr> = place.0.parse().ok();
         let found = Arc::new(Mutex::new(known));
@@ -71,21 +77,21 @@ impl PeerResolver {
                 while let Some(found) = known.upgrade() {
                     match name.find() {
                         Ok(address) => *found.lock().unwrap_or_else(PoisonError::into_inner) = Some(address),
-                        // The last that was known may still be right.
-                        Err(error) => tracing::debug!(%name, %error, "a name is not found"),
+                        // Keep the last known address, which may still be valid.
+                        Err(error) => tracing::debug!(%name, %error, "cannot resolve a peer's host name"),
                     }
                     drop(found);
-                    thread::sleep(LOOK_EACH);
+                    thread::sleep(POLL_INTERVAL);
                 }
             };
             if let Err(error) = thread::Builder::new().name("names".to_owned()).spawn(look) {
-                tracing::error!(%error, %place, "nobody can look the name up");
+                tracing::error!(%error, %place, "cannot start the thread that resolves a peer's host name");
             }
         }
         Self { place, found }
     }
 
-    /// `None` while a name was never found.
+    /// Returns `None` until the name has been resolved once.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         *self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -97,8 +103,8 @@ impl fmt::Display for PeerResolver {
     }
 }
 
-/// How soon it is seen that a name means another address.
-const LOOK_EACH: Duration = Duration::from_secs(2);
+/// The interval between lookups.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

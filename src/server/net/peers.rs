@@ -1,9 +1,12 @@
-//! Links to the other nodes of the cluster, one a pair.
+//! TCP links to the other nodes of the cluster, one per pair of nodes.
 //!
-//! The node with the higher id dials, again and again with a growing pause; the other waits to be dialled. A link is
-//! up once both sides have said hello and found each other in the right cluster. A hello comes in the latest version that its sender
-//! speaks, and is answered in the latest that both do: in that one they go on. Each then says where it listens for requests. What cannot be
-//! sent is dropped, the oldest first: the protocol repairs losses, and a stale message is worth less than a fresh one.
+//! The node with the higher id dials, and redials with exponential backoff. A link is up once both
+//! sides have exchanged hellos with matching cluster and node ids. The dialler's hello uses its
+//! latest protocol version. The response uses the latest version that both support, and so does the
+//! link. Each side then announces its address for client requests.
+//!
+//! Messages that cannot be sent are dropped, oldest first. The protocol tolerates loss, and fresh
+//! messages are worth more than stale ones.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -20,7 +23,7 @@ use mio::net::TcpStream;
 use mio::{Registry, Token};
 
 use super::address_book::AddressBook;
-use super::connection::{Connection, ConnectionError, end_when_cut};
+use super::connection::{Connection, ConnectionError, set_user_timeout};
 use super::peer_resolver::{PeerResolver, Place};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
@@ -28,20 +31,20 @@ use chronon_wire::status::PeerReport;
 /// All links of a node.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    own: Own,
+    own: LocalNode,
     links: BTreeMap<NodeId, Link>,
-    /// Connections that have not said hello yet.
-    strangers: Vec<Stranger>,
-    /// Nodes without an address that the operator was told of.
-    unknown_told: BTreeSet<NodeId>,
+    /// Accepted connections that have not sent a hello yet.
+    unidentified: Vec<Unidentified>,
+    /// Nodes without a configured address for which a warning has been logged.
+    unknown_logged: BTreeSet<NodeId>,
 }
 
-/// What this node says of itself, and where it notes what the others say.
+/// This node's identity, and the address book for the peers' announcements.
 #[derive(Debug)]
-pub(crate) struct Own {
+pub(crate) struct LocalNode {
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// Where it listens for requests.
+    /// This node's address for client requests.
     pub requests: SocketAddr,
     pub book: AddressBook,
 }
@@ -51,29 +54,29 @@ struct Link {
     place: PeerResolver,
     state: LinkState,
     pause: Duration,
-    /// Whether the present outage was told to the operator.
-    outage_told: bool,
+    /// True if the current outage has been logged.
+    outage_logged: bool,
     messages: VecDeque<Message>,
     packer: Packer,
 }
 
 #[derive(Debug)]
 enum LinkState {
-    /// No connection. `redial` is `None` when it is the other side that dials.
+    /// Disconnected. `redial` is `None` if the other side dials.
     Down { redial: Option<Instant> },
-    /// Dialled; the other side has not said hello yet.
-    Dialling { connection: Connection, give_up: Instant },
-    /// Both have said hello, and speak in this version.
+    /// Dialled, and waiting for the other side's hello.
+    Dialling { connection: Connection, deadline: Instant },
+    /// Connected, with this protocol version.
     Up { version: ProtocolVersion, connection: Connection },
 }
 
 #[derive(Debug)]
-struct Stranger {
+struct Unidentified {
     connection: Connection,
-    give_up: Instant,
+    deadline: Instant,
 }
 
-/// Why a hello was not accepted.
+/// The reason for rejecting a hello.
 #[derive(Debug, thiserror::Error)]
 enum HelloError {
     #[error(transparent)]
@@ -82,23 +85,23 @@ enum HelloError {
     Cluster { found: u128, own: u128 },
     #[error("it is node {found}; node {expected} was expected there")]
     Node { found: NodeId, expected: NodeId },
-    #[error("it looks for node {wanted}; this is node {own}")]
+    #[error("it expected node {wanted} at this address, but this is node {own}")]
     Address { wanted: NodeId, own: NodeId },
     #[error("node {found} is not among the peers of this node's configuration")]
     Unknown { found: NodeId },
 }
 
 impl Peers {
-    pub(crate) fn new(own: Own, places: &BTreeMap<NodeId, Place>, now: Instant) -> Self {
+    pub(crate) fn new(own: LocalNode, places: &BTreeMap<NodeId, Place>, now: Instant) -> Self {
         let others = places.iter().filter(|(peer, _)| **peer != own.node);
         let links = others.map(|(peer, place)| (*peer, Link::new(place.clone(), own.node > *peer, now)));
         let links = links.collect();
-        let (strangers, unknown_told) = Default::default();
-        Self { own, links, strangers, unknown_told }
+        let (unidentified, unknown_logged) = Default::default();
+        Self { own, links, unidentified, unknown_logged }
     }
 
-    /// A node that came later than this one's configuration. What the configuration says of it holds.
-    pub(crate) fn meet(&mut self, peer: NodeId, address: &str, now: Instant) {
+    /// Adds a link to a node that has joined the cluster. A configured address takes precedence.
+    pub(crate) fn add_peer(&mut self, peer: NodeId, address: &str, now: Instant) {
         if self.links.contains_key(&peer) {
             return;
         }
@@ -107,11 +110,13 @@ impl Peers {
                 tracing::info!(%peer, address, "a node joins");
                 self.links.insert(peer, Link::new(place, self.own.node > peer, now));
             }
-            Err(error) => tracing::warn!(%peer, address, %error, "a node joins that cannot be found there"),
+            Err(error) => {
+                tracing::warn!(%peer, address, %error, "cannot connect to a joining node: its address is invalid")
+            }
         }
     }
 
-    /// How each peer is linked.
+    /// Returns the status of each link.
     pub(crate) fn report(&self) -> Vec<PeerReport> {
         let report = |(peer, link): (&NodeId, &Link)| PeerReport {
             node: peer.get(),
@@ -121,7 +126,7 @@ impl Peers {
         self.links.iter().map(report).collect()
     }
 
-    /// Takes a connection that somebody opened to this node.
+    /// Accepts an incoming peer connection.
     pub(crate) fn accept(
         &mut self,
         stream: TcpStream,
@@ -130,20 +135,21 @@ impl Peers {
         registry: &Registry,
         now: Instant,
     ) {
-        if self.strangers.len() >= STRANGERS_MAX {
-            tracing::warn!(%address, "peer connection refused: {STRANGERS_MAX} others have not said hello yet");
+        if self.unidentified.len() >= UNIDENTIFIED_MAX {
+            tracing::warn!(%address, "peer connection refused: {UNIDENTIFIED_MAX} other connections are still in their handshake");
             return;
         }
-        match end_when_cut(&stream).and_then(|()| Connection::accepted(stream, address, token, registry)) {
-            Ok(connection) => self.strangers.push(Stranger { connection, give_up: now + HELLO_WAIT }),
-            Err(error) => tracing::warn!(%address, %error, "peer connection lost as it was accepted"),
+        match set_user_timeout(&stream).and_then(|()| Connection::accepted(stream, address, token, registry))
+        {
+            Ok(connection) => self.unidentified.push(Unidentified { connection, deadline: now + HELLO_WAIT }),
+            Err(error) => tracing::warn!(%address, %error, "cannot set up an accepted peer connection"),
         }
     }
 
-    /// Passes a readiness event on; false when the token is none of ours.
+    /// Passes a readiness event on. Returns false if its token belongs to no peer connection.
     pub(crate) fn ready(&mut self, event: &Event) -> bool {
         let linked = self.links.values_mut().filter_map(Link::connection);
-        let all = linked.chain(self.strangers.iter_mut().map(|stranger| &mut stranger.connection));
+        let all = linked.chain(self.unidentified.iter_mut().map(|pending| &mut pending.connection));
         for connection in all {
             if connection.token() == event.token() {
                 connection.ready(event);
@@ -153,7 +159,7 @@ impl Peers {
         false
     }
 
-    /// Dials who is due, gives up on who keeps silent.
+    /// Starts the dials that are due, and closes connections whose hello has timed out.
     pub(crate) fn tend(&mut self, registry: &Registry, new_token: &mut impl FnMut() -> Token, now: Instant) {
         let (cluster, from) = (self.own.cluster, self.own.node);
         for (peer, link) in &mut self.links {
@@ -161,33 +167,33 @@ impl Peers {
                 LinkState::Down { redial: Some(due) } if *due <= now => {
                     link.dial(Hello { cluster, from, to: *peer }, new_token(), registry, now);
                 }
-                LinkState::Dialling { give_up, .. } if *give_up <= now => {
-                    link.lost(*peer, self.own.node, &"no hello came back in time", now);
+                LinkState::Dialling { deadline, .. } if *deadline <= now => {
+                    link.lost(*peer, self.own.node, &"the handshake timed out", now);
                 }
                 LinkState::Down { .. } | LinkState::Dialling { .. } | LinkState::Up { .. } => {}
             }
         }
-        self.strangers.retain(|stranger| {
-            let patient = stranger.give_up > now;
+        self.unidentified.retain(|pending| {
+            let patient = pending.deadline > now;
             if !patient {
-                let address = stranger.connection.address();
-                tracing::warn!(%address, "peer connection closed: it did not say hello in time");
+                let address = pending.connection.address();
+                tracing::warn!(%address, "peer connection closed: the handshake timed out");
             }
             patient
         });
     }
 
-    /// When [`Peers::tend`] has something to do again.
+    /// Returns the time at which [`Peers::tend`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let links = self.links.values().filter_map(|link| match &link.state {
             LinkState::Down { redial } => *redial,
-            LinkState::Dialling { give_up, .. } => Some(*give_up),
+            LinkState::Dialling { deadline, .. } => Some(*deadline),
             LinkState::Up { .. } => None,
         });
-        links.chain(self.strangers.iter().map(|stranger| stranger.give_up)).min()
+        links.chain(self.unidentified.iter().map(|pending| pending.deadline)).min()
     }
 
-    /// Whether a connection has more to be read.
+    /// Returns true if a connection has unread input.
     pub(crate) fn is_readable(&self) -> bool {
         let linked = self.links.values().any(|link| match &link.state {
             LinkState::Down { .. } => false,
@@ -195,17 +201,17 @@ impl Peers {
                 connection.is_readable()
             }
         });
-        linked || self.strangers.iter().any(|stranger| stranger.connection.is_readable())
+        linked || self.unidentified.iter().any(|pending| pending.connection.is_readable())
     }
 
-    /// Reads all links and appends what the peers said.
+    /// Reads all links and appends the received messages.
     pub(crate) fn receive(
         &mut self,
         scratch: &mut [u8],
         messages: &mut Vec<(NodeId, Message)>,
         now: Instant,
     ) {
-        self.welcome(scratch);
+        self.identify(scratch);
         for (peer, link) in &mut self.links {
             if let Err(error) = link.receive(&self.own, *peer, scratch, messages) {
                 link.lost(*peer, self.own.node, &error, now);
@@ -213,11 +219,11 @@ impl Peers {
         }
     }
 
-    /// Queues a message; without a link it is lost, as the protocol allows.
+    /// Queues a message. It is dropped if the link is down, which the protocol tolerates.
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
         let Some(link) = self.links.get_mut(&to) else {
-            if self.unknown_told.insert(to) {
-                tracing::warn!(peer = %to, "a peer of this node is missing in its configuration: key `peers`");
+            if self.unknown_logged.insert(to) {
+                tracing::warn!(peer = %to, "no address is configured for this peer; add it to the key `peers`");
             }
             return;
         };
@@ -226,12 +232,12 @@ impl Peers {
         }
         if link.messages.len() >= MESSAGES_MAX {
             link.messages.pop_front();
-            tracing::debug!(peer = %to, "peer link is clogged: its oldest message was dropped");
+            tracing::debug!(peer = %to, "peer link is congested: its oldest message was dropped");
         }
         link.messages.push_back(message);
     }
 
-    /// Writes what is queued, one write a link.
+    /// Writes the queued messages, with one write per link.
     pub(crate) fn flush(&mut self, now: Instant) {
         for (peer, link) in &mut self.links {
             if let Err(error) = link.flush() {
@@ -240,20 +246,20 @@ impl Peers {
         }
     }
 
-    /// Reads the strangers; who says a good hello becomes a link.
-    fn welcome(&mut self, scratch: &mut [u8]) {
+    /// Reads the unidentified connections, and promotes each with a valid hello to a link.
+    fn identify(&mut self, scratch: &mut [u8]) {
         let mut index = 0;
-        while let Some(stranger) = self.strangers.get_mut(index) {
-            let hello = read_hello(&mut stranger.connection, scratch);
+        while let Some(pending) = self.unidentified.get_mut(index) {
+            let hello = read_hello(&mut pending.connection, scratch);
             if matches!(hello, Ok(None)) {
                 index += 1;
                 continue;
             }
-            let mut connection = self.strangers.swap_remove(index).connection;
+            let mut connection = self.unidentified.swap_remove(index).connection;
             let address = connection.address();
             match hello.map_err(HelloError::from).and_then(|hello| self.check_hello(hello, &mut connection)) {
                 Ok((peer, version)) => self.link_up(peer, version, connection),
-                Err(error @ HelloError::Unknown { found }) if !self.unknown_told.insert(found) => {
+                Err(error @ HelloError::Unknown { found }) if !self.unknown_logged.insert(found) => {
                     tracing::debug!(%address, "peer connection closed: {error}");
                 }
                 Err(error) => tracing::warn!(%address, "peer connection closed: {error}"),
@@ -261,7 +267,7 @@ impl Peers {
         }
     }
 
-    /// Answers a hello, and tells whose it is and in which version both go on.
+    /// Validates and answers a hello. Returns the peer's id and the agreed protocol version.
     fn check_hello(
         &self,
         hello: Option<(ProtocolVersion, Hello)>,
@@ -270,7 +276,7 @@ impl Peers {
         let Some((version, Hello { cluster, from, to })) = hello else {
             return Err(ConnectionError::Closed.into());
         };
-        // Who waits to be added hears nothing, and asks more and more seldom.
+        // A node that has not been added yet gets no response, so its redials back off.
         let own = &self.own;
         if cluster == own.cluster && to == own.node && !self.links.contains_key(&from) {
             return Err(HelloError::Unknown { found: from });
@@ -287,7 +293,8 @@ impl Peers {
         Ok((from, version))
     }
 
-    /// A new connection of a peer takes the place of the old one: the peer would not dial while it believes in that.
+    /// Replaces the peer's old connection, if any. A peer dials only after it has abandoned the old
+    /// one.
     fn link_up(&mut self, peer: NodeId, version: ProtocolVersion, connection: Connection) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.up(&self.own, peer, version, connection);
@@ -296,13 +303,14 @@ impl Peers {
 }
 
 impl Link {
-    /// To a peer at `place`, whom this node dials, or waits for.
+    /// Creates a link to the peer at `place`. `dials` is true if this node initiates the
+    /// connection.
     fn new(place: Place, dials: bool, now: Instant) -> Self {
         Self {
             place: PeerResolver::new(place),
             state: LinkState::Down { redial: dials.then_some(now) },
             pause: PAUSE_MIN,
-            outage_told: false,
+            outage_logged: false,
             messages: VecDeque::new(),
             packer: Packer::new(ProtocolVersion::LATEST, MESSAGES),
         }
@@ -315,13 +323,13 @@ impl Link {
         }
     }
 
-    fn up(&mut self, own: &Own, peer: NodeId, version: ProtocolVersion, mut connection: Connection) {
+    fn up(&mut self, own: &LocalNode, peer: NodeId, version: ProtocolVersion, mut connection: Connection) {
         let (address, protocol) = (connection.address(), version.number());
         tracing::info!(%peer, %address, protocol, "peer link is up");
         self.packer = Packer::new(version, MESSAGES);
         self.messages.clear();
         self.pause = PAUSE_MIN;
-        self.outage_told = false;
+        self.outage_logged = false;
         if version >= ProtocolVersion::V3 {
             write_one(version, LISTENING, &Listening::at(own.requests), &mut connection.outgoing);
         }
@@ -329,23 +337,24 @@ impl Link {
     }
 
     fn dial(&mut self, hello: Hello, token: Token, registry: &Registry, now: Instant) {
-        let address = self.place.address().ok_or_else(|| io::Error::other("its name has no address yet"));
+        let address =
+            self.place.address().ok_or_else(|| io::Error::other("its host name has not been resolved yet"));
         match address.and_then(|address| Connection::dial(address, token, registry)) {
             Ok(mut connection) => {
                 write_one(ProtocolVersion::LATEST, HELLO, &hello, &mut connection.outgoing);
-                self.state = LinkState::Dialling { connection, give_up: now + HELLO_WAIT };
+                self.state = LinkState::Dialling { connection, deadline: now + HELLO_WAIT };
             }
             Err(error) => self.lost(hello.to, hello.from, &error, now),
         }
     }
 
-    /// The connection is of no use any more: closes it, and plans the next one where it is ours to dial.
+    /// Closes a failed connection, and schedules a redial if this node is the dialler.
     fn lost(&mut self, peer: NodeId, node: NodeId, error: &dyn std::fmt::Display, now: Instant) {
-        if self.outage_told {
+        if self.outage_logged {
             tracing::debug!(%peer, address = %self.place, "peer link is still down: {error}");
         } else {
             tracing::warn!(%peer, address = %self.place, "peer link is down: {error}");
-            self.outage_told = true;
+            self.outage_logged = true;
         }
         self.state = LinkState::Down { redial: (node > peer).then_some(now + self.pause) };
         self.pause = (self.pause * 2).min(PAUSE_MAX);
@@ -354,7 +363,7 @@ impl Link {
 
     fn receive(
         &mut self,
-        own: &Own,
+        own: &LocalNode,
         peer: NodeId,
         scratch: &mut [u8],
         messages: &mut Vec<(NodeId, Message)>,
@@ -415,7 +424,7 @@ impl Link {
     }
 }
 
-/// The hello of a new connection, once it has arrived.
+/// Returns the hello of a new connection, once it has arrived.
 fn read_hello(
     connection: &mut Connection,
     scratch: &mut [u8],
@@ -428,14 +437,14 @@ fn read_hello(
     Ok(Some((frame.version, codec::decode(&frame.body)?)))
 }
 
-/// Messages that wait for a clogged link.
+/// Maximum number of messages queued for a congested link.
 const MESSAGES_MAX: usize = 4096;
-/// Encoded bytes that wait for a clogged link before messages wait unencoded.
+/// Encoded bytes queued for a link, beyond which messages wait unencoded.
 const OUTGOING_BYTES_MAX: usize = 8 << 20;
-/// Connections that may be silent at once.
-const STRANGERS_MAX: usize = 64;
-/// How long a connection may take until its hello.
+/// Maximum number of connections that have not sent a hello.
+const UNIDENTIFIED_MAX: usize = 64;
+/// The timeout for a hello.
 const HELLO_WAIT: Duration = Duration::from_secs(3);
-/// Pause before the first redial, doubled up to the second.
+/// The first redial delay. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! Which [`VirtualDisk`] a node's data directory is driven by.
+//! Selects and starts the [`VirtualDisk`] implementation of a data directory: io_uring or blocking
+//! threads.
 
 use std::fmt;
 use std::io;
@@ -12,7 +13,7 @@ use super::io_uring_disk::IoUringDisk;
 use super::sync_disk::SyncDisk;
 use crate::wake::Wake;
 
-/// A way to drive a disk.
+/// A disk backend.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Backend {
     /// [`IoUringDisk`].
@@ -22,19 +23,21 @@ pub enum Backend {
     Sync,
 }
 
-/// There is no io_uring for this process: the kernel is too old, or it is forbidden here, as in most containers.
+/// The error that io_uring is unavailable: the kernel is too old or forbids it, as most containers
+/// do.
 #[derive(Debug, thiserror::Error)]
 #[error("the kernel refuses io_uring: {0}")]
 pub struct Refused(io::Error);
 
 impl Backend {
-    /// Every one and its word.
+    /// Every backend with its name.
     pub const WORDS: [(Self, &'static str); 2] = [(Self::IoUring, "io_uring"), (Self::Sync, "sync")];
 
-    /// Those of `asked` that the kernel lets this process have; the log names the others.
+    /// Returns the backends among `asked` that the kernel allows, and logs the others.
     ///
     /// # Errors
-    /// [`Refused`] when that leaves none.
+    ///
+    /// [`Refused`] if none is left.
     pub fn granted(asked: &[Self]) -> Result<Vec<Self>, Refused> {
         let mut granted = asked.to_vec();
         if asked.contains(&Self::IoUring)
@@ -44,28 +47,30 @@ impl Backend {
             if granted.is_empty() {
                 return Err(refused);
             }
-            tracing::warn!("{refused}; it is left out");
+            tracing::warn!("{refused}; skipping the io_uring backend");
         }
         Ok(granted)
     }
 
-    /// Starts the disk of a locked directory, and no other in its place: for who measures or tests it. Completions wake through
-    /// `wake`.
+    /// Starts exactly this backend on a locked directory, with no fallback, for benchmarks and
+    /// tests. Completions signal `wake`.
     ///
     /// # Errors
-    /// When the kernel refuses io_uring, no thread can be started, or the disk cannot flush.
+    ///
+    /// Fails if the kernel refuses io_uring, a thread cannot be started, or the disk cannot flush.
     pub fn start(self, directory: DataDirectory, wake: Wake) -> io::Result<Box<dyn VirtualDisk>> {
         self.start_or(directory, wake, |refused| Err(io::Error::other(refused)))
     }
 
-    /// The same for a node, which is to run anyhow: where the kernel refuses io_uring, the log says so and threads do the work.
-    pub(crate) fn start_or_give_way(
+    /// Like [`Backend::start`], but logs a warning and falls back to [`SyncDisk`] if the kernel
+    /// refuses io_uring.
+    pub(crate) fn start_with_fallback(
         self,
         directory: DataDirectory,
         wake: Wake,
     ) -> io::Result<Box<dyn VirtualDisk>> {
         self.start_or(directory, wake, |refused| {
-            tracing::warn!("{refused}; SyncDisk is used");
+            tracing::warn!("{refused}; falling back to blocking I/O (SyncDisk)");
             Ok(())
         })
     }
@@ -74,18 +79,18 @@ impl Backend {
         self,
         directory: DataDirectory,
         wake: Wake,
-        give_way: impl FnOnce(Refused) -> io::Result<()>,
+        fall_back: impl FnOnce(Refused) -> io::Result<()>,
     ) -> io::Result<Box<dyn VirtualDisk>> {
         let directory = Arc::new(directory);
         let cannot =
             |what| move |error: io::Error| io::Error::new(error.kind(), format!("cannot {what}: {error}"));
-        // A barrier covers what this process writes; what the last one wrote is covered here.
-        directory.flush_device().map_err(cannot("flush what was written before"))?;
+        // A barrier covers only this process's writes, so flush those of the previous process here.
+        directory.flush_device().map_err(cannot("flush the writes of the previous process"))?;
         directory.remove_unfinished().map_err(cannot("remove unfinished files"))?;
         if self == Self::IoUring {
             match IoUringDisk::start(Arc::clone(&directory), wake.clone()) {
                 Ok(disk) => return Ok(self.started(disk)),
-                Err(error) => give_way(Refused(error))?,
+                Err(error) => fall_back(Refused(error))?,
             }
         }
         Ok(Self::Sync.started(SyncDisk::start(directory, wake)?))
@@ -100,7 +105,7 @@ impl Backend {
 impl fmt::Display for Backend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let known = Self::WORDS.into_iter().find(|(backend, _)| backend == self);
-        f.write_str(known.expect("every one has a word").1)
+        f.write_str(known.expect("every backend has a name").1)
     }
 }
 
@@ -108,7 +113,9 @@ impl FromStr for Backend {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let known = Self::WORDS.into_iter().find(|(_, word)| *word == text);
-        known.map(|(backend, _)| backend).ok_or_else(|| format!("`{text}` is no disk: io_uring and sync are"))
+        known
+            .map(|(backend, _)| backend)
+            .ok_or_else(|| format!("unknown disk backend `{text}`; use io_uring or sync"))
     }
 }
 

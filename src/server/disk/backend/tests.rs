@@ -1,4 +1,4 @@
-//! Both disks keep the contract of [`VirtualDisk`], and whoever sleeps on their [`Wake`] hears of every completion.
+//! Both backends obey the [`VirtualDisk`] contract and signal their [`Wake`] for every completion.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::wake::Wake;
 
 const SEGMENT: FileId = FileId::Segment(3);
 
-/// A disk on a new directory.
+/// A disk in a new directory.
 struct Bench {
     disk: Box<dyn VirtualDisk>,
     wake: Wake,
-    /// On a real filesystem: a tmpfs says nothing about `O_DIRECT`.
+    /// Must be on a real file system, because tmpfs does not exercise `O_DIRECT`.
     folder: tempfile::TempDir,
 }
 
@@ -38,7 +38,7 @@ impl Bench {
         self.disk.submit(op);
     }
 
-    /// Waits for as many completions, looking only when woken.
+    /// Waits for `count` completions, polling only after a wake-up.
     fn wait(&mut self, count: usize) -> Vec<DiskDone> {
         self.disk.kick();
         let mut done = Vec::new();
@@ -58,7 +58,7 @@ impl Bench {
     }
 }
 
-/// The same on each disk.
+/// Runs `test` on each available backend.
 fn on_both(test: impl Fn(&mut Bench)) {
     for backend in granted() {
         test(&mut Bench::new(backend));
@@ -159,7 +159,7 @@ fn the_pieces_of_a_write_follow_each_other_wherever_they_lie_and_however_many_th
                 .copy_from_slice(&(index as u32).to_le_bytes().repeat(bytes / 4));
             buffer.into_bytes().slice(off_the_block..)
         };
-        // One system call takes 1024.
+        // One system call takes at most 1024 pieces.
         for pieces in [2, 7, 2500] {
             let data: Gather = (0..pieces).map(piece).collect();
             let (blocks, whole) = (data.bytes() / BLOCK_BYTES, Blob(data.joined()));
@@ -178,7 +178,7 @@ fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
         let file = |index: u32| FileId::Segment(index);
         (0..files).for_each(|index| disk.submit(allocate_file(u64::from(index), file(index), 1)));
         disk.wait(files as usize);
-        // Not one of them is on its way before the last was submitted.
+        // No write starts before the last one is submitted.
         for index in 0..files {
             let (id, data) = (DiskOpId(u64::from(index)), vec![index as u8; BLOCK_BYTES].into());
             disk.submit(DiskOp::Write { id, file: file(index), offset: 0, data });
@@ -222,7 +222,7 @@ fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
             assert_eq!(disk.one(DiskOp::Put { id: DiskOpId(1), file, data }), DiskOutcome::Done);
         }
         let all = chunks.clone();
-        // What an earlier process left; a few more; none; and what lies before a long skip.
+        // The cases: files left by an earlier process, a few more chunks, none, and a large jump.
         for last in [0, 5, 9, 8, 4999] {
             if last > 0 {
                 assert_eq!(disk.one(allocate_file(2, chunk((2, last)), 0)), DiskOutcome::Done);
