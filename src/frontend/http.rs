@@ -1,5 +1,7 @@
-//! HTTP beside the node: health for whoever restarts it, status for whoever looks. It reads what the node's thread
-//! published and never waits for it, so a stalled disk does not fail liveness.
+//! A node's HTTP endpoints for health checks, status and metrics.
+//!
+//! They read the status that the node's thread last published and never wait for that thread, so a
+//! stalled disk does not fail the liveness check.
 
 use std::convert::Infallible;
 use std::io;
@@ -22,10 +24,12 @@ use chronon_server::metrics::Metrics;
 use chronon_server::net::listening::{Accepted, Listening};
 use chronon_server::status_cell::StatusCell;
 
-/// Serves HTTP on `listener` from a thread of its own, until the process ends, for `max` connections at once.
+/// Serves HTTP on `listener` from a new thread until the process ends, with at most `max`
+/// connections.
 ///
 /// # Errors
-/// When the thread or its runtime cannot be started.
+///
+/// Fails if the thread or its runtime cannot be started.
 pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: usize) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -36,7 +40,7 @@ pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: u
         })
     };
     let router = Router::new()
-        // Whatever the method: who tries webhooks out posts here.
+        // Accept any method, so that this can serve as a test target for webhooks.
         .route("/health", any(|| async { "OK" }))
         .route("/health/ready", chronosdb(["ready", "not_ready"]))
         .route("/health/deep", chronosdb(["healthy", "degraded"]))
@@ -48,7 +52,7 @@ pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: u
     let serve = serve(listener, router, max);
     thread::Builder::new().name("http".to_owned()).spawn(move || {
         let Err(error) = runtime.block_on(serve);
-        tracing::error!(%error, "HTTP has stopped");
+        tracing::error!(%error, "the HTTP server has stopped");
     })?;
     Ok(())
 }

@@ -1,4 +1,9 @@
-//! The network front ends of a node: gRPC, HTTP and their TLS.
+//! The network front ends of a node: the gRPC API of the event database, the HTTP endpoints for
+//! health and metrics, and TLS for gRPC.
+//!
+//! The gRPC services validate and convert requests, and leave the event logic to `chronon-gateway`.
+//! This crate is internal and has no stable API. Use `chronon::gateway` and `chronon::server::http`
+//! instead.
 
 pub mod grpc;
 pub mod http;

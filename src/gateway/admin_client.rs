@@ -1,4 +1,5 @@
-//! What operators ask of nodes: how they are, and who is to lead, and who is a member. Each question has a connection of its own, for these come rarely.
+//! Sends status and admin requests (leadership transfer, membership change) to nodes. These are
+//! rare, so each uses its own connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,7 +23,7 @@ use chronon_wire::protocol::{CLIENTS, GREETING, ORDER, REPLIES, STATUS_ANSWER, S
 use chronon_wire::status::{GroupReport, StatusReport};
 
 impl Cluster {
-    /// What each node says of itself; nothing of those that do not answer in time.
+    /// Fetches every node's status; `None` for a node that does not respond in time.
     pub async fn statuses(&self) -> BTreeMap<NodeId, Option<StatusReport>> {
         let asked = self.nodes().into_iter().map(|(node, address)| {
             tokio::spawn(async move {
@@ -40,26 +41,26 @@ impl Cluster {
         statuses
     }
 
-    /// Has a node lead a group: asks until it says that it does.
+    /// Transfers leadership of `group` to `to`, retrying until that node reports being primary.
     pub async fn transfer(&self, group: GroupId, to: NodeId) -> Result<(), Refused> {
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
         loop {
             let statuses = self.statuses().await;
             let reports = || statuses.values().flatten();
-            let known = farthest(reports(), group)
-                .ok_or_else(|| Refused::NotFound(format!("no node knows a group {group}")))?;
+            let known = latest_report(reports(), group)
+                .ok_or_else(|| Refused::NotFound(format!("no reachable node has a group {group}")))?;
             let primary = known.primary.map(NodeId::new);
             if primary == Some(to) && leads(statuses.get(&to), group) {
                 return Ok(());
             }
             if !known.members.iter().any(|member| member.node == to.get() && member.votes) {
-                return Err(Refused::Invalid(format!("node {to} is no voter of group {group}")));
+                return Err(Refused::Invalid(format!("group {group} has no voter with node id {to}")));
             }
             let leader = primary.and_then(|node| Some((node, self.address(node)?)));
             let why = match leader {
-                None => format!("nobody is known to lead group {group}"),
+                None => format!("group {group} has no known primary"),
                 Some((node, address)) => {
-                    match order(address, AdminRequest { group, deed: AdminOp::Lead(to) }).await {
+                    match send_admin_request(address, AdminRequest { group, deed: AdminOp::Lead(to) }).await {
                         Ok(Answer::Declined { why }) if node != to => return Err(Refused::Invalid(why)),
                         Ok(answer) => format!("node {node} answered {answer:?}"),
                         Err(error) => format!("node {node}: {error}"),
@@ -75,44 +76,55 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// Every group, as the node says that is farthest in it.
+    /// Returns the most recent report of each group.
     pub async fn group_reports(&self) -> Result<Vec<GroupReport>, Refused> {
         let statuses = self.statuses().await;
         let reports = || statuses.values().flatten();
         let groups: BTreeSet<u32> =
             reports().flat_map(|report| report.groups.iter().map(|group| group.group)).collect();
         if groups.is_empty() {
-            return Err(Refused::Unavailable("no node tells of its groups".to_owned()));
+            return Err(Refused::Unavailable(
+                "no node has reported its groups; check that the nodes are running".to_owned(),
+            ));
         }
-        Ok(groups.into_iter().filter_map(|group| farthest(reports(), GroupId::new(group)).cloned()).collect())
+        Ok(groups
+            .into_iter()
+            .filter_map(|group| latest_report(reports(), GroupId::new(group)).cloned())
+            .collect())
     }
 
-    /// Asks for a change of a group's members: nothing once it is made, or what it waits for.
+    /// Requests a membership change. Returns `None` once it is done, or else the reason why it is
+    /// pending.
     ///
     /// # Errors
-    /// When it cannot be.
+    ///
+    /// Fails if the group is unknown or the primary declines the change.
     pub async fn change(&self, group: GroupId, change: &MembershipChange) -> Result<Option<String>, Refused> {
         let statuses = self.statuses().await;
-        let known = farthest(statuses.values().flatten(), group)
-            .ok_or_else(|| Refused::NotFound(format!("no node knows a group {group}")))?;
+        let known = latest_report(statuses.values().flatten(), group)
+            .ok_or_else(|| Refused::NotFound(format!("no reachable node has a group {group}")))?;
         if members::is_done(known, change) {
             return Ok(None);
         }
         let primary = known.primary.map(NodeId::new);
         let leader = primary.and_then(|node| Some((node, self.address(node)?)));
         let Some((node, address)) = leader else {
-            return Ok(Some(format!("nobody within reach is known to lead group {group}")));
+            return Ok(Some(format!("group {group} has no reachable primary")));
         };
         let waits_for =
-            match order(address, AdminRequest { group, deed: AdminOp::Change(change.clone()) }).await {
+            match send_admin_request(address, AdminRequest { group, deed: AdminOp::Change(change.clone()) })
+                .await
+            {
                 Ok(Answer::Committed { .. }) => return Ok(None),
-                // The entry may be committed, and the word of it lost.
+                // The change may have committed although its reply was lost.
                 Ok(Answer::Declined { .. }) if self.is_done(group, change).await => return Ok(None),
                 Ok(Answer::Declined { why }) => {
                     return Err(Refused::Invalid(format!("group {group}, {change}: {why}")));
                 }
                 Ok(Answer::NotYet { why }) => why,
-                Ok(Answer::Busy) => format!("node {node} is busy, or its group is being changed already"),
+                Ok(Answer::Busy) => {
+                    format!("node {node} is busy, or another membership change is in progress")
+                }
                 Ok(answer) => format!("node {node} answered {answer:?}"),
                 Err(error) => format!("node {node}: {error}"),
             };
@@ -121,12 +133,12 @@ impl Cluster {
 
     async fn is_done(&self, group: GroupId, change: &MembershipChange) -> bool {
         let statuses = self.statuses().await;
-        farthest(statuses.values().flatten(), group).is_some_and(|known| members::is_done(known, change))
+        latest_report(statuses.values().flatten(), group).is_some_and(|known| members::is_done(known, change))
     }
 }
 
-/// What is said of a group by who is farthest in it, its primary first.
-pub fn farthest<'a>(
+/// Returns the report of `group` with the highest view, preferring the primary's.
+pub fn latest_report<'a>(
     reports: impl Iterator<Item = &'a StatusReport>,
     group: GroupId,
 ) -> Option<&'a GroupReport> {
@@ -135,19 +147,19 @@ pub fn farthest<'a>(
 }
 
 fn leads(report: Option<&Option<StatusReport>>, group: GroupId) -> bool {
-    let known = report.and_then(|report| farthest(report.iter(), group));
+    let known = report.and_then(|report| latest_report(report.iter(), group));
     known.is_some_and(|known| known.role == "primary")
 }
 
-pub async fn order(address: SocketAddr, order: AdminRequest) -> io::Result<Answer> {
+pub async fn send_admin_request(address: SocketAddr, send_admin_request: AdminRequest) -> io::Result<Answer> {
     let mut question = Vec::new();
-    write_one(CLIENTS, ORDER, &order, &mut question);
+    write_one(CLIENTS, ORDER, &send_admin_request, &mut question);
     let replies: Vec<Reply> = ask(address, &question, REPLIES).await?;
     let reply = replies.into_iter().next();
-    reply.map(|reply| reply.answer).ok_or_else(|| io::Error::other("it answered nothing"))
+    reply.map(|reply| reply.answer).ok_or_else(|| io::Error::other("the node sent an empty reply"))
 }
 
-/// The body of the first frame of the kind `answer`.
+/// Sends `question` and decodes the first frame of kind `answer`.
 async fn ask<T: Decode<()>>(address: SocketAddr, question: &[u8], answer: u16) -> io::Result<T> {
     let asked = async {
         let mut stream = TcpStream::connect(address).await?;
@@ -159,7 +171,11 @@ async fn ask<T: Decode<()>>(address: SocketAddr, question: &[u8], answer: u16) -
                 match frame.kind {
                     kind if kind == answer => return codec::decode(&frame.body).map_err(io::Error::other),
                     GREETING => {}
-                    kind => return Err(io::Error::other(format!("it sent a frame of kind {kind}"))),
+                    kind => {
+                        return Err(io::Error::other(format!(
+                            "the node sent an unexpected frame of kind {kind}"
+                        )));
+                    }
                 }
             }
             if stream.read_buf(&mut incoming).await? == 0 {
@@ -170,7 +186,6 @@ async fn ask<T: Decode<()>>(address: SocketAddr, question: &[u8], answer: u16) -
     timeout(ANSWER_TIMEOUT, asked).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
-/// A node that does not answer for so long is silent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);

@@ -1,5 +1,6 @@
-//! Who leads what: after restarts one node may lead every group, and the others none. The gateway beside the catalog's leader has groups
-//! handed over, one at a time, until nobody leads two more than another.
+//! Balances group leadership across nodes. After restarts, one node may lead every group. The
+//! gateway on the catalog's primary transfers one group at a time, until the nodes' counts differ
+//! by at most one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,11 +19,11 @@ struct Led {
     voters: Vec<NodeId>,
 }
 
-/// Sees to it, as long as the gateway runs.
+/// Balances leadership for as long as the gateway runs.
 pub async fn run(topics: Arc<Topics>, status: StatusCell) {
     let mut looks = 0;
     loop {
-        sleep(LOOK_EACH).await;
+        sleep(POLL_INTERVAL).await;
         if !status.leads(topics.catalog()) {
             looks = 0;
             continue;
@@ -32,19 +33,22 @@ pub async fn run(topics: Arc<Topics>, status: StatusCell) {
             looks = 0;
             continue;
         };
-        // A cluster that is being restarted, node after node, is left alone meanwhile.
+        // Wait for the imbalance to persist, so as not to interfere with a rolling restart.
         looks += 1;
-        if looks < LOOKS_ALIKE {
+        if looks < CHECKS_MIN {
             continue;
         }
         match topics.cluster.transfer(group, to).await {
-            Ok(()) => tracing::info!(%group, node = %to, "a group is led by the node that led the fewest"),
-            Err(error) => tracing::debug!(%error, %group, "a group stays with the node that leads the most"),
+            Ok(()) => {
+                tracing::info!(%group, node = %to, "transferred leadership of a group to balance the nodes")
+            }
+            Err(error) => tracing::debug!(%error, %group, "cannot transfer leadership to balance the nodes"),
         }
     }
 }
 
-/// The groups that each voter leads, with who else could; nothing while one is away.
+/// Returns the groups that each voter leads, or `None` if a node is unreachable or a voter is not
+/// ready.
 fn led(reports: &BTreeMap<NodeId, Option<StatusReport>>) -> Option<BTreeMap<NodeId, Vec<Led>>> {
     let mut all = BTreeMap::new();
     for (node, report) in reports {
@@ -69,18 +73,19 @@ fn led(reports: &BTreeMap<NodeId, Option<StatusReport>>) -> Option<BTreeMap<Node
     Some(all)
 }
 
-/// A group of the node that leads the most, and the node that leads the fewest, if these are two fewer at least.
+/// Picks a group to move from the node that leads the most to the node that leads the fewest, if
+/// their counts differ by two or more.
 fn next_move(led: &BTreeMap<NodeId, Vec<Led>>) -> Option<(GroupId, NodeId)> {
     let (fewest, few) = led.iter().min_by_key(|(_, groups)| groups.len())?;
     let (_, most) = led.iter().max_by_key(|(_, groups)| groups.len())?;
-    // The catalog is the first, and stays where it is if it can.
+    // Search from the end: the catalog comes first, and should stay where it is.
     let moved = most.iter().rev().find(|led| led.voters.contains(fewest))?;
     (most.len() >= few.len() + 2).then_some((moved.group, *fewest))
 }
 
-const LOOK_EACH: Duration = Duration::from_secs(10);
-/// It has to be so at as many looks, one after the other.
-const LOOKS_ALIKE: u32 = 3;
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The number of consecutive checks that must find an imbalance.
+const CHECKS_MIN: u32 = 3;
 
 #[cfg(test)]
 mod tests {
@@ -88,7 +93,8 @@ mod tests {
 
     use super::{Led, next_move};
 
-    /// The next move where nodes 1, 2 and so on lead so many groups each, of which all are voters but those named.
+    /// Returns the next move if node `i + 1` leads `counts[i]` groups. All nodes except `learners`
+    /// vote.
     fn moved(counts: &[u32], learners: &[u64]) -> Option<(u32, u64)> {
         let nodes = || (1..=counts.len() as u64).map(NodeId::new);
         let voters: Vec<NodeId> = nodes().filter(|node| !learners.contains(&node.get())).collect();

@@ -1,24 +1,25 @@
-//! What goes into commands together: whatever came while there was no room for one more command.
+//! A bounded queue that yields its items in batches. Items that arrive while the receiver waits for
+//! an earlier command are combined into the next one.
 
 use tokio::sync::mpsc;
 
-/// The end of a queue.
+/// The receiving end of a batching queue.
 #[derive(Debug)]
 pub(super) struct Batches<T> {
     queue: mpsc::Receiver<T>,
-    /// What had no room in the last batch.
+    /// The item that did not fit into the previous batch.
     held: Option<T>,
     bytes: fn(&T) -> usize,
 }
 
 impl<T> Batches<T> {
-    /// Both ends of a queue; `bytes` tells how much of a command something takes.
+    /// Creates both ends of a queue. `bytes` returns an item's size in a command.
     pub(super) fn new(bytes: fn(&T) -> usize) -> (mpsc::Sender<T>, Self) {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         (sender, Self { queue, held: None, bytes })
     }
 
-    /// Waits until there is something; not when nothing will ever come.
+    /// Waits for an item. Returns false if the queue is closed and empty.
     pub(super) async fn wait(&mut self) -> bool {
         if self.held.is_none() {
             self.held = self.queue.recv().await;
@@ -26,12 +27,12 @@ impl<T> Batches<T> {
         self.held.is_some()
     }
 
-    /// Nothing more is taken in; what waits is still to be had.
+    /// Closes the queue. Items already in it can still be taken.
     pub(super) fn close(&mut self) {
         self.queue.close();
     }
 
-    /// Takes what waits, as much as one command holds.
+    /// Takes as many queued items as fit into one command.
     pub(super) fn take(&mut self) -> Vec<T> {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -49,11 +50,11 @@ impl<T> Batches<T> {
     }
 }
 
-/// What waits for a command, at most: whoever has more waits.
+/// Capacity of the queue. Senders wait while it is full.
 const QUEUE_MAX: usize = 4096;
-/// Of one command.
+/// Maximum number of items in a batch.
 const ITEMS_MAX: usize = 1024;
-/// Bytes of one command, unless something alone is longer.
+/// Maximum size of a batch. A single item may be larger.
 const BYTES_MAX: usize = 256 << 10;
 
 #[cfg(test)]

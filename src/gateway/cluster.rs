@@ -1,4 +1,5 @@
-//! The cluster as the gateway of one of its nodes sees it: commands go to whoever leads a group, questions to the own replica.
+//! The gateway's client for its cluster. It sends commands to each group's primary and queries to
+//! the local replica, with retries.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,64 +20,65 @@ use chronon_server::net::address_book::AddressBook;
 use chronon_server::net::link::{Ended, Link};
 use chronon_wire::protocol::{CLOCKS_DISAGREE, LookUp};
 
-/// Where a gateway finds what.
+/// The layout of a cluster, as a gateway needs it.
 #[derive(Clone, Debug)]
 pub struct ClusterMap {
-    /// The node that it belongs to.
+    /// The node that the gateway runs on.
     pub local: NodeId,
-    /// Where nodes listen for requests, the own one among them.
+    /// The request addresses of the nodes, including the local one.
     pub nodes: AddressBook,
     /// The groups of the cluster.
     pub groups: Vec<GroupInit>,
 }
 
-/// Why nothing came of a request.
+/// The reason why a request to the cluster failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The application refuses: its error, encoded as the applications that the binary ships do.
+    /// The application rejected it. Holds an encoded `BuiltinError`.
     #[error("refused")]
     Refused(Blob),
-    /// Whether it was done is not known, or it was not.
+    /// The cluster is unavailable. The request may or may not have been executed.
     #[error("{0}")]
     Unavailable(String),
-    /// It is too long.
+    /// The request or its answer exceeds a size limit.
     #[error("{0}")]
     TooLong(String),
-    /// It waited too long for others before it: it was not done.
+    /// The cluster is overloaded or out of disk space. The request was not executed.
     #[error("{0}")]
     Overloaded(String),
 }
 
-/// The cluster.
+/// A client for all groups of a cluster.
 #[derive(Debug)]
 pub struct Cluster {
     map: ClusterMap,
     links: std::sync::Mutex<BTreeMap<(NodeId, Use), Slot>>,
-    /// Whose turn it is to look something up.
-    looking_up: Mutex<Helper>,
-    lanes: BTreeMap<GroupId, Lanes>,
+    /// Serializes log lookups.
+    looking_up: Mutex<LastSource>,
+    pool: BTreeMap<GroupId, SessionPool>,
 }
 
-/// The link to a node, once there is one. Who connects holds up those alone who want this one.
+/// The link to a node, once connected. Connecting blocks only the tasks that need this link.
 type Slot = Arc<Mutex<Option<Arc<Link>>>>;
 
-/// Look-ups come one at a time, so they have connections of their own.
+/// The purpose of a link. Lookups run one at a time, so they get their own connections.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 enum Use {
     Requests,
     LookUps,
 }
 
-/// The other node that last had what was looked up. One that is silent holds up all look-ups, so it is not to be waited for each time.
+/// The remote node that served the last lookup. An unresponsive node stalls all lookups, so the one
+/// that worked is tried first.
 #[derive(Debug, Default)]
-struct Helper(Option<NodeId>);
+struct LastSource(Option<NodeId>);
 
-/// Sessions of a group, each of which has one command on its way.
+/// The client sessions of one group. Each has at most one command in flight.
 #[derive(Debug)]
-struct Lanes {
+struct SessionPool {
     free: Semaphore,
     idle: std::sync::Mutex<Vec<Session>>,
-    /// Who led it when last heard of.
+    /// The last known primary.
     primary: std::sync::Mutex<NodeId>,
 }
 
@@ -89,37 +91,37 @@ struct Session {
 
 impl Cluster {
     pub fn new(map: ClusterMap) -> Self {
-        let lanes = map.groups.iter().map(|init| (init.group, Lanes::new(map.local))).collect();
+        let pool = map.groups.iter().map(|init| (init.group, SessionPool::new(map.local))).collect();
         let (links, looking_up) = Default::default();
-        Self { map, links, looking_up, lanes }
+        Self { map, links, looking_up, pool }
     }
 
-    /// The node that the gateway belongs to.
+    /// Returns the node that the gateway runs on.
     pub fn local(&self) -> NodeId {
         self.map.local
     }
 
-    /// Where a node listens for requests, if that is known.
+    /// Returns a node's request address, if known.
     pub fn address(&self, node: NodeId) -> Option<SocketAddr> {
         self.map.nodes.find(node)
     }
 
-    /// Where nodes listen for requests, as far as that is known.
+    /// Returns the known request addresses of all nodes.
     pub fn nodes(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.map.nodes.all()
     }
 
-    /// All groups, each with its kind.
+    /// Returns every group with its kind.
     pub fn groups(&self) -> impl Iterator<Item = (GroupId, &str)> {
         self.map.groups.iter().map(|init| (init.group, init.kind.as_str()))
     }
 
-    /// How the archive of a group is to be, if it has one.
+    /// Returns the archive settings of a group, if it has an archive.
     pub fn archiving(&self, group: GroupId) -> Option<Archiving> {
         self.map.groups.iter().find(|init| init.group == group)?.archive
     }
 
-    /// The groups of one kind, ascending.
+    /// Returns the groups of one kind in ascending order.
     pub fn groups_of(&self, kind: &str) -> Vec<GroupId> {
         let mut groups: Vec<GroupId> =
             self.map.groups.iter().filter(|init| init.kind == kind).map(|init| init.group).collect();
@@ -127,45 +129,53 @@ impl Cluster {
         groups
     }
 
-    /// Waits until one more command to the group may be on its way.
-    pub async fn await_lane(&self, group: GroupId) {
-        if let Some(lanes) = self.lanes.get(&group) {
-            // Nobody closes it.
-            let _permit = lanes.free.acquire().await;
+    /// Waits until a session of the group is free.
+    pub async fn await_session(&self, group: GroupId) {
+        if let Some(pool) = self.pool.get(&group) {
+            // The semaphore is never closed.
+            let _permit = pool.free.acquire().await;
         }
     }
 
-    /// Has a command executed: the op that holds it, and the application's answer.
+    /// Executes a command. Returns its op and the application's answer.
     pub async fn command(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
-        let unknown = || Failure::Unavailable(format!("group {group} is not one of this cluster"));
-        let lanes = self.lanes.get(&group).ok_or_else(unknown)?;
-        let permit = timeout(REQUEST_TIMEOUT, lanes.free.acquire()).await;
-        let crowded =
-            |_| Failure::Overloaded(format!("commands to group {group} wait for too long; try again later"));
+        let unknown = || Failure::Unavailable(format!("group {group} does not exist in this cluster"));
+        let pool = self.pool.get(&group).ok_or_else(unknown)?;
+        let permit = timeout(REQUEST_TIMEOUT, pool.free.acquire()).await;
+        let crowded = |_| {
+            Failure::Overloaded(format!(
+                "group {group} is overloaded: the command timed out in the queue; try again later"
+            ))
+        };
         let _permit = permit.map_err(crowded)?.map_err(|_| unknown())?;
-        let mut session = lanes.take()?;
+        let mut session = pool.take()?;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             if session.id.is_none() {
                 let register = Command::register(session.client);
-                match self.ask(group, lanes, register, deadline).await? {
+                match self.ask(group, pool, register, deadline).await? {
                     (_, Outcome::Registered { session: id }) => session.id = Some(id),
-                    (_, other) => return Err(Failure::Unavailable(format!("no session: {other:?}"))),
+                    (_, other) => {
+                        return Err(Failure::Unavailable(format!(
+                            "cannot register a client session: {other:?}"
+                        )));
+                    }
                 }
             }
             let (client, number) = (session.client, session.number.next());
             let id = session.id.unwrap_or_default();
             let command = Command { client, session: id, number, body: body.clone() };
-            // A session whose command has no answer is not used again: whether that is executed is not known.
-            let (op, outcome) = self.ask(group, lanes, command, deadline).await?;
+            // On failure the session is dropped, because its last command may or may not have
+            // executed.
+            let (op, outcome) = self.ask(group, pool, command, deadline).await?;
             session.number = number;
             return match outcome {
                 Outcome::Done(answer) => {
-                    lanes.give_back(session);
+                    pool.give_back(session);
                     Ok((op, answer))
                 }
                 Outcome::Refused(error) => {
-                    lanes.give_back(session);
+                    pool.give_back(session);
                     Err(Failure::Refused(error))
                 }
                 Outcome::Evicted => {
@@ -179,66 +189,67 @@ impl Cluster {
         }
     }
 
-    /// Asks until it is answered, at whoever leads.
+    /// Sends a command to the primary, following redirects and retrying until `deadline`.
     async fn ask(
         &self,
         group: GroupId,
-        lanes: &Lanes,
+        pool: &SessionPool,
         command: Command,
         deadline: Instant,
     ) -> Result<(Op, Outcome), Failure> {
-        let (began, mut why) = (Instant::now(), String::from("nothing was heard"));
+        let (began, mut why) = (Instant::now(), String::from("no node responded"));
         while Instant::now() < deadline {
-            let node = lanes.primary();
+            let node = pool.primary();
             let request = Request { group, command: command.clone() };
             let reply = timeout(ATTEMPT_TIMEOUT, self.send(node, request)).await;
             match reply.map(|sent| sent.map(|reply| reply.answer)) {
                 Ok(Ok(Answer::Committed { op, outcome })) => return Ok((op, outcome)),
                 Ok(Ok(Answer::TooLong { max })) => {
-                    return Err(Failure::TooLong(format!("a command has {max} bytes at most")));
+                    return Err(Failure::TooLong(format!("the command exceeds the limit of {max} bytes")));
                 }
                 Ok(Ok(Answer::NotPrimary { primary, .. })) if primary != node => {
                     why = format!("node {primary} leads group {group}");
-                    lanes.turn_to(primary);
+                    pool.set_primary(primary);
                     if self.map.nodes.find(primary).is_none() {
                         why = format!(
-                            "node {primary} leads group {group}, and has not told node {} yet where it listens",
+                            "node {primary} leads group {group}, but node {} does not know its request address yet",
                             self.map.local
                         );
-                        self.turn_elsewhere(lanes, node);
+                        self.try_next_node(pool, node);
                         sleep(PAUSE).await;
                     }
                 }
-                // These do not pass soon, and who asks may have less patience than this.
-                Ok(Ok(Answer::Full)) if began.elapsed() > STANDING_WAIT => {
+                // These conditions tend to last, so fail before the client's own timeout hides the
+                // cause.
+                Ok(Ok(Answer::Full)) if began.elapsed() > PERSISTENT_ERROR_WAIT => {
                     return Err(Failure::Overloaded(NO_SPACE.to_owned()));
                 }
-                Ok(Ok(Answer::NoTime)) if began.elapsed() > STANDING_WAIT => {
+                Ok(Ok(Answer::NoTime)) if began.elapsed() > PERSISTENT_ERROR_WAIT => {
                     return Err(Failure::Unavailable(CLOCKS_DISAGREE.to_owned()));
                 }
                 Ok(Ok(answer)) => {
                     why = match &answer {
                         Answer::NotPrimary { .. } => {
                             format!(
-                                "no node leads group {group}: a majority of its voters must be there for that"
+                                "group {group} has no primary; electing one needs a majority of its voters to be running"
                             )
                         }
                         Answer::Busy => format!("node {node} is busy, or has just started"),
                         other => format!("node {node} answered {other:?}"),
                     };
                     if matches!(answer, Answer::NotPrimary { .. }) {
-                        self.turn_elsewhere(lanes, node);
+                        self.try_next_node(pool, node);
                     }
                     sleep(PAUSE).await;
                 }
                 Ok(Err(error)) => {
                     why = format!("node {node}: {error}");
-                    self.turn_elsewhere(lanes, node);
+                    self.try_next_node(pool, node);
                     sleep(PAUSE).await;
                 }
                 Err(_) => {
                     why = format!("node {node} did not answer in time");
-                    self.turn_elsewhere(lanes, node);
+                    self.try_next_node(pool, node);
                 }
             }
         }
@@ -249,15 +260,16 @@ impl Cluster {
         self.link(node, Use::Requests).await?.request(request).await
     }
 
-    fn turn_elsewhere(&self, lanes: &Lanes, from: NodeId) {
+    fn try_next_node(&self, pool: &SessionPool, from: NodeId) {
         let nodes: Vec<NodeId> = self.nodes().into_keys().collect();
         let place = nodes.iter().position(|node| *node == from).map_or(0, |place| place + 1);
         if let Some(next) = nodes.get(place % nodes.len().max(1)) {
-            lanes.turn_to(*next);
+            pool.set_primary(*next);
         }
     }
 
-    /// Asks the own replica about a group's state, which is encoded as its application does; as of which op it answers.
+    /// Sends an encoded query to the local replica. Returns the op that the answer reflects, and
+    /// the answer.
     pub async fn query(
         &self,
         group: GroupId,
@@ -288,17 +300,18 @@ impl Cluster {
         }
     }
 
-    /// Waits for news, as [`Freshness::Awaited`].
-    pub async fn await_news(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
-        let patience = Nanos::from_millis(PATIENCE_MS);
+    /// Runs a query as a long poll; see [`Freshness::Awaited`].
+    pub async fn long_poll(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
+        let patience = Nanos::from_millis(LONG_POLL_MS);
         self.query(group, body, Freshness::Awaited { patience }).await
     }
 
-    /// Reads an entry of a group's log, and with it what follows and has no more than `room` bytes, here or at other nodes.
+    /// Reads the log entry at `op` and up to `room` bytes of following entries, from this node or
+    /// another.
     pub async fn look_up(&self, group: GroupId, op: Op, room: u32) -> Result<Vec<Entry>, Failure> {
-        let mut helper = self.looking_up.lock().await;
+        let mut source = self.looking_up.lock().await;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let nodes = helper.in_turn(self.map.local, self.nodes().into_keys().collect());
+        let nodes = source.in_turn(self.map.local, self.nodes().into_keys().collect());
         let mut why = String::new();
         while Instant::now() < deadline {
             for node in &nodes {
@@ -306,13 +319,14 @@ impl Cluster {
                 let asked = async { self.link(*node, Use::LookUps).await?.look_up(look_up).await };
                 why = match timeout(ATTEMPT_TIMEOUT, asked).await {
                     Ok(Ok(LookupResult::Entries(entries))) => {
-                        helper.note(self.map.local, *node);
+                        source.note(self.map.local, *node);
                         return Ok(entries);
                     }
                     Ok(Ok(found)) => format!("node {node} says {found:?}"),
                     Ok(Err(error)) => format!("node {node}: {error}"),
                     Err(_) => {
-                        // The next answer would be taken for that of the next question.
+                        // Drop the link, or the late response would be matched with the next
+                        // lookup.
                         self.links().remove(&(*node, Use::LookUps));
                         format!("node {node} did not answer in time")
                     }
@@ -341,8 +355,9 @@ impl Cluster {
     }
 }
 
-impl Helper {
-    /// Whom to ask: the own node, who helped last, and the rest.
+impl LastSource {
+    /// Orders nodes for a lookup: the local one, the one that served the last lookup, then the
+    /// rest.
     fn in_turn(&self, local: NodeId, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         nodes.sort_by_key(|node| (*node != local, Some(*node) != self.0));
         nodes
@@ -355,10 +370,10 @@ impl Helper {
     }
 }
 
-impl Lanes {
+impl SessionPool {
     fn new(primary: NodeId) -> Self {
         let primary = std::sync::Mutex::new(primary);
-        Self { free: Semaphore::new(LANES), idle: std::sync::Mutex::default(), primary }
+        Self { free: Semaphore::new(SESSIONS_MAX), idle: std::sync::Mutex::default(), primary }
     }
 
     fn take(&self) -> Result<Session, Failure> {
@@ -374,7 +389,7 @@ impl Lanes {
         *self.primary.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    fn turn_to(&self, node: NodeId) {
+    fn set_primary(&self, node: NodeId) {
         *self.primary.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = node;
     }
 }
@@ -382,40 +397,41 @@ impl Lanes {
 impl Session {
     fn new() -> Result<Self, Failure> {
         let mut drawn = [0; 16];
-        getrandom::fill(&mut drawn)
-            .map_err(|error| Failure::Unavailable(format!("no random bytes: {error}")))?;
+        getrandom::fill(&mut drawn).map_err(|error| {
+            Failure::Unavailable(format!("cannot get random bytes from the operating system: {error}"))
+        })?;
         let client = ClientId::new(u128::from_le_bytes(drawn));
         Ok(Self { client, id: None, number: RequestNumber::default() })
     }
 }
 
-/// Encodes what an application is asked.
+/// Encodes a command or query for an application.
 pub fn encoded(question: &impl codec::wire::Encode) -> Blob {
     Blob::from(codec::encode(question))
 }
 
-/// Commands to one group that are on their way at once.
-const LANES: usize = 16;
-/// Less than clients wait as a rule: they are to hear why.
+/// Maximum number of commands in flight per group.
+const SESSIONS_MAX: usize = 16;
+/// Shorter than typical client timeouts, so that clients receive the cause of a failure.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
-const STANDING_WAIT: Duration = Duration::from_secs(1);
-const NO_SPACE: &str = "no space is left on the nodes' disks: nothing is accepted until there is some";
+const PERSISTENT_ERROR_WAIT: Duration = Duration::from_secs(1);
+const NO_SPACE: &str = "no space is left on the nodes' disks; requests are rejected until space is freed";
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
-/// Who waits for news hears from its replica at least so often.
-const PATIENCE_MS: u64 = 5000;
+/// The timeout of a long poll.
+const LONG_POLL_MS: u64 = 5000;
 
 #[cfg(test)]
 mod tests {
-    use super::{Helper, NodeId};
+    use super::{LastSource, NodeId};
 
     #[test]
     fn who_helped_last_is_asked_right_after_the_own_node() {
         let nodes @ [first, local, third] = [1, 2, 3].map(NodeId::new);
-        let mut helper = Helper::default();
-        assert_eq!(helper.in_turn(local, nodes.to_vec()), [local, first, third]);
-        helper.note(local, third);
-        helper.note(local, local);
-        assert_eq!(helper.in_turn(local, nodes.to_vec()), [local, third, first]);
+        let mut source = LastSource::default();
+        assert_eq!(source.in_turn(local, nodes.to_vec()), [local, first, third]);
+        source.note(local, third);
+        source.note(local, local);
+        assert_eq!(source.in_turn(local, nodes.to_vec()), [local, third, first]);
     }
 }

@@ -1,6 +1,8 @@
-//! Subscriptions: a member of a consumer group in each partition, whose deliveries come together in one stream.
+//! Push subscriptions. A subscription joins its consumer group in each partition, and merges the
+//! deliveries into one stream.
 //!
-//! What is granted to the member is in the state of every replica, so it is read from the own one, which tells when there is more.
+//! Grants are part of the replicated state, so the gateway reads them from the local replica with a
+//! long poll.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -16,58 +18,61 @@ use super::payloads::Payloads;
 use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
 use super::trace_context::Traced;
-use crate::drain::Leaving;
-use crate::flow_control::{Entry, Gate, Membership};
+use crate::drain::DrainSignal;
+use crate::flow_control::{Entry, Membership, Window};
 use chronon_server::metrics::GatewayMetrics;
 use chronon_server::status_cell::StatusCell;
 
-/// What a subscriber wants.
+/// The parameters of a subscription.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     pub group: String,
-    /// Of a group that is made by it.
+    /// The options with which the consumer group is created if it does not exist.
     pub options: GroupOptions,
-    /// Whether a group that is there is to have these options.
+    /// True if an existing group must have the same options.
     pub insists: bool,
     pub member: MemberId,
     pub credits: u32,
-    /// Whether somebody may go on as this member: then nobody says that it goes.
+    /// True if another stream may resume as this member. The member is then not detached when the
+    /// stream ends.
     pub stays: bool,
 }
 
-/// A delivery with what is delivered.
+/// A delivery together with its event.
 #[derive(Debug)]
 pub struct Delivered {
     pub partition: Partition,
     pub membership: Arc<Membership>,
     pub delivery: Delivery,
-    /// How long it may be open.
+    /// Time allowed for settling the delivery.
     pub ack_timeout: Nanos,
-    /// When the event was accepted: with its place, that names it among the events of all clusters.
+    /// Time at which the event was accepted. With the offset, it identifies the event across
+    /// clusters.
     pub accepted: Timestamp,
     pub event: NewEvent,
-    /// When the gateway heard of the delivery.
-    pub heard: Instant,
+    /// Time at which the gateway learned of the delivery.
+    pub received: Instant,
 }
 
 impl Delivered {
-    /// What the cluster takes for the present: this machine's clock may be off.
+    /// Estimates the cluster's current time without using this machine's wall clock, which may be
+    /// wrong.
     pub fn present(&self) -> Timestamp {
         let granted = self.delivery.until.as_nanos().saturating_sub(self.ack_timeout.as_nanos());
-        let since = u64::try_from(self.heard.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let since = u64::try_from(self.received.elapsed().as_nanos()).unwrap_or(u64::MAX);
         Timestamp::from_nanos(granted.saturating_add(since))
     }
 }
 
-/// What a member begins with.
+/// The result of joining a consumer group.
 struct Attached {
     op: Op,
-    /// How its consumer group behaves.
+    /// The group's effective options.
     options: GroupOptions,
     open: Vec<Delivery>,
 }
 
-/// What all subscriptions share.
+/// The state shared by all subscriptions.
 #[derive(Debug)]
 pub struct Consuming {
     pub topics: Arc<Topics>,
@@ -75,16 +80,17 @@ pub struct Consuming {
     pub settling: Arc<Settling>,
     pub metrics: GatewayMetrics,
     pub status: StatusCell,
-    pub leaving: Leaving,
+    pub draining: DrainSignal,
 }
 
 impl Consuming {
-    /// Delivers what the partition grants, until nobody takes it any more.
+    /// Joins the group in one partition and sends its deliveries to `out`, until the receiver is
+    /// dropped or an error occurs.
     pub async fn consume(
         self: Arc<Self>,
         partition: Partition,
         wanted: Subscription,
-        gate: Arc<Gate>,
+        window: Arc<Window>,
         out: mpsc::Sender<Result<Delivered, Refused>>,
     ) {
         let membership = Arc::new(Membership {
@@ -92,21 +98,23 @@ impl Consuming {
             group: wanted.group.clone(),
             member: wanted.member,
         });
-        let _guest = self.leaving.enter();
+        let _guard = self.draining.enter();
         self.metrics.members.inc();
         let begun = Mutex::default();
-        let delivering = self.deliver(&partition, wanted.clone(), &membership, &gate, (&out, &begun));
+        let delivering = self.deliver(&partition, wanted.clone(), &membership, &window, (&out, &begun));
         let mut stays = wanted.stays;
         let ended = tokio::select! {
-            () = gate.is_replaced() => Err(Refused::Replaced),
+            () = window.is_replaced() => Err(Refused::Replaced),
             ended = delivering => ended,
-            ended = self.stay(&membership) => ended,
-            () = self.recount(&partition, &membership, &gate) => Ok(()),
+            ended = self.renew_lease(&membership) => ended,
+            () = self.recount(&partition, &membership, &window) => Ok(()),
             () = out.closed() => Ok(()),
-            why = self.leaving.goes() => Err(Refused::Unavailable(why)),
-            // An endpoint has nowhere else to go while its partition is led here.
-            why = self.leaving.is_cut_off(), if !wanted.stays => {
-                // A goodbye might arrive when the member has long gone on at another gateway.
+            why = self.draining.is_unavailable() => Err(Refused::Unavailable(why)),
+            // An endpoint keeps going: it cannot move to another node while this one leads its
+            // partition.
+            why = self.draining.is_cut_off(), if !wanted.stays => {
+                // Do not detach: the command could arrive after the member has resumed at another
+                // gateway.
                 stays = true;
                 Err(Refused::Unavailable(why))
             }
@@ -115,21 +123,22 @@ impl Consuming {
         if let Err(error) = ended {
             let _nobody_listens = out.send(Err(error)).await;
         }
-        if !stays && self.settling.gates.is_of(&membership, &gate) {
+        if !stays && self.settling.windows.is_of(&membership, &window) {
             let begun = *begun.lock().unwrap_or_else(PoisonError::into_inner);
             self.detach(&partition, wanted.group, wanted.member, begun).await;
         }
     }
 
-    /// A member goes. What was granted to it later than `begun` nobody has seen.
+    /// Removes a member from its group. Grants after `begun` never reached the consumer.
     pub async fn detach(&self, partition: &Partition, group: String, member: MemberId, begun: GrantId) {
         let detach = EventsCommand::Detach { topic: partition.topic.name.clone(), group, member, begun };
         if let Err(error) = self.topics.command(partition, &detach).await {
-            tracing::debug!(%error, partition = partition.id, "a member is left to its lease");
+            tracing::debug!(%error, partition = partition.id, "cannot detach a member; its lease will expire");
         }
     }
 
-    /// What was published. Its payload may lie elsewhere by now: a slow consumer is told of its deliveries long before it gets them.
+    /// Reads the event of a delivery. Compaction may have moved the payload while a slow consumer's
+    /// delivery waited, so a failed read is retried at the current location.
     async fn read(
         &self,
         partition: &Partition,
@@ -155,38 +164,39 @@ impl Consuming {
         }
     }
 
-    /// Hands deliveries out; `begun` is the latest of them.
+    /// Sends deliveries to `out`, and records the latest one in `begun`.
     async fn deliver(
         &self,
         partition: &Partition,
         mut wanted: Subscription,
         membership: &Arc<Membership>,
-        gate: &Gate,
+        window: &Window,
         (out, begun): (&mpsc::Sender<Result<Delivered, Refused>>, &Mutex<GrantId>),
     ) -> Result<(), Refused> {
         let Attached { op: mut attached, options, mut open } = self.attach(partition, &wanted).await?;
         let lease = Duration::from_nanos(options.ack_timeout.as_nanos());
         let mut after = GrantId::default();
         loop {
-            let heard = Instant::now();
+            let received = Instant::now();
             for delivery in open {
                 let grant = delivery.grant;
                 after = after.max(grant);
-                // A replica that was cut off hears of what others have had since.
+                // A replica that was partitioned sees old grants, which have since gone to other
+                // members.
                 if is_over(delivery.until) && self.status.tells_time() {
                     tracing::debug!(
                         partition = partition.id,
                         seq = grant.seq,
-                        "a delivery was over before it came"
+                        "skipped a delivery whose lease has already expired"
                     );
                     continue;
                 }
                 let (accepted, event) = self.read(partition, &wanted, &delivery).await?;
                 if !options.want(&event) {
-                    self.settling.leave_out(membership, &delivery).await;
+                    self.settling.ack_filtered(membership, &delivery).await;
                     continue;
                 }
-                let entry = gate.enter((partition.id, grant), heard, lease).await;
+                let entry = window.enter((partition.id, grant), received, lease).await;
                 if entry == Entry::Over && wanted.credits > 0 {
                     wanted.credits = 0;
                     self.set_credits(partition, &wanted).await?;
@@ -202,7 +212,7 @@ impl Consuming {
                 let (partition, membership) = (partition.clone(), Arc::clone(membership));
                 let ack_timeout = options.ack_timeout;
                 let delivered =
-                    Delivered { partition, membership, delivery, ack_timeout, accepted, event, heard };
+                    Delivered { partition, membership, delivery, ack_timeout, accepted, event, received };
                 if out.send(Ok(delivered)).await.is_err() {
                     return Ok(());
                 }
@@ -212,10 +222,10 @@ impl Consuming {
             let (topic, group, member) = (partition.topic.name.clone(), wanted.group.clone(), wanted.member);
             let question = EventsQuery::Deliveries { topic, group, member, after };
             let news = self.topics.news(partition, question);
-            open = match self.following_credits(partition, &mut wanted, gate, news).await? {
+            open = match self.following_credits(partition, &mut wanted, window, news).await? {
                 Ok((_, EventsView::Deliveries(open))) => open.deliveries,
                 Ok((op, _)) if op < attached => {
-                    // The own replica has not heard yet that it is a member.
+                    // The local replica has not applied the attach yet.
                     sleep(PAUSE).await;
                     Vec::new()
                 }
@@ -231,7 +241,7 @@ impl Consuming {
                     again.open
                 }
                 Err(error) => {
-                    tracing::debug!(%error, partition = partition.id, "no news of deliveries");
+                    tracing::debug!(%error, partition = partition.id, "cannot poll for deliveries");
                     sleep(PAUSE).await;
                     Vec::new()
                 }
@@ -244,14 +254,14 @@ impl Consuming {
         &self,
         partition: &Partition,
         wanted: &mut Subscription,
-        gate: &Gate,
+        window: &Window,
         work: impl Future<Output = T>,
     ) -> Result<T, Refused> {
         tokio::pin!(work);
         loop {
             wanted.credits = tokio::select! {
-                // A stream that has had all its events keeps its credits of zero.
-                share = gate.share_other_than(wanted.credits), if wanted.credits > 0 => share,
+                // A stream that has reached its event limit stays at zero credits.
+                share = window.share_other_than(wanted.credits), if wanted.credits > 0 => share,
                 done = &mut work => return Ok(done),
             };
             // The group's options may have been altered since the member joined.
@@ -259,9 +269,9 @@ impl Consuming {
         }
     }
 
-    /// A member that is there is to have other credits.
+    /// Changes the credits of an attached member.
     pub async fn set_credits(&self, partition: &Partition, wanted: &Subscription) -> Result<(), Refused> {
-        // What is granted by it is found where all grants are.
+        // The long poll picks up any grants that this causes.
         self.attach(partition, wanted).await.map(|_| ())
     }
 
@@ -279,48 +289,51 @@ impl Consuming {
             (op, EventsAnswer::Attached { options, open }) => {
                 Ok(Attached { op, options, open: open.deliveries })
             }
-            (_, other) => Err(Refused::Unavailable(format!("a member was answered with {other:?}"))),
-        }
-    }
-
-    /// Says again and again that the member is there.
-    async fn stay(&self, membership: &Membership) -> Result<(), Refused> {
-        loop {
-            sleep(Duration::from_nanos(LEASE.as_nanos() / 3)).await;
-            match self.settling.settle(membership, Vec::new()).await {
-                // Whoever delivers attaches again.
-                Ok(_) | Err(Refused::NotAMember) => {}
-                Err(error) => tracing::debug!(%error, "a member's lease is not renewed"),
+            (_, other) => {
+                Err(Refused::Unavailable(format!("unexpected answer to joining a consumer group: {other:?}")))
             }
         }
     }
 
-    /// Makes room on the stream for what was settled by way of other gateways.
-    async fn recount(&self, partition: &Partition, of: &Membership, gate: &Gate) {
+    /// Renews the member's lease periodically.
+    async fn renew_lease(&self, membership: &Membership) -> Result<(), Refused> {
+        loop {
+            sleep(Duration::from_nanos(LEASE.as_nanos() / 3)).await;
+            match self.settling.settle(membership, Vec::new()).await {
+                // The delivery loop attaches again if needed.
+                Ok(_) | Err(Refused::NotAMember) => {}
+                Err(error) => tracing::debug!(%error, "cannot renew a member's lease"),
+            }
+        }
+    }
+
+    /// Frees window space for deliveries that were settled through other gateways.
+    async fn recount(&self, partition: &Partition, of: &Membership, window: &Window) {
         let mut pause = PAUSE;
         loop {
-            gate.is_crowded().await;
+            window.has_waiters().await;
             let (topic, group, member) = (partition.topic.name.clone(), of.group.clone(), of.member);
             let question = EventsQuery::Deliveries { topic, group, member, after: GrantId::default() };
-            let seen = self.topics.glance(partition.group, question).await;
+            let seen = self.topics.stale_read(partition.group, question).await;
             let makes_room = match &seen {
-                Ok((op, EventsView::Deliveries(still))) => gate.recount(partition.id, *op, still),
+                Ok((op, EventsView::Deliveries(still))) => window.recount(partition.id, *op, still),
                 _ => false,
             };
-            // Who settles here and is slow has nothing to be found.
+            // Back off if nothing was freed: the consumer is probably just slow.
             pause = if makes_room { PAUSE } else { (pause * 2).min(RECOUNT_PAUSE_MAX) };
             sleep(pause).await;
         }
     }
 }
 
-/// Whether a lease is over for sure, if this machine's clock is right.
+/// Returns true if a lease has certainly expired, assuming that this machine's clock is right.
 fn is_over(until: Timestamp) -> bool {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    now > Duration::from_nanos(until.as_nanos()) + CLOCKS_DIFFER
+    now > Duration::from_nanos(until.as_nanos()) + CLOCK_SKEW_MAX
 }
 
-/// How long ago an event was due, by this machine's clock: not before it was accepted.
+/// Returns an event's lateness by this machine's clock, counted from its due time or its
+/// acceptance, whichever is later.
 pub fn late(accepted: Timestamp, due_ms: i64) -> Duration {
     let due = Duration::from_millis(u64::try_from(due_ms).unwrap_or_default());
     let due = due.max(Duration::from_nanos(accepted.as_nanos()));
@@ -328,9 +341,9 @@ pub fn late(accepted: Timestamp, due_ms: i64) -> Duration {
     now.saturating_sub(due)
 }
 
-/// A member whose gateway is gone is one for so long.
+/// Time for which a member stays in its group after its gateway has died.
 const LEASE: Nanos = Nanos::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(20);
 const RECOUNT_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// What clocks may be apart, and more.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(2);
+/// A generous bound on clock skew.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2);

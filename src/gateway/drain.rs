@@ -1,5 +1,5 @@
-//! Whether a gateway serves. Where it does not, calls are refused, and streams that would go on for as long as their clients stay end by
-//! themselves: clients find another node.
+//! Tracks whether the gateway can serve clients. While it cannot, new calls are rejected and
+//! long-lived streams end, so that clients move to another node.
 
 use std::sync::Arc;
 
@@ -7,148 +7,151 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use chronon_wire::status::CutOff;
 
-/// How a gateway is to its clients.
+/// The serving state of a gateway.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Door {
+pub enum DrainState {
     Open,
-    /// The node cannot reach whom it needs to serve.
+    /// The node cannot reach a majority or a primary.
     CutOff(CutOff),
-    /// The node is no member of the cluster, or not yet: nobody tells it anything.
+    /// The node is not a cluster member, so it receives no updates.
     Outside,
-    /// The gateway is about to end.
-    Ending,
+    /// The gateway is shutting down.
+    ShuttingDown,
 }
 
-/// Says so.
+/// The handle that sets the serving state.
 #[derive(Debug)]
-pub struct Keeper {
-    door: watch::Sender<Door>,
-    guests: Arc<Semaphore>,
+pub struct DrainController {
+    state: watch::Sender<DrainState>,
+    guards: Arc<Semaphore>,
 }
 
-/// Hears it.
+/// A handle that observes the serving state.
 #[derive(Clone, Debug)]
-pub struct Leaving {
-    door: watch::Receiver<Door>,
-    guests: Arc<Semaphore>,
+pub struct DrainSignal {
+    state: watch::Receiver<DrainState>,
+    guards: Arc<Semaphore>,
 }
 
-/// Somebody who has to say goodbye to the cluster before the gateway ends.
+/// A guard that delays shutdown, so that a consumer can leave its group first.
 #[derive(Debug)]
-pub struct Guest {
+pub struct DrainGuard {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-pub fn channel() -> (Keeper, Leaving) {
-    let ((sender, receiver), guests) = (watch::channel(Door::Open), Arc::new(Semaphore::new(GUESTS_MAX)));
-    (Keeper { door: sender, guests: Arc::clone(&guests) }, Leaving { door: receiver, guests })
+pub fn channel() -> (DrainController, DrainSignal) {
+    let ((sender, receiver), guards) =
+        (watch::channel(DrainState::Open), Arc::new(Semaphore::new(GUARDS_MAX)));
+    (DrainController { state: sender, guards: Arc::clone(&guards) }, DrainSignal { state: receiver, guards })
 }
 
-impl Keeper {
-    pub fn set(&self, door: Door) {
-        self.door.send_if_modified(|before| {
-            let differs = *before != door;
-            *before = door;
+impl DrainController {
+    pub fn set(&self, state: DrainState) {
+        self.state.send_if_modified(|before| {
+            let differs = *before != state;
+            *before = state;
             differs
         });
     }
 
-    /// Once no guest is there any more.
-    pub async fn guests_are_gone(&self) {
-        // Nobody closes it.
-        let _ = self.guests.acquire_many(GUESTS_MAX as u32).await;
+    /// Waits until every [`DrainGuard`] has been dropped.
+    pub async fn drained(&self) {
+        // The semaphore is never closed.
+        let _ = self.guards.acquire_many(GUARDS_MAX as u32).await;
     }
 }
 
-impl Leaving {
-    /// Who is more than are counted goes without a goodbye.
-    pub fn enter(&self) -> Guest {
-        Guest { _permit: Arc::clone(&self.guests).try_acquire_owned().ok() }
+impl DrainSignal {
+    /// Returns a guard that delays shutdown. Beyond [`GUARDS_MAX`], the guard has no effect.
+    pub fn enter(&self) -> DrainGuard {
+        DrainGuard { _permit: Arc::clone(&self.guards).try_acquire_owned().ok() }
     }
 
-    /// Whether the gateway accepts all calls.
+    /// Returns true if the gateway accepts all calls.
     pub fn is_open(&self) -> bool {
-        *self.door.borrow() == Door::Open
+        *self.state.borrow() == DrainState::Open
     }
 
-    /// Once clients are to go elsewhere; why.
-    pub async fn begins(&self) -> String {
-        self.until(|door| *door != Door::Open).await;
+    /// Waits until clients should move to another node, and returns the reason.
+    pub async fn is_draining(&self) -> String {
+        self.until(|state| *state != DrainState::Open).await;
         self.why().unwrap_or_default()
     }
 
-    /// Once the node is cut off, so that nobody hears of what is under way; why.
+    /// Waits until the node is cut off, and returns the reason. Requests in flight may then never
+    /// complete.
     pub async fn is_cut_off(&self) -> String {
-        self.until(|door| matches!(door, Door::CutOff(_))).await;
+        self.until(|state| matches!(state, DrainState::CutOff(_))).await;
         self.why().unwrap_or_default()
     }
 
-    /// Once the node goes, or is no member; why.
-    pub async fn goes(&self) -> String {
-        self.until(|door| matches!(door, Door::Outside | Door::Ending)).await;
+    /// Waits until the node shuts down or is not a member, and returns the reason.
+    pub async fn is_unavailable(&self) -> String {
+        self.until(|state| matches!(state, DrainState::Outside | DrainState::ShuttingDown)).await;
         self.why().unwrap_or_default()
     }
 
-    /// Once the gateway is about to end.
+    /// Waits until the gateway shuts down.
     pub async fn ends(&self) {
-        self.until(|door| *door == Door::Ending).await;
+        self.until(|state| *state == DrainState::ShuttingDown).await;
     }
 
-    async fn until(&self, is_so: impl Fn(&Door) -> bool) {
-        // Who would say so is gone only with the gateway.
-        let _ = self.door.clone().wait_for(is_so).await;
+    async fn until(&self, is_so: impl Fn(&DrainState) -> bool) {
+        // This fails only if the controller was dropped, which means shutdown.
+        let _ = self.state.clone().wait_for(is_so).await;
     }
 
     fn why(&self) -> Option<String> {
-        let what = match &*self.door.borrow() {
-            Door::Open => return None,
-            Door::CutOff(why) => format!("is cut off: {why}"),
-            Door::Outside => "is no member of the cluster".to_owned(),
-            Door::Ending => "is about to end".to_owned(),
+        let what = match &*self.state.borrow() {
+            DrainState::Open => return None,
+            DrainState::CutOff(why) => format!("is cut off: {why}"),
+            DrainState::Outside => "is not a member of the cluster".to_owned(),
+            DrainState::ShuttingDown => "is shutting down".to_owned(),
         };
-        Some(format!("this node {what}; go on at another one"))
+        Some(format!("this node {what}; retry on another node"))
     }
 
-    /// Why a call is refused.
-    pub fn keeps_out(&self, path: &str) -> Option<String> {
-        let may_try = match &*self.door.borrow() {
-            // It can still say how it is.
-            Door::CutOff(CutOff::FromMajority(_)) => path.contains(CLUSTER_SERVICE),
-            // Of most groups it does reach who leads them. Streams would end at once, with something half done.
-            Door::CutOff(CutOff::FromLeader(_)) => !STREAMS.iter().any(|stream| path.ends_with(stream)),
-            Door::Open | Door::Outside | Door::Ending => false,
+    /// Returns the reason for rejecting a call to the gRPC method `path`, or `None` to accept it.
+    pub fn rejection(&self, path: &str) -> Option<String> {
+        let may_try = match &*self.state.borrow() {
+            // The node can still report its status.
+            DrainState::CutOff(CutOff::FromMajority(_)) => path.contains(CLUSTER_SERVICE),
+            // Most groups still have a reachable primary. Streams would end at once with work half
+            // done, so reject only those.
+            DrainState::CutOff(CutOff::FromLeader(_)) => !STREAMS.iter().any(|stream| path.ends_with(stream)),
+            DrainState::Open | DrainState::Outside | DrainState::ShuttingDown => false,
         };
         self.why().filter(|_| !may_try)
     }
 }
 
-const GUESTS_MAX: usize = 1 << 20;
-/// What operators ask.
+const GUARDS_MAX: usize = 1 << 20;
+/// The service for operators.
 const CLUSTER_SERVICE: &str = ".ClusterService/";
-/// Calls that go on for as long as their clients stay.
+/// The long-lived streaming methods.
 const STREAMS: [&str; 3] = ["/Subscribe", "/Ack", "/PublishStream"];
 
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
 
-    use super::{CutOff, Door, channel};
+    use super::{CutOff, DrainState, channel};
 
     #[tokio::test]
     async fn streams_end_where_a_leader_is_out_of_reach_and_calls_where_a_majority_is() {
-        let (keeper, leaving) = channel();
-        let refuses = |path| leaving.keeps_out(path).is_some();
+        let (controller, draining) = channel();
+        let refuses = |path| draining.rejection(path).is_some();
         let [publish, status] =
             ["/cronos_db.EventService/Publish", "/cronos_db.ext.v1.ClusterService/Status"];
         assert!(!refuses(publish));
-        keeper.set(Door::CutOff(CutOff::FromLeader("no leader".to_owned())));
-        assert_eq!(leaving.begins().await, "this node is cut off: no leader; go on at another one");
+        controller.set(DrainState::CutOff(CutOff::FromLeader("no leader".to_owned())));
+        assert_eq!(draining.is_draining().await, "this node is cut off: no leader; retry on another node");
         assert_eq!([publish, status].map(refuses), [false, false]);
         assert!(refuses("/cronos_db.EventService/Ack"));
-        assert_eq!(leaving.goes().now_or_never(), None, "endpoints are posted to as before");
-        keeper.set(Door::CutOff(CutOff::FromMajority("nobody".to_owned())));
+        assert_eq!(draining.is_unavailable().now_or_never(), None, "endpoints are posted to as before");
+        controller.set(DrainState::CutOff(CutOff::FromMajority("nobody".to_owned())));
         assert_eq!([publish, status].map(refuses), [true, false]);
-        keeper.set(Door::Ending);
+        controller.set(DrainState::ShuttingDown);
         assert_eq!([publish, status].map(refuses), [true, true]);
     }
 }

@@ -1,4 +1,5 @@
-//! The valves of the endpoints that a node posts to: one for all partitions of a topic, for a receiver is down for all of them.
+//! Shares a webhook endpoint's rate limiter and circuit breaker between tasks. One instance covers
+//! all partitions that a node leads, because a receiver that is down is down for all of them.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,71 +8,71 @@ use chronon_core::catalog::Endpoint;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use crate::throttle::{Circuit, Entry, Valve};
+use crate::throttle::{Circuit, Entry, Throttle};
 use chronon_wire::status::{BreakerReport, EndpointReport};
 
-/// A valve that tasks share.
+/// The throttle of one endpoint on this node.
 #[derive(Debug)]
-pub(super) struct Tap {
+pub(super) struct EndpointThrottle {
     pub endpoint: Endpoint,
-    /// For requests under way: a receiver that says nothing leaves some to the others.
+    /// Limits the requests in flight, so that a hanging receiver cannot starve other endpoints.
     pub room: Semaphore,
-    valve: Mutex<Valve>,
+    throttle: Mutex<Throttle>,
     changed: Notify,
     begun: Instant,
 }
 
-/// Leave to post one event.
+/// Permission to post one event.
 #[derive(Debug)]
-pub(super) struct Leave {
+pub(super) struct Permit {
     is_probe: bool,
 }
 
-impl Tap {
+impl EndpointThrottle {
     pub(super) fn new(endpoint: Endpoint, posts_max: usize) -> Self {
         let room = Semaphore::new(posts_max);
-        let valve = Mutex::new(Valve::new(endpoint.failures_max));
-        Self { endpoint, room, valve, changed: Notify::new(), begun: Instant::now() }
+        let throttle = Mutex::new(Throttle::new(endpoint.failures_max));
+        Self { endpoint, room, throttle, changed: Notify::new(), begun: Instant::now() }
     }
 
-    /// This node posts of so many partitions out of so many.
+    /// Sets this node's share of the rate: it leads `own` of `all` partitions.
     pub(super) fn set_share(&self, own: usize, all: usize) {
-        self.valve().set_rate(self.endpoint.rate, (own, all));
+        self.throttle().set_rate(self.endpoint.rate, (own, all));
     }
 
-    /// Waits for leave to post one event.
-    pub(super) async fn enter(&self) -> Leave {
-        let patience = Duration::from_nanos(self.endpoint.timeout.as_nanos()) + ANSWERING;
+    /// Waits for permission to post one event.
+    pub(super) async fn enter(&self) -> Permit {
+        let patience = Duration::from_nanos(self.endpoint.timeout.as_nanos()) + PROBE_GRACE;
         loop {
             let changed = self.changed.notified();
             let (before, entry) = {
-                let mut valve = self.valve();
-                (valve.circuit(), valve.enter(self.now(), patience))
+                let mut throttle = self.throttle();
+                (throttle.circuit(), throttle.enter(self.now(), patience))
             };
             match entry {
                 Entry::Go { is_probe } => {
-                    if before != self.valve().circuit() {
+                    if before != self.throttle().circuit() {
                         self.changed.notify_waiters();
                     }
-                    return Leave { is_probe };
+                    return Permit { is_probe };
                 }
-                // Woken or not, it is asked again.
+                // Check again after either a notification or the timeout.
                 Entry::Wait(wait) => drop(timeout(wait, changed).await),
             }
         }
     }
 
-    /// What became of it: whether the receiver has answered.
-    pub(super) fn leave(&self, Leave { is_probe }: Leave, has_answered: bool) {
+    /// Records the result of a post. `has_answered` is false if it failed.
+    pub(super) fn leave(&self, Permit { is_probe }: Permit, has_answered: bool) {
         let (before, after) = {
-            let mut valve = self.valve();
-            let before = valve.circuit();
+            let mut throttle = self.throttle();
+            let before = throttle.circuit();
             if has_answered {
-                valve.answered();
+                throttle.answered();
             } else {
-                valve.failed(self.now(), is_probe);
+                throttle.failed(self.now(), is_probe);
             }
-            (before, valve.circuit())
+            (before, throttle.circuit())
         };
         if before == after {
             return;
@@ -81,39 +82,43 @@ impl Tap {
         match after {
             Circuit::Open { until } => {
                 let rest = until.saturating_sub(self.now());
-                tracing::warn!(endpoint, ?rest, "the target fails again and again, and is left alone");
+                tracing::warn!(
+                    endpoint,
+                    ?rest,
+                    "circuit breaker opened: the target keeps failing, so posting is suspended"
+                );
             }
-            Circuit::Closed => tracing::info!(endpoint, "the target answers again"),
+            Circuit::Closed => tracing::info!(endpoint, "circuit breaker closed: the target responds again"),
             Circuit::HalfOpen { .. } => {}
         }
     }
 
-    /// So many deliveries are worth having at once in a partition.
+    /// Returns the number of open deliveries to request per partition.
     pub(super) fn credits(&self) -> u32 {
-        self.valve().credits(self.now(), self.endpoint.concurrency).0
+        self.throttle().credits(self.now(), self.endpoint.concurrency).0
     }
 
-    /// Waits until that is another number; what it is then.
+    /// Waits until the credits differ from `known`, and returns them.
     pub(super) async fn credits_other_than(&self, known: u32) -> u32 {
         loop {
             let changed = self.changed.notified();
-            let (credits, wait) = self.valve().credits(self.now(), self.endpoint.concurrency);
+            let (credits, wait) = self.throttle().credits(self.now(), self.endpoint.concurrency);
             if credits != known {
                 return credits;
             }
             match wait {
                 Some(wait) => drop(timeout(wait, changed).await),
                 None => {
-                    // A share of the rate changes without a word.
-                    tokio::select! { () = changed => {} () = sleep(LOOK_EACH) => {} }
+                    // Changes of the rate share are not signalled, so poll for them.
+                    tokio::select! { () = changed => {} () = sleep(POLL_INTERVAL) => {} }
                 }
             }
         }
     }
 
     pub(super) fn report(&self, topic: &str) -> EndpointReport {
-        let valve = self.valve();
-        let breaker = match valve.circuit() {
+        let throttle = self.throttle();
+        let breaker = match throttle.circuit() {
             Circuit::Closed => BreakerReport::Closed,
             Circuit::HalfOpen { .. } => BreakerReport::HalfOpen,
             Circuit::Open { until } => {
@@ -122,18 +127,18 @@ impl Tap {
             }
         };
         let (topic, endpoint) = (topic.to_owned(), self.endpoint.name.clone());
-        EndpointReport { topic, endpoint, breaker, failures: valve.failures() }
+        EndpointReport { topic, endpoint, breaker, failures: throttle.failures() }
     }
 
     fn now(&self) -> Duration {
         self.begun.elapsed()
     }
 
-    fn valve(&self) -> MutexGuard<'_, Valve> {
-        self.valve.lock().unwrap_or_else(PoisonError::into_inner)
+    fn throttle(&self) -> MutexGuard<'_, Throttle> {
+        self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Who was let through to see has its answer, or none, within its timeout and this.
-const ANSWERING: Duration = Duration::from_secs(1);
-const LOOK_EACH: Duration = Duration::from_secs(1);
+/// Time allowed for a probe's result, in addition to the endpoint's timeout.
+const PROBE_GRACE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

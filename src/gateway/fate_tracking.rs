@@ -1,7 +1,8 @@
-//! Access to schema 2 of the events application, which tracks fates, and its activation.
+//! Activates and accesses schema 2 of the events application, which records each event's outcome
+//! (its fate).
 //!
 //! A group starts with schema 1. Its primary accepts the activation once every member runs a build
-//! that knows schema 2, so gateways simply ask until it does. Until then they fall back to the
+//! that knows schema 2, so gateways simply retry until it does. Until then they fall back to the
 //! commands of schema 1.
 
 use std::sync::{Arc, PoisonError};
@@ -18,7 +19,7 @@ use tokio::time::sleep;
 
 use super::cluster::{Failure, encoded};
 use super::topics::{Partition, Refused, Topics, refused};
-use crate::admin_client::order;
+use crate::admin_client::send_admin_request;
 use chronon_server::status_cell::StatusCell;
 
 /// Activates schema 2 in a group whenever this node leads it. Ends once the schema is active.
@@ -36,7 +37,8 @@ pub async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell) {
 }
 
 impl Topics {
-    /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema 1.
+    /// Executes a command of schema 2. Returns `None` if the partition's group is still at schema
+    /// 1.
     pub async fn extended(
         &self,
         partition: &Partition,
@@ -74,8 +76,12 @@ impl Topics {
     }
 
     /// Asks a partition about fates with a long poll.
-    pub async fn fate_news(&self, partition: &Partition, query: &FateQuery) -> Result<FateView, Refused> {
-        fate_view(self.cluster.await_news(partition.group, encoded(&BuiltinQuery::fates(query))).await)
+    pub async fn long_poll_fates(
+        &self,
+        partition: &Partition,
+        query: &FateQuery,
+    ) -> Result<FateView, Refused> {
+        fate_view(self.cluster.long_poll(partition.group, encoded(&BuiltinQuery::fates(query))).await)
     }
 
     /// Tries once to activate schema 2, unless it is active. Returns true if it is active now.
@@ -112,7 +118,7 @@ impl Topics {
             let address =
                 self.cluster.address(node).ok_or_else(|| format!("node {node} has no known address"))?;
             let activation = AdminRequest { group, deed: AdminOp::Activate(FATES_SCHEMA) };
-            order(address, activation).await.map_err(|error| format!("node {node}: {error}"))
+            send_admin_request(address, activation).await.map_err(|error| format!("node {node}: {error}"))
         };
         let answer = match ask(self.cluster.local()).await? {
             Answer::NotPrimary { primary, .. } => ask(primary).await?,

@@ -1,11 +1,16 @@
-//! The gRPC interface of the event database: a gateway beside each node, on a runtime of its own.
+//! The event logic that runs beside each node, between the gRPC front end and the replicated state
+//! machines.
 //!
 //! ```text
-//! client -- gRPC --> service/ --> publishing, consuming, settling --> topics --> cluster --> link -- frames --> nodes
+//! client -- gRPC --> chronon-frontend --> publishing, consuming, settling --> topics --> cluster --> nodes
 //! ```
 //!
-//! A gateway decides nothing: it batches, routes commands to whoever leads a group, and reads from the own replica. What it forgets
-//! when it ends, the log knows.
+//! A gateway routes events to partitions, batches commands, sends them to each group's primary and
+//! reads from the local replica. On the primary it also plans recurring schedules, posts webhooks,
+//! compacts archives, finishes topic deletions and balances leadership. Its decisions take effect
+//! only through replicated commands, so it keeps no durable state of its own.
+//!
+//! This crate is internal and has no stable API. Use `chronon::gateway` instead.
 
 pub mod admin_client;
 pub mod balancing;
@@ -16,6 +21,7 @@ pub mod compaction;
 pub mod consuming;
 pub mod drain;
 mod endpoint_throttles;
+pub mod error_text;
 pub mod fate_tracking;
 pub mod flow_control;
 mod forwarding;
@@ -29,6 +35,7 @@ pub mod publishing;
 pub mod pulling;
 pub mod recurrence;
 pub mod sampling;
+pub mod selection;
 pub mod settling;
 pub mod signature;
 pub mod slots;

@@ -1,4 +1,5 @@
-//! Who waits until a consumer group has something to grant: one question a partition and group at the own replica, however many wait.
+//! Long-poll watchers, which wake pull workers when a consumer group has events to grant. One query
+//! per partition and group runs on the local replica, however many workers wait.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,48 +13,54 @@ use super::topics::{Partition, Refused, Topics};
 
 type Name = (i32, String);
 
-/// All that somebody has waited for lately.
+/// The watchers that were used recently.
 #[derive(Debug, Default)]
-pub(super) struct Heralds(Mutex<BTreeMap<Name, Arc<Herald>>>);
+pub(super) struct Watchers(Mutex<BTreeMap<Name, Arc<Watcher>>>);
 
-/// Tells those who wait for one consumer group in one partition.
+/// The watcher of one consumer group in one partition.
 #[derive(Debug, Default)]
-pub(super) struct Herald {
+pub(super) struct Watcher {
     is_wanted: Notify,
     news: Notify,
 }
 
-impl Heralds {
-    /// The one of a consumer group.
-    pub(super) fn herald(
+impl Watchers {
+    /// Returns the watcher of a consumer group, starting one if needed.
+    pub(super) fn watcher(
         self: &Arc<Self>,
         topics: &Arc<Topics>,
         partition: &Partition,
         group: &str,
-    ) -> Result<Arc<Herald>, Refused> {
+    ) -> Result<Arc<Watcher>, Refused> {
         let name = (partition.id, group.to_owned());
-        let mut heralds = self.lock();
-        if let Some(known) = heralds.get(&name) {
+        let mut watchers = self.lock();
+        if let Some(known) = watchers.get(&name) {
             return Ok(Arc::clone(known));
         }
-        if heralds.len() >= HERALDS_MAX {
+        if watchers.len() >= WATCHERS_MAX {
             return Err(Refused::Overloaded(format!(
-                "workers wait for {HERALDS_MAX} consumer groups here already; try another node"
+                "this node has reached its limit of {WATCHERS_MAX} long-polled consumer groups; retry on another node"
             )));
         }
-        let herald = Arc::new(Herald::default());
-        heralds.insert(name.clone(), Arc::clone(&herald));
-        tokio::spawn(run(Arc::clone(self), Arc::clone(topics), partition.clone(), name, Arc::clone(&herald)));
-        Ok(herald)
+        let watcher = Arc::new(Watcher::default());
+        watchers.insert(name.clone(), Arc::clone(&watcher));
+        tokio::spawn(run(
+            Arc::clone(self),
+            Arc::clone(topics),
+            partition.clone(),
+            name,
+            Arc::clone(&watcher),
+        ));
+        Ok(watcher)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, Arc<Herald>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, Arc<Watcher>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Herald {
-    /// Waits until there may be something.
+impl Watcher {
+    /// Waits until the group may have events to grant.
     pub(super) async fn news(&self) {
         let news = self.news.notified();
         self.is_wanted.notify_one();
@@ -62,31 +69,31 @@ impl Herald {
 }
 
 async fn run(
-    heralds: Arc<Heralds>,
+    watchers: Arc<Watchers>,
     topics: Arc<Topics>,
     partition: Partition,
     name: Name,
-    herald: Arc<Herald>,
+    watcher: Arc<Watcher>,
 ) {
     loop {
-        if timeout(IDLE, herald.is_wanted.notified()).await.is_err() {
-            let mut known = heralds.lock();
-            if Arc::strong_count(&herald) == UNWANTED {
+        if timeout(IDLE, watcher.is_wanted.notified()).await.is_err() {
+            let mut known = watchers.lock();
+            if Arc::strong_count(&watcher) == UNUSED_REFERENCES {
                 known.remove(&name);
                 return;
             }
         }
-        while Arc::strong_count(&herald) > UNWANTED {
+        while Arc::strong_count(&watcher) > UNUSED_REFERENCES {
             let (topic, group) = (partition.topic.name.clone(), name.1.clone());
             match topics.news(&partition, EventsQuery::Buffered { topic, group }).await {
                 Ok((_, EventsView::Buffered(false))) => {}
-                // Whoever claims from a group that is unknown makes it.
+                // Also wake workers if the group is unknown, because their claim creates it.
                 Ok(_) => {
-                    herald.news.notify_waiters();
+                    watcher.news.notify_waiters();
                     break;
                 }
                 Err(error) => {
-                    tracing::debug!(%error, partition = partition.id, "no news of a consumer group");
+                    tracing::debug!(%error, partition = partition.id, "cannot poll a consumer group");
                     sleep(PAUSE).await;
                 }
             }
@@ -94,9 +101,9 @@ async fn run(
     }
 }
 
-/// A herald is held by its task and by the list.
-const UNWANTED: usize = 2;
-const HERALDS_MAX: usize = 10_000;
-/// One that nobody wants for so long goes.
+/// The reference count of an unused watcher: its task and the map.
+const UNUSED_REFERENCES: usize = 2;
+const WATCHERS_MAX: usize = 10_000;
+/// Time after which an unused watcher is removed.
 const IDLE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(20);

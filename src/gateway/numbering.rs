@@ -1,17 +1,15 @@
 //! Partition ids as clients see them, and the hash that puts a key into a partition.
 //!
 //! A partition's own id is its topic's number × 1000 + its position in the topic. ChronosDB instead
-//! has partitions 0..n-1 that all topics share. Under `--chronosdb`, id `k` therefore means position
-//! `k` of the topic that a call names, or of every topic if the call names none. Only requests and
-//! answers use these ids: the log, delivery ids and webhook ids do not depend on the flag.
-
-use std::sync::Arc;
+//! has partitions 0..n-1 that all topics share. Under `--chronosdb`, id `k` therefore means
+//! position `k` of the topic that a call names, or of every topic if the call names none. Only
+//! requests and answers use these ids: the log, delivery ids and webhook ids do not depend on the
+//! flag.
 
 use chronon_core::events::TopicConfig;
-use chronon_core::types::{GroupId, Hash};
+use chronon_core::types::Hash;
 
 use super::cluster::ClusterMap;
-use super::topics::{KnownTopic, Partition, Refused, Topics};
 use chronon_server::bootstrap::is_for_chronosdb;
 use chronon_wire::proto::cronos_db::ReplayRequest;
 use chronon_wire::proto::ext::CreateTopicRequest;
@@ -34,16 +32,6 @@ pub enum KeyHash {
     Blake3,
     /// 64-bit FNV-1a, which ChronosDB's client uses to predict the partition of a key.
     Fnv1a,
-}
-
-/// The partitions that an id means in a call that names no topic.
-#[derive(Debug)]
-pub struct Selected {
-    pub id: i32,
-    /// Exactly one for a partition's own id; at most one of each topic for a ChronosDB id.
-    pub partitions: Vec<Partition>,
-    /// The consensus group whose leader and members are reported for the id.
-    pub group: GroupId,
 }
 
 impl TopicPolicy {
@@ -93,73 +81,9 @@ impl KeyHash {
     }
 }
 
-impl Selected {
-    fn one(id: i32, partition: Partition) -> Self {
-        Self { id, group: partition.group, partitions: vec![partition] }
-    }
-
-    /// Returns the only partition for an operation on offsets, which each topic counts by itself.
-    pub fn at_most_one(&self, operation: &str) -> Result<Option<Partition>, Refused> {
-        if self.partitions.len() <= 1 {
-            return Ok(self.partitions.first().cloned());
-        }
-        let named = self.partitions.iter().take(EXAMPLES_MAX);
-        let ids: Vec<String> = named.map(|of| format!("{} for {:?}", of.id, of.topic.name)).collect();
-        Err(Refused::Invalid(format!(
-            "{operation} needs one topic, and {} topics have a partition {}: use a topic's own id, such as {}",
-            self.partitions.len(),
-            self.id,
-            ids.join(", ")
-        )))
-    }
-}
-
-impl Topics {
-    /// Resolves the partition id of a call that names no topic.
-    pub async fn select(&self, id: i32) -> Result<Selected, Refused> {
-        match self.shared_group(id) {
-            Some(group) => Ok(self.across(&self.list().await?, id, group)),
-            None => Ok(Selected::one(id, self.partition(id).await?)),
-        }
-    }
-
-    /// Lists the partitions of a topic, or all partitions if `topic` is empty.
-    pub async fn select_all(&self, topic: &str) -> Result<Vec<Selected>, Refused> {
-        let topics = if topic.is_empty() { self.list().await? } else { vec![self.existing(topic).await?] };
-        if topic.is_empty() && self.policy.numbers_from_zero {
-            return Ok((0..).zip(self.groups()).map(|(id, group)| self.across(&topics, id, group)).collect());
-        }
-        let partitions = topics.iter().flat_map(|topic| self.partitions(topic));
-        Ok(partitions.map(|partition| Selected::one(partition.shown_id, partition)).collect())
-    }
-
-    /// Like [`Topics::some_partitions`], but a listed id beyond the topic's partitions is empty
-    /// instead of unknown: a ChronosDB client replays every listed id.
-    pub fn replayed_partitions(&self, topic: &Arc<KnownTopic>, id: i32) -> Result<Vec<Partition>, Refused> {
-        match self.shared_group(id) {
-            Some(group) => Ok(self.across(std::slice::from_ref(topic), id, group).partitions),
-            None => self.some_partitions(topic, id),
-        }
-    }
-
-    /// Returns the group at position `id` if that is one of ChronosDB's ids on this node.
-    fn shared_group(&self, id: i32) -> Option<GroupId> {
-        let position = usize::try_from(id).ok().filter(|_| self.policy.numbers_from_zero)?;
-        self.groups().get(position).copied()
-    }
-
-    fn across(&self, topics: &[Arc<KnownTopic>], id: i32, otherwise: GroupId) -> Selected {
-        let all = topics.iter().flat_map(|topic| self.partitions(topic));
-        let partitions: Vec<Partition> = all.filter(|partition| partition.shown_id == id).collect();
-        Selected { id, group: partitions.first().map_or(otherwise, |first| first.group), partitions }
-    }
-}
-
 const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 const FNV_IN_BACKUP: i64 = -1;
-/// Topics that an error message lists.
-const EXAMPLES_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {

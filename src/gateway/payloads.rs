@@ -1,4 +1,5 @@
-//! What was published, read back from the log: states hold only where it is.
+//! Reads published events back from the log, with a cache. The replicated state holds only their
+//! locations.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -10,18 +11,18 @@ use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
 
 use super::topics::{Refused, Topics, refused};
 
-/// The entries that were read last.
+/// An event reader with a cache of recently read log entries.
 #[derive(Debug)]
 pub struct Payloads {
     topics: Arc<Topics>,
     cache: Mutex<Cache>,
 }
 
-/// An entry of the log.
+/// A log entry.
 #[derive(Debug)]
 struct Accepted {
     at: Timestamp,
-    /// Each is looked into when one of its events is wanted: many are for consumers at other nodes.
+    /// Each command is decoded on first use, because many are only for consumers on other nodes.
     commands: Vec<(Blob, OnceLock<Events>)>,
 }
 
@@ -29,7 +30,7 @@ struct Accepted {
 #[derive(Debug)]
 enum Events {
     Published(PublishedEvents),
-    /// With when each was accepted.
+    /// Events with the time at which each was accepted.
     Others(Vec<(Timestamp, NewEvent)>),
 }
 
@@ -45,12 +46,13 @@ impl Payloads {
         Self { topics, cache: Mutex::default() }
     }
 
-    /// The event as it was published.
+    /// Reads one event.
     pub async fn get(&self, group: GroupId, stored: Stored) -> Result<NewEvent, Refused> {
         self.read(group, stored, 0).await.map(|(_, event)| event)
     }
 
-    /// When it was accepted, and the event, for a reader who goes on from there: what follows it in the log is read with it.
+    /// Reads an event and the time at which it was accepted, with read-ahead for sequential
+    /// readers.
     pub async fn next(&self, group: GroupId, stored: Stored) -> Result<(Timestamp, NewEvent), Refused> {
         self.read(group, stored, READ_AHEAD).await
     }
@@ -95,7 +97,7 @@ impl Payloads {
 }
 
 impl Accepted {
-    /// None of an entry that holds no commands.
+    /// Returns `None` if the entry holds no commands.
     fn of(entry: &Entry) -> Option<Self> {
         let commands = commands(entry.payload()).map(|command| Some((command.ok()?.body, OnceLock::new())));
         Some(Self { at: entry.header().timestamp(), commands: commands.collect::<Option<_>>()? })
@@ -148,7 +150,7 @@ impl Cache {
     }
 }
 
-/// Bytes that are read along with an entry for who goes on from there.
+/// The number of bytes to read ahead.
 const READ_AHEAD: u32 = 256 << 10;
-/// Bytes of the entries that are kept, as the log has them.
+/// Capacity of the cache, measured in encoded entry bytes.
 const CACHE_BYTES: usize = 64 << 20;

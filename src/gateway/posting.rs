@@ -1,11 +1,15 @@
-//! Endpoints: what a topic's events are posted to. Of each partition that it leads, a node is the member of the consumer group that an
-//! endpoint is; retries and dead letters are those of every group.
+//! Delivers a topic's events to its webhook endpoints.
 //!
-//! Whoever leads a partition goes on as the member that its last leader was, with what was open with that: nothing waits for a lease, and
-//! nothing that was not posted has spent an attempt. What was on its way is posted once more, under the same key.
+//! An endpoint is a consumer group, with the usual retries and dead letters. Its only member in a
+//! partition is run by that partition's primary.
 //!
-//! A target that fails again and again is left alone (`valve.rs`): its groups have no credits then, so nothing is granted and no attempts
-//! are spent. What was granted already waits in hand.
+//! A new primary resumes as the same member, with the same open deliveries. It therefore waits for
+//! no lease, and events that were never posted use no attempt. Requests that were in flight are
+//! posted again with the same idempotency key.
+//!
+//! If a target keeps failing, its circuit breaker opens (`throttle.rs`). The member's credits drop
+//! to zero, so nothing is granted and no attempts are used. Deliveries already granted wait in the
+//! gateway.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,99 +30,106 @@ use super::publishing::Publishing;
 use super::settling::Ends;
 use super::signature;
 use super::topics::{Partition, Refused};
-use crate::endpoint_throttles::Tap;
+use crate::endpoint_throttles::EndpointThrottle;
 use crate::flow_control::Membership;
 use chronon_server::metrics::GatewayMetrics;
 use chronon_server::poster::{Post, Posted, Poster};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::status::{BreakerReport, EndpointReport};
 
-/// Posts what endpoints are to have.
+/// The task that posts events to endpoints.
 #[derive(Debug)]
 pub struct Posting {
     pub consuming: Arc<Consuming>,
     pub publishing: Arc<Publishing>,
     pub poster: Arc<Poster>,
-    /// Requests that may be under way, of all endpoints.
+    /// Maximum number of requests in flight, across all endpoints.
     pub posts_max: usize,
     pub room: Semaphore,
     pub status: StatusCell,
     pub metrics: GatewayMetrics,
 }
 
-/// An endpoint of a partition that is seen to.
+/// The task that serves one endpoint in one partition.
 struct Running {
     partition: Partition,
-    tap: Arc<Tap>,
+    throttle: Arc<EndpointThrottle>,
     task: JoinHandle<()>,
 }
 
-/// By topic and name: the endpoints of which this node posts something, with the partitions.
+/// The endpoints that this node serves, by topic and name, each with the partitions that it leads.
 type Wanted = BTreeMap<(String, String), (Endpoint, Vec<Partition>)>;
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Whoever delivers to it notices that nobody listens, and leaves the group.
+        // The consuming task notices the closed channel and ends too.
         self.task.abort();
     }
 }
 
 impl Posting {
-    /// Sees to all endpoints, as long as the gateway runs.
+    /// Serves all endpoints for as long as the gateway runs.
     pub async fn run(self: Arc<Self>) {
-        let mut taps: BTreeMap<(String, String), Arc<Tap>> = BTreeMap::new();
+        let mut throttles: BTreeMap<(String, String), Arc<EndpointThrottle>> = BTreeMap::new();
         let mut running: BTreeMap<(i32, String), Running> = BTreeMap::new();
         loop {
             match self.wanted().await {
-                Ok(wanted) => self.see_to_all(&wanted, &mut taps, &mut running),
-                Err(error) => tracing::debug!(%error, "the catalog does not tell of endpoints"),
+                Ok(wanted) => self.reconcile(&wanted, &mut throttles, &mut running),
+                Err(error) => tracing::debug!(%error, "cannot read endpoints from the catalog"),
             }
-            self.tell(&taps);
-            sleep(LOOK_EACH).await;
+            self.report_breakers(&throttles);
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn see_to_all(
+    fn reconcile(
         self: &Arc<Self>,
         wanted: &Wanted,
-        taps: &mut BTreeMap<(String, String), Arc<Tap>>,
+        throttles: &mut BTreeMap<(String, String), Arc<EndpointThrottle>>,
         running: &mut BTreeMap<(i32, String), Running>,
     ) {
-        // One that is changed begins anew, and is believed to answer.
-        taps.retain(|name, tap| wanted.get(name).is_some_and(|(endpoint, _)| *endpoint == tap.endpoint));
+        // A changed endpoint gets a new throttle, with a closed circuit.
+        throttles.retain(|name, throttle| {
+            wanted.get(name).is_some_and(|(endpoint, _)| *endpoint == throttle.endpoint)
+        });
         let mut places = BTreeMap::new();
         for (name, (endpoint, partitions)) in wanted {
             let share = (self.posts_max / ENDPOINTS_THAT_HANG).max(1);
-            let tap = taps.entry(name.clone()).or_insert_with(|| Arc::new(Tap::new(endpoint.clone(), share)));
+            let throttle = throttles
+                .entry(name.clone())
+                .or_insert_with(|| Arc::new(EndpointThrottle::new(endpoint.clone(), share)));
             let all = partitions.first().map_or(1, |first| first.topic.topic.partitions as usize);
-            tap.set_share(partitions.len(), all);
+            throttle.set_share(partitions.len(), all);
             let place = |partition: &Partition| {
-                ((partition.id, endpoint.name.clone()), (partition.clone(), Arc::clone(tap)))
+                ((partition.id, endpoint.name.clone()), (partition.clone(), Arc::clone(throttle)))
             };
             places.extend(partitions.iter().map(place));
         }
         running.retain(|place, running| {
-            let is_same = |(_, tap): &(Partition, Arc<Tap>)| Arc::ptr_eq(tap, &running.tap);
+            let is_same =
+                |(_, throttle): &(Partition, Arc<EndpointThrottle>)| Arc::ptr_eq(throttle, &running.throttle);
             let next = places.get(place);
             if next.is_none() && self.status.leads(running.partition.group) {
-                // There is no such endpoint any more: its group is to have no member that nobody is.
+                // The endpoint was removed, so remove its member from the consumer group.
                 drop(tokio::spawn(
-                    Arc::clone(self).leave(running.partition.clone(), Arc::clone(&running.tap)),
+                    Arc::clone(self).leave(running.partition.clone(), Arc::clone(&running.throttle)),
                 ));
             }
             !running.task.is_finished() && next.is_some_and(is_same)
         });
-        for (place, (partition, tap)) in places {
+        for (place, (partition, throttle)) in places {
             running.entry(place).or_insert_with(|| {
-                let see_to = Arc::clone(self).see_to(partition.clone(), Arc::clone(&tap));
-                Running { partition, tap, task: tokio::spawn(see_to) }
+                let serve_endpoint =
+                    Arc::clone(self).serve_endpoint(partition.clone(), Arc::clone(&throttle));
+                Running { partition, throttle, task: tokio::spawn(serve_endpoint) }
             });
         }
     }
 
-    /// Whoever asks the node is told how its endpoints are.
-    fn tell(&self, taps: &BTreeMap<(String, String), Arc<Tap>>) {
-        let reports: Vec<EndpointReport> = taps.iter().map(|((topic, _), tap)| tap.report(topic)).collect();
+    /// Publishes the state of the circuit breakers to the metrics and the status report.
+    fn report_breakers(&self, throttles: &BTreeMap<(String, String), Arc<EndpointThrottle>>) {
+        let reports: Vec<EndpointReport> =
+            throttles.iter().map(|((topic, _), throttle)| throttle.report(topic)).collect();
         self.metrics.breakers(reports.iter().map(|report| {
             let open = match report.breaker {
                 BreakerReport::Closed => 0,
@@ -130,11 +141,11 @@ impl Posting {
         self.status.set_endpoints(reports);
     }
 
-    /// The endpoints of the partitions that the own node leads.
+    /// Returns the endpoints of the partitions that this node leads.
     async fn wanted(&self) -> Result<Wanted, Refused> {
         let topics = &self.consuming.topics;
         let mut wanted = Wanted::new();
-        for topic in topics.list_as_known().await?.iter().filter(|topic| !topic.topic.endpoints.is_empty()) {
+        for topic in topics.list_stale().await?.iter().filter(|topic| !topic.topic.endpoints.is_empty()) {
             let mut partitions = topics.partitions(topic);
             partitions.retain(|partition| self.status.leads(partition.group));
             if partitions.is_empty() {
@@ -148,42 +159,42 @@ impl Posting {
         Ok(wanted)
     }
 
-    async fn leave(self: Arc<Self>, partition: Partition, tap: Arc<Tap>) {
-        let member = member_of(&partition, &tap.endpoint);
-        self.consuming.detach(&partition, tap.endpoint.group(), member, GrantId::default()).await;
+    async fn leave(self: Arc<Self>, partition: Partition, throttle: Arc<EndpointThrottle>) {
+        let member = member_of(&partition, &throttle.endpoint);
+        self.consuming.detach(&partition, throttle.endpoint.group(), member, GrantId::default()).await;
     }
 
-    async fn see_to(self: Arc<Self>, partition: Partition, tap: Arc<Tap>) {
-        let endpoint = &tap.endpoint;
+    async fn serve_endpoint(self: Arc<Self>, partition: Partition, throttle: Arc<EndpointThrottle>) {
+        let endpoint = &throttle.endpoint;
         let member = member_of(&partition, endpoint);
-        let (group, options, credits) = (endpoint.group(), endpoint.group_options(), tap.credits());
+        let (group, options, credits) = (endpoint.group(), endpoint.group_options(), throttle.credits());
         let mut wanted = Subscription { group, options, insists: false, member, credits, stays: true };
         let membership = Membership { partition: partition.id, group: endpoint.group(), member };
-        let gate = self.consuming.settling.gates.open([membership], endpoint.concurrency, u64::MAX);
+        let window = self.consuming.settling.windows.open([membership], endpoint.concurrency, u64::MAX);
         let (sender, mut delivered) = mpsc::channel(1);
         tracing::debug!(partition = partition.id, endpoint = endpoint.name, "posting");
-        let consume = Arc::clone(&self.consuming).consume(partition.clone(), wanted.clone(), gate, sender);
+        let consume = Arc::clone(&self.consuming).consume(partition.clone(), wanted.clone(), window, sender);
         tokio::spawn(consume);
         let forwarding = Forwarding::new(&self.publishing, &partition, endpoint).map(Arc::new);
         loop {
             tokio::select! {
                 delivered = delivered.recv() => match delivered {
                     Some(Ok(delivered)) => {
-                        let deliver = Arc::clone(&self).deliver(Arc::clone(&tap), forwarding.clone(), delivered);
+                        let deliver = Arc::clone(&self).deliver(Arc::clone(&throttle), forwarding.clone(), delivered);
                         drop(tokio::spawn(deliver));
                     }
                     Some(Err(error)) => {
-                        tracing::warn!(%error, endpoint = endpoint.name, "posting has stopped, and begins again");
+                        tracing::warn!(%error, endpoint = endpoint.name, "posting to an endpoint failed, and will restart");
                     }
                     None => return,
                 },
-                credits = tap.credits_other_than(wanted.credits) => {
+                credits = throttle.credits_other_than(wanted.credits) => {
                     let other = Subscription { credits, ..wanted.clone() };
                     match self.consuming.set_credits(&partition, &other).await {
                         Ok(()) => wanted = other,
                         Err(error) => {
-                            tracing::debug!(%error, endpoint = endpoint.name, "the credits stay as they were");
-                            sleep(LOOK_EACH).await;
+                            tracing::debug!(%error, endpoint = endpoint.name, "cannot change an endpoint's credits");
+                            sleep(POLL_INTERVAL).await;
                         }
                     }
                 }
@@ -193,7 +204,7 @@ impl Posting {
 
     async fn deliver(
         self: Arc<Self>,
-        tap: Arc<Tap>,
+        throttle: Arc<EndpointThrottle>,
         forwarding: Option<Arc<Forwarding>>,
         delivered: Delivered,
     ) {
@@ -202,30 +213,30 @@ impl Posting {
         let settlement = |disposition| Settlement { seq: grant.seq, attempt, granted: grant.op, disposition };
         let goes_on = Duration::from_nanos(delivered.ack_timeout.as_nanos() / 3);
         let turn = async {
-            let leave = tap.enter().await;
-            (leave, (tap.room.acquire().await, self.room.acquire().await))
+            let leave = throttle.enter().await;
+            (leave, (throttle.room.acquire().await, self.room.acquire().await))
         };
         tokio::pin!(turn);
         let (leave, room) = loop {
             if !self.status.leads(delivered.partition.group) {
-                // Whoever leads now has it as well.
+                // The new primary has this delivery too.
                 return;
             }
             tokio::select! {
                 turn = &mut turn => break turn,
                 () = sleep(goes_on) => {}
             }
-            // It is not its receiver's fault that it waits here: no attempt is spent by that.
+            // Extend the lease, so that waiting here does not use up an attempt.
             match self.consuming.settling.settle(&membership, vec![settlement(Disposition::InProgress)]).await
             {
                 Ok(Ends { settled, .. }) if settled == [Settled::Done] => {}
                 Ok(_) | Err(Refused::NotAMember) => return,
-                Err(error) => tracing::debug!(%error, "a post that waits is not prolonged"),
+                Err(error) => tracing::debug!(%error, "cannot extend the lease of a queued post"),
             }
         };
         let disposition = match &forwarding {
-            Some(forwarding) => forward(forwarding, &tap.endpoint, &delivered).await,
-            None => self.post(&tap.endpoint, delivered).await,
+            Some(forwarding) => forward(forwarding, &throttle.endpoint, &delivered).await,
+            None => self.post(&throttle.endpoint, delivered).await,
         };
         let (has_answered, result) = match disposition {
             Disposition::Ack => (true, "done"),
@@ -233,12 +244,12 @@ impl Posting {
             Disposition::Nack { .. } | Disposition::Release | Disposition::InProgress => (false, "failed"),
         };
         drop(room);
-        tap.leave(leave, has_answered);
+        throttle.leave(leave, has_answered);
         self.metrics.posted(result);
         match self.consuming.settling.settle(&membership, vec![settlement(disposition)]).await {
-            Ok(Ends { in_hand, .. }) => forwarding.iter().for_each(|forwarding| forwarding.hear(in_hand)),
+            Ok(Ends { in_hand, .. }) => forwarding.iter().for_each(|forwarding| forwarding.advance(in_hand)),
             Err(error) => {
-                tracing::debug!(%error, group = membership.group, "a post is not settled, and will be made again");
+                tracing::debug!(%error, group = membership.group, "cannot settle a post; it will be repeated");
             }
         }
     }
@@ -246,7 +257,8 @@ impl Posting {
     async fn post(&self, endpoint: &Endpoint, delivered: Delivered) -> Disposition {
         let seconds = delivered.present().as_nanos() / 1_000_000_000;
         let Delivered { partition, delivery, accepted, event, .. } = delivered;
-        // A cluster that is restored from a backup counts offsets anew, and may post to the same receiver.
+        // Include the accept time: a cluster restored from a backup reuses offsets, and may post to
+        // the same receiver.
         let place = format!("{}:{}:{:x}", partition.id, delivery.offset, accepted.as_nanos());
         let key = headers::webhook_id(&place, &endpoint.name);
         let token = format!("{}:{}", partition.group, delivery.grant.op);
@@ -279,20 +291,22 @@ impl Posting {
                 }
             }
             Posted::Refused { status: StatusCode::GONE, why } => Disposition::Term { why },
-            // A wrong password, or a proxy that knows no such path, is nothing that the event is to blame for.
+            // Retry: errors such as a wrong password or a misconfigured proxy are not caused by the
+            // event.
             Posted::Refused { why, .. } => Disposition::Nack { rest: None, why: described.explain(why) },
         }
     }
 }
 
-/// The member that an endpoint is in a partition, whoever posts.
+/// Returns an endpoint's member id in a partition, which is the same on every node.
 fn member_of(partition: &Partition, endpoint: &Endpoint) -> MemberId {
     let hash = Hash::of_pieces(&[b"endpoint", &partition.id.to_le_bytes(), endpoint.name.as_bytes()]);
     let (first, _) = hash.as_bytes().split_first_chunk().expect("a hash has 32 bytes");
     MemberId(u128::from_le_bytes(*first))
 }
 
-/// Publishes an event to another topic. Only one that cannot have arrived is given up.
+/// Forwards an event to another topic. Terminates the delivery only if the event certainly did not
+/// arrive.
 async fn forward(forwarding: &Forwarding, endpoint: &Endpoint, delivered: &Delivered) -> Disposition {
     let is_last = endpoint.attempts_max > 0 && delivered.delivery.attempt >= endpoint.attempts_max;
     match forwarding.forward(delivered).await {
@@ -304,7 +318,7 @@ async fn forward(forwarding: &Forwarding, endpoint: &Endpoint, delivered: &Deliv
     }
 }
 
-/// So many endpoints may wait for answers with all that they can, before others wait for them.
+/// The number of endpoints that must hang at full concurrency before others have to wait.
 const ENDPOINTS_THAT_HANG: usize = 8;
-/// How soon a change of endpoints is seen.
-const LOOK_EACH: Duration = Duration::from_millis(500);
+/// The interval between checks for changed endpoints.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);

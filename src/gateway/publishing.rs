@@ -1,4 +1,5 @@
-//! Events on their way into partitions: those that come while commands are on their way share the next one.
+//! Publishes events to partitions. Events that arrive while earlier commands are in flight are
+//! batched into the next command.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,36 +10,36 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use super::batches::Batches;
 use super::topics::{Partition, Refused, Topics};
 
-/// The ways into all partitions that were published to.
+/// The batch queues of all partitions that have been published to.
 #[derive(Debug)]
 pub struct Publishing {
     pub topics: Arc<Topics>,
-    ways: Mutex<BTreeMap<i32, mpsc::Sender<Waiting>>>,
-    /// For events that have no answer yet, in KiB.
+    queues: Mutex<BTreeMap<i32, mpsc::Sender<Waiting>>>,
+    /// The memory budget for unacknowledged events, in KiB.
     room: Semaphore,
 }
 
-/// What becomes of an event for which there is no room.
+/// The behaviour of a publish when the memory budget is exhausted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum WhenFull {
-    /// It waits: its stream holds up its publisher.
+    /// Wait. A stream passes the backpressure on to its publisher.
     Wait,
-    /// It is refused: nothing holds up a publisher who asks for one at a time, many times at once.
+    /// Reject the event. Concurrent unary calls have no backpressure.
     Refuse,
 }
 
 #[derive(Debug)]
 struct Waiting {
     event: NewEvent,
-    told: oneshot::Sender<Result<Published, Refused>>,
+    reply: oneshot::Sender<Result<Published, Refused>>,
 }
 
 impl Publishing {
     pub fn new(topics: Arc<Topics>) -> Self {
-        Self { topics, ways: Mutex::default(), room: Semaphore::new(ROOM_KIB) }
+        Self { topics, queues: Mutex::default(), room: Semaphore::new(ROOM_KIB) }
     }
 
-    /// Publishes an event, together with others that come at the same time.
+    /// Publishes an event, batched with concurrent ones.
     pub async fn publish(
         &self,
         partition: &Partition,
@@ -46,10 +47,10 @@ impl Publishing {
         when_full: WhenFull,
     ) -> Result<Published, Refused> {
         let _room = self.room_for(size(&event), when_full).await?;
-        let (told, answer) = oneshot::channel();
-        let gone = |_| Refused::Unavailable("the gateway stops".to_owned());
-        let way = self.way(partition);
-        way.send(Waiting { event, told }).await.map_err(|_| gone(()))?;
+        let (reply, answer) = oneshot::channel();
+        let gone = |_| Refused::Unavailable("this node is shutting down; retry on another node".to_owned());
+        let batch_queue = self.batch_queue(partition);
+        batch_queue.send(Waiting { event, reply }).await.map_err(|_| gone(()))?;
         answer.await.map_err(|_| gone(()))?
     }
 
@@ -76,7 +77,7 @@ impl Publishing {
         Ok(results)
     }
 
-    /// Waits for room for events of so many bytes, until they have their answers.
+    /// Reserves `bytes` of the memory budget until the permit is dropped.
     pub async fn room_for(&self, bytes: usize, when_full: WhenFull) -> Result<SemaphorePermit<'_>, Refused> {
         let kib = u32::try_from(bytes.div_ceil(1024).min(ROOM_KIB)).unwrap_or(u32::MAX);
         let room = match when_full {
@@ -85,41 +86,41 @@ impl Publishing {
         };
         room.ok_or_else(|| {
             Refused::Overloaded(format!(
-                "{} MiB of events wait for their answers already; publish again later",
+                "this node has reached its limit of {} MiB of unacknowledged events; publish again later",
                 ROOM_KIB >> 10
             ))
         })
     }
 
-    fn way(&self, partition: &Partition) -> mpsc::Sender<Waiting> {
-        let mut ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
-        let way = ways.entry(partition.id).or_insert_with(|| {
+    fn batch_queue(&self, partition: &Partition) -> mpsc::Sender<Waiting> {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let batch_queue = queues.entry(partition.id).or_insert_with(|| {
             let (sender, batches) = Batches::new(|waiting: &Waiting| size(&waiting.event));
             tokio::spawn(run(Arc::clone(&self.topics), partition.clone(), batches));
             sender
         });
-        way.clone()
+        batch_queue.clone()
     }
 }
 
-/// Takes what waits as soon as one more command may be on its way.
+/// Sends a batch of queued events whenever a session is free.
 async fn run(topics: Arc<Topics>, partition: Partition, mut batches: Batches<Waiting>) {
     while batches.wait().await {
-        topics.cluster.await_lane(partition.group).await;
+        topics.cluster.await_session(partition.group).await;
         let waiting = batches.take();
         let (topics, partition) = (Arc::clone(&topics), partition.clone());
         tokio::spawn(async move {
-            let (events, told): (Vec<_>, Vec<_>) =
-                waiting.into_iter().map(|waiting| (waiting.event, waiting.told)).unzip();
+            let (events, reply): (Vec<_>, Vec<_>) =
+                waiting.into_iter().map(|waiting| (waiting.event, waiting.reply)).unzip();
             match publish(&topics, &partition, events).await {
                 Ok(results) => {
-                    for (told, result) in told.into_iter().zip(results) {
-                        let _nobody_waits = told.send(Ok(result));
+                    for (reply, result) in reply.into_iter().zip(results) {
+                        let _nobody_waits = reply.send(Ok(result));
                     }
                 }
                 Err(error) => {
-                    for told in told {
-                        let _nobody_waits = told.send(Err(error.clone()));
+                    for reply in reply {
+                        let _nobody_waits = reply.send(Err(error.clone()));
                     }
                 }
             }
@@ -136,11 +137,11 @@ async fn publish(
     let command = EventsCommand::Publish { topic: partition.topic.name.clone(), events };
     match topics.command(partition, &command).await? {
         (_, EventsAnswer::Published(results)) if results.len() == count => Ok(results),
-        (_, other) => Err(Refused::Unavailable(format!("{count} events were answered with {other:?}"))),
+        (_, other) => Err(Refused::Unavailable(format!("unexpected answer to a publish: {other:?}"))),
     }
 }
 
-/// Splits events into runs that one command holds each.
+/// Splits events into runs that each fit into one command.
 fn commands(events: Vec<NewEvent>) -> Vec<Vec<NewEvent>> {
     let (mut commands, mut bytes) = (Vec::<Vec<NewEvent>>::new(), 0);
     for event in events {
@@ -159,13 +160,13 @@ fn commands(events: Vec<NewEvent>) -> Vec<Vec<NewEvent>> {
     commands
 }
 
-/// What decides to which partition an event goes.
+/// Returns the key that determines an event's partition.
 pub fn routing_key(event: &NewEvent) -> &str {
     let NewEvent { ordering_key, name, .. } = event;
     [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()).unwrap_or(&name.message_id)
 }
 
-/// The bytes that an event takes in a command.
+/// Returns the encoded size of an event in a command.
 pub fn size(event: &NewEvent) -> usize {
     let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len() + 16).sum();
     let names = event.name.message_id.len() + event.name.partition_key.len() + event.ordering_key.len();
@@ -173,9 +174,10 @@ pub fn size(event: &NewEvent) -> usize {
     event.payload.as_slice().len() + names + meta + fixed
 }
 
-/// For all events that have no answer yet.
+/// The memory budget for unacknowledged events.
 const ROOM_KIB: usize = 128 << 10;
-/// The bytes that a node accepts in a command, less its kind, its topic and the count of its events.
+/// The bytes that a node accepts in a command, less its kind, its topic and the count of its
+/// events.
 const COMMAND_EVENTS_BYTES_MAX: usize = (5 << 20) - (4 + 8 + NAME_BYTES_MAX as usize + 8);
 
 #[cfg(test)]

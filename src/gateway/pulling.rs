@@ -1,4 +1,4 @@
-//! Workers that ask for each of their deliveries: members of consumer groups to which nothing comes by itself.
+//! Pull consumption: workers claim deliveries from a consumer group explicitly, with long polling.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,24 +19,25 @@ use super::payloads::Payloads;
 use super::settling::Settling;
 use super::topics::{Partition, Refused, Topics};
 use crate::flow_control::Membership;
-use crate::long_poll::Heralds;
+use crate::long_poll::Watchers;
 use chronon_server::metrics::GatewayMetrics;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, delivery_bytes};
 
-/// What a worker wants.
+/// The parameters of a claim.
 #[derive(Clone, Debug)]
 pub struct Pull {
     pub group: String,
-    /// Of a group that is made by it.
+    /// The options with which the consumer group is created if it does not exist.
     pub options: GroupOptions,
-    /// Whether a group that is there is to have these options.
+    /// True if an existing group must have the same options.
     pub insists: bool,
     pub member: MemberId,
     pub count: u32,
     pub wait: Duration,
 }
 
-/// The answer to a claim. It fits a default gRPC client, unless its only delivery is too long for that.
+/// The answer to a claim. It fits a default gRPC client, unless its only delivery is too long for
+/// that.
 #[derive(Debug, Default)]
 struct Claimed {
     deliveries: Vec<Delivered>,
@@ -45,17 +46,17 @@ struct Claimed {
     is_full: bool,
 }
 
-/// What all workers share.
+/// The state shared by all pull workers.
 #[derive(Debug)]
 pub struct Pulling {
     topics: Arc<Topics>,
     payloads: Arc<Payloads>,
     settling: Arc<Settling>,
     metrics: GatewayMetrics,
-    heralds: Arc<Heralds>,
-    /// So that none of a topic's partitions always comes first.
+    watchers: Arc<Watchers>,
+    /// A counter that rotates the first partition tried, for fairness.
     turn: AtomicUsize,
-    /// By partition and name: what consumer groups were made with that somebody has claimed from.
+    /// The cached options of consumer groups, by partition and name.
     known: Mutex<BTreeMap<(i32, String), GroupOptions>>,
 }
 
@@ -66,11 +67,11 @@ impl Pulling {
         settling: Arc<Settling>,
         metrics: GatewayMetrics,
     ) -> Self {
-        let (heralds, turn, known) = (Arc::default(), AtomicUsize::new(0), Mutex::default());
-        Self { topics, payloads, settling, metrics, heralds, turn, known }
+        let (watchers, turn, known) = (Arc::default(), AtomicUsize::new(0), Mutex::default());
+        Self { topics, payloads, settling, metrics, watchers, turn, known }
     }
 
-    /// Claims deliveries of these partitions, or waits until there is one, or none for as long as it may.
+    /// Claims deliveries from `partitions`, waiting up to `wanted.wait` for the first one.
     pub async fn claim(
         self: &Arc<Self>,
         mut partitions: Vec<Partition>,
@@ -85,11 +86,12 @@ impl Pulling {
             if !claimed.is_empty() || Instant::now() >= deadline {
                 return Ok(claimed);
             }
-            self.await_news(&partitions, wanted, deadline).await?;
+            self.long_poll(&partitions, wanted, deadline).await?;
         }
     }
 
-    /// Claims in a task of its own, which releases the deliveries if the call is cancelled meanwhile.
+    /// Claims in a task of its own, which releases the deliveries if the call is cancelled
+    /// meanwhile.
     async fn claim_or_release(
         self: &Arc<Self>,
         partitions: Vec<Partition>,
@@ -104,10 +106,13 @@ impl Pulling {
                 }
             }
         });
-        answered.await.map_err(|_| Refused::Unavailable("the gateway stops".to_owned()))?
+        answered.await.map_err(|_| {
+            Refused::Unavailable("this node is shutting down; retry on another node".to_owned())
+        })?
     }
 
-    /// What there is now. Of partitions that have nothing, no entry is made.
+    /// Claims what is available now. Skips empty partitions, so as not to write a log entry for
+    /// them.
     async fn claim_now(&self, partitions: &[Partition], wanted: &Pull) -> Result<Vec<Delivered>, Refused> {
         let mut claimed = Claimed::default();
         for partition in partitions {
@@ -119,9 +124,9 @@ impl Pulling {
             match self.claim_of(partition, wanted, count, &mut claimed).await {
                 Ok(()) => {}
                 Err(error) if claimed.deliveries.is_empty() => return Err(error),
-                // What was claimed already is told.
+                // Return what has been claimed already.
                 Err(error) => {
-                    tracing::debug!(%error, partition = partition.id, "nothing is claimed");
+                    tracing::debug!(%error, partition = partition.id, "cannot claim from a partition");
                     break;
                 }
             }
@@ -144,7 +149,7 @@ impl Pulling {
         let is_same = known
             .as_ref()
             .is_some_and(|known| GroupOptions { start: known.start, ..options.clone() } == *known);
-        // Who insists on other options is refused, whether there is something or not.
+        // Send the claim even if the group is empty, so that conflicting options are rejected.
         let is_asked = insists && !is_same;
         if !is_asked && self.topics.view(partition, question).await? == EventsView::Buffered(false) {
             return Ok(());
@@ -153,18 +158,21 @@ impl Pulling {
         let claim = EventsCommand::Claim { topic, group, options, insists, member, count, lease };
         let (options, granted) = match self.topics.command(partition, &claim).await? {
             (_, EventsAnswer::Claimed { options, granted }) => (options, granted),
-            (_, other) => return Err(Refused::Unavailable(format!("a claim was answered with {other:?}"))),
+            (_, other) => {
+                return Err(Refused::Unavailable(format!("unexpected answer to a claim: {other:?}")));
+            }
         };
         self.note(name, &options);
         if lease < self::lease(options.ack_timeout) {
-            self.stay(partition, wanted, &options).await?;
+            self.renew_lease(partition, wanted, &options).await?;
         }
         self.read(partition, wanted, &options, granted, claimed).await;
         Ok(())
     }
 
-    /// The group was made with a longer lease than was asked for: the worker is a member for as long as what it has may be open.
-    async fn stay(
+    /// Extends the worker's membership if the group's ack timeout is longer than assumed. The
+    /// membership must outlast its open deliveries.
+    async fn renew_lease(
         &self,
         partition: &Partition,
         wanted: &Pull,
@@ -192,12 +200,12 @@ impl Pulling {
     ) {
         let (group, member) = (wanted.group.clone(), wanted.member);
         let membership = Arc::new(Membership { partition: partition.id, group, member });
-        let heard = Instant::now();
+        let received = Instant::now();
         let mut granted = granted.deliveries.into_iter();
         while let Some(delivery) = granted.next() {
             match self.payloads.next(partition.group, delivery.stored).await {
                 Ok((_, event)) if !options.want(&event) => {
-                    self.settling.leave_out(&membership, &delivery).await;
+                    self.settling.ack_filtered(&membership, &delivery).await;
                 }
                 Ok((accepted, event)) => {
                     claimed.bytes += delivery_bytes(&event, &partition.topic.name, &wanted.group);
@@ -216,27 +224,28 @@ impl Pulling {
                         ack_timeout,
                         accepted,
                         event,
-                        heard,
+                        received,
                     });
                 }
                 Err(error) => {
                     let offset = delivery.offset;
-                    tracing::warn!(%error, partition = partition.id, offset, "what was claimed cannot be read, and is delivered again once its lease is over");
+                    tracing::warn!(%error, partition = partition.id, offset, "cannot read a claimed event; it will be redelivered when its lease expires");
                 }
             }
         }
     }
 
-    /// Returns deliveries that the worker will not see. The replicated state does not know how long a
-    /// delivery is, so a claim is granted by count and trimmed afterwards.
+    /// Returns deliveries that the worker will not see. The replicated state does not know how long
+    /// a delivery is, so a claim is granted by count and trimmed afterwards.
     async fn give_back(&self, of: &Membership, releases: Vec<Settlement>) {
-        // The worker's next claim is to find them, so this waits for the commit.
+        // Wait for the commit, so that the worker's next claim finds them.
         if let Err(error) = self.settling.settle(of, releases).await {
             tracing::warn!(%error, partition = of.partition, "deliveries that a claim did not return stay open until their leases end");
         }
     }
 
-    /// A group keeps what it was made with. One that was made anew is asked for its options when somebody gets something of it.
+    /// Caches a group's options. If the group is recreated, the next claim sent to it refreshes
+    /// them.
     fn note(&self, name: (i32, String), options: &GroupOptions) {
         let mut known = self.known();
         if known.len() >= KNOWN_MAX {
@@ -249,21 +258,22 @@ impl Pulling {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn await_news(
+    async fn long_poll(
         &self,
         partitions: &[Partition],
         wanted: &Pull,
         deadline: Instant,
     ) -> Result<(), Refused> {
-        // Others may have been faster, or what is buffered is of no use any more.
+        // Avoid a busy loop: other workers may have won the events, or the buffered ones may be
+        // obsolete.
         sleep(PAUSE).await;
         let mut waiting = JoinSet::new();
         for partition in partitions {
-            let herald = self.heralds.herald(&self.topics, partition, &wanted.group)?;
-            waiting.spawn(async move { herald.news().await });
+            let watcher = self.watchers.watcher(&self.topics, partition, &wanted.group)?;
+            waiting.spawn(async move { watcher.news().await });
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        // The deadline is looked at by who asked.
+        // The caller checks the deadline.
         drop(timeout(left, waiting.join_next()).await);
         Ok(())
     }
@@ -274,14 +284,14 @@ fn release(Delivery { grant, attempt, .. }: &Delivery) -> Settlement {
     Settlement { seq: grant.seq, attempt: *attempt, granted: grant.op, disposition: Disposition::Release }
 }
 
-/// A worker is a member for as long as a delivery may be open with it, and somewhat longer; an hour at most.
+/// Returns a worker's membership lease: somewhat longer than the ack timeout, and at most an hour.
 fn lease(ack_timeout: Nanos) -> Nanos {
     Nanos::from_nanos(ack_timeout.as_nanos().saturating_add(LINGERS.as_nanos())).min(LEASE_MAX)
 }
 
 const LINGERS: Nanos = Nanos::from_secs(15);
 const LEASE_MAX: Nanos = Nanos::from_secs(3600);
-/// Consumer groups, each in one partition, whose options are remembered.
+/// Maximum number of cached group options.
 const KNOWN_MAX: usize = 10_000;
-/// Between two claims of one worker that found nothing.
+/// The pause after a claim that found nothing.
 const PAUSE: Duration = Duration::from_millis(20);

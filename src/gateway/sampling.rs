@@ -1,4 +1,5 @@
-//! What topics hold and how consumer groups stand, looked at now and then in the own replicas, for the metrics.
+//! Periodically samples topics and consumer groups from the local replicas, and updates their
+//! metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use tokio::time::sleep;
 use super::topics::{Refused, Topics};
 use chronon_server::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
 
-/// Over all partitions that the cluster has.
+/// The totals over all partitions of the cluster.
 #[derive(Default)]
 struct Sample {
     topics: BTreeMap<String, TopicTotals>,
@@ -23,35 +24,35 @@ struct Sample {
 struct ConsumerSample {
     totals: ConsumerTotals,
     dead_dropped: u64,
-    /// The topic's limit of dead letters a partition.
+    /// The topic's limit of dead letters per partition.
     dead_max: u32,
 }
 
-/// Looks at everything again and again.
+/// Takes samples for as long as the gateway runs.
 pub async fn run(topics: Arc<Topics>, metrics: GatewayMetrics) {
     let mut before = Sample::default();
     loop {
-        match look(&topics, &metrics).await {
+        match take_sample(&topics, &metrics).await {
             Ok(sample) => {
-                sample.tell(&before, &metrics);
+                sample.export(&before, &metrics);
                 sample.warn_of_losses(&before);
                 before = sample;
             }
-            Err(error) => tracing::debug!(%error, "the metrics of topics stay as they were"),
+            Err(error) => tracing::debug!(%error, "cannot update the metrics of topics"),
         }
         sleep(EVERY).await;
     }
 }
 
-async fn look(topics: &Topics, metrics: &GatewayMetrics) -> Result<Sample, Refused> {
+async fn take_sample(topics: &Topics, metrics: &GatewayMetrics) -> Result<Sample, Refused> {
     let mut sample = Sample::default();
     for group in topics.cluster.groups_of("events") {
-        look_at(topics, group, &mut sample, metrics).await?;
+        sample_group(topics, group, &mut sample, metrics).await?;
     }
     Ok(sample)
 }
 
-async fn look_at(
+async fn sample_group(
     topics: &Topics,
     group: GroupId,
     sample: &mut Sample,
@@ -60,9 +61,12 @@ async fn look_at(
     let mut after = String::new();
     loop {
         let question = EventsQuery::PartitionsAfter(after);
-        let (_, EventsView::Partitions { next_alarm, partitions }) = topics.glance(group, question).await?
+        let (_, EventsView::Partitions { next_alarm, partitions }) =
+            topics.stale_read(group, question).await?
         else {
-            return Err(Refused::Unavailable(format!("group {group} does not tell its partitions")));
+            return Err(Refused::Unavailable(format!(
+                "group {group} gave an unexpected answer instead of its partitions"
+            )));
         };
         metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, ago));
         let Some((last, _)) = partitions.last() else { return Ok(()) };
@@ -96,8 +100,9 @@ impl Sample {
         }
     }
 
-    /// Gives the first names their series, and removes the series that only `before` had.
-    fn tell(&self, before: &Self, metrics: &GatewayMetrics) {
+    /// Updates the series of the first [`SERIES_MAX`] names, and removes those that only `before`
+    /// had.
+    fn export(&self, before: &Self, metrics: &GatewayMetrics) {
         for topic in with_series(&before.topics).difference(&with_series(&self.topics)) {
             metrics.forget_topic(topic);
         }
@@ -151,15 +156,15 @@ fn growth(before: u64, now: u64) -> Option<u64> {
     Some(now.checked_sub(before).unwrap_or(now)).filter(|count| *count > 0)
 }
 
-/// How long ago something was, by this machine's clock.
+/// Returns the time elapsed since `time`, by this machine's clock.
 fn ago(time: Timestamp) -> Duration {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     now.saturating_sub(Duration::from_nanos(time.as_nanos()))
 }
 
-/// How old what is told may be.
+/// The sampling interval.
 const EVERY: Duration = Duration::from_secs(5);
-/// Topics, and consumer groups, that have series.
+/// Maximum number of topics with series, and likewise of consumer groups.
 const SERIES_MAX: usize = 1000;
 
 #[cfg(test)]
@@ -188,10 +193,10 @@ mod tests {
         let metrics = Metrics::default();
         let many = |prefix: &str| sample((0..=SERIES_MAX).map(|number| format!("{prefix}{number}")), 0);
         let (old, new) = (many("old"), many("new"));
-        old.tell(&Sample::default(), &metrics.gateway);
+        old.export(&Sample::default(), &metrics.gateway);
         let full = series(&metrics, "topic=\"old").len();
         assert_eq!(full, 9 * SERIES_MAX);
-        new.tell(&old, &metrics.gateway);
+        new.export(&old, &metrics.gateway);
         assert_eq!((series(&metrics, "topic=\"old").len(), series(&metrics, "topic=\"new").len()), (0, full));
     }
 
@@ -200,7 +205,7 @@ mod tests {
         let (metrics, mut before) = (Metrics::default(), Sample::default());
         for total in [0, 10, 10, 12, 3] {
             let now = sample(["t".to_owned()], total);
-            now.tell(&before, &metrics.gateway);
+            now.export(&before, &metrics.gateway);
             before = now;
             let line =
                 format!("chronon_dead_letters_dropped_total{{topic=\"t\",consumer_group=\"g\"}} {total}");

@@ -1,4 +1,5 @@
-//! How deliveries ended, on its way into partitions: what a member says while a command of it is on its way shares the next one.
+//! Sends settlements (ack, nack, term and others) to partitions. Each member has one command in
+//! flight, and settlements that arrive meanwhile are batched into the next.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,54 +13,54 @@ use tokio::time::timeout;
 
 use super::batches::Batches;
 use super::topics::{Partition, Refused, Topics};
-use crate::flow_control::{Gates, Membership};
+use crate::flow_control::{Membership, Windows};
 
-/// The ways of all members that have said something lately.
+/// The batch queues of all recently active members.
 #[derive(Debug)]
 pub struct Settling {
     topics: Arc<Topics>,
-    ways: Mutex<BTreeMap<Membership, Way>>,
-    pub gates: Gates,
+    queues: Mutex<BTreeMap<Membership, BatchQueue>>,
+    pub windows: Windows,
 }
 
 #[derive(Clone, Debug)]
-struct Way {
+struct BatchQueue {
     queue: mpsc::Sender<Waiting>,
-    /// For settlements that have no answer yet.
+    /// Limits the number of unanswered settlements.
     room: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct Waiting {
     room: Option<OwnedSemaphorePermit>,
-    /// None at all say only that the member is there.
+    /// An empty list only renews the member's lease.
     settlements: Vec<Settlement>,
     /// True if these acknowledge events that the group's filter left out.
     are_filtered: bool,
-    told: oneshot::Sender<Result<Ends, Refused>>,
+    reply: oneshot::Sender<Result<Ends, Refused>>,
 }
 
-/// Settlements on their way.
+/// A handle to the result of queued settlements.
 #[derive(Debug)]
 pub struct Begun(oneshot::Receiver<Result<Ends, Refused>>);
 
-/// What became of settlements, and how far their consumer group is.
+/// The results of settlements, and the progress of their consumer group.
 #[derive(Debug)]
 pub struct Ends {
-    /// In their order.
+    /// One result per settlement, in order.
     pub settled: Vec<Settled>,
-    /// Everything below this place of the ready sequence is settled or dead.
+    /// Every event below this position of the ready sequence is settled or dead.
     pub floor: u64,
-    /// Nothing below this place is in hand, as of its op.
+    /// No delivery below this position was open as of its op.
     pub in_hand: GrantId,
 }
 
 impl Settling {
     pub fn new(topics: Arc<Topics>) -> Arc<Self> {
-        Arc::new(Self { topics, ways: Mutex::default(), gates: Gates::default() })
+        Arc::new(Self { topics, queues: Mutex::default(), windows: Windows::default() })
     }
 
-    /// Settles deliveries.
+    /// Settles deliveries and waits for the results.
     pub async fn settle(
         self: &Arc<Self>,
         of: &Membership,
@@ -68,7 +69,7 @@ impl Settling {
         self.begin(of, settlements).await?.end().await
     }
 
-    /// Puts settlements on their way, which they go whether anybody waits for their ends or not.
+    /// Queues settlements. They are sent even if the caller drops the handle.
     pub async fn begin(
         self: &Arc<Self>,
         of: &Membership,
@@ -83,27 +84,29 @@ impl Settling {
         settlements: Vec<Settlement>,
         are_filtered: bool,
     ) -> Result<Begun, Refused> {
-        let (told, answer) = oneshot::channel();
+        let (reply, answer) = oneshot::channel();
         let count = u32::try_from(settlements.len().min(WAITING_MAX)).unwrap_or(u32::MAX);
-        let mut waiting = Waiting { room: None, settlements, are_filtered, told };
-        // A way that was closed for want of use is made again.
+        let mut waiting = Waiting { room: None, settlements, are_filtered, reply };
+        // Retry with a new queue if this one was just closed for being idle.
         loop {
-            let way = self.way(of).await?;
-            // Nobody closes it.
-            waiting.room = way.room.acquire_many_owned(count).await.ok();
-            match way.queue.send(waiting).await {
+            let batch_queue = self.batch_queue(of).await?;
+            // The semaphore is never closed.
+            waiting.room = batch_queue.room.acquire_many_owned(count).await.ok();
+            match batch_queue.queue.send(waiting).await {
                 Ok(()) => return Ok(Begun(answer)),
                 Err(mpsc::error::SendError(back)) => waiting = back,
             }
         }
     }
 
-    /// Acknowledges what its consumer group is not for. One that does not arrive is delivered again, and left out again.
-    pub async fn leave_out(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
+    /// Acknowledges an event that the group's filter excludes. If the ack is lost, the event is
+    /// redelivered and filtered again.
+    pub async fn ack_filtered(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
         self.answer(of, delivery, Disposition::Ack).await;
     }
 
-    /// Gives back what nobody has seen. One that does not arrive is not settled in time.
+    /// Releases a delivery that no consumer has seen. If the release is lost, the delivery times
+    /// out.
     pub async fn give_back(self: &Arc<Self>, of: &Membership, delivery: &Delivery) {
         self.answer(of, delivery, Disposition::Release).await;
     }
@@ -114,37 +117,40 @@ impl Settling {
         let is_filtered = disposition == Disposition::Ack;
         let settlement = Settlement { seq, attempt, granted: op, disposition };
         if let Err(error) = self.enqueue(of, vec![settlement], is_filtered).await {
-            tracing::debug!(%error, partition = of.partition, seq, "a delivery that nobody is to see is still open");
+            tracing::debug!(%error, partition = of.partition, seq, "cannot settle a filtered or unseen delivery");
         }
     }
 
-    async fn way(self: &Arc<Self>, of: &Membership) -> Result<Way, Refused> {
-        if let Some(way) = self.ways().get(of).filter(|way| !way.queue.is_closed()) {
-            return Ok(way.clone());
+    async fn batch_queue(self: &Arc<Self>, of: &Membership) -> Result<BatchQueue, Refused> {
+        if let Some(batch_queue) = self.queues().get(of).filter(|batch_queue| !batch_queue.queue.is_closed())
+        {
+            return Ok(batch_queue.clone());
         }
         let partition = self.topics.partition(of.partition).await?;
-        let mut ways = self.ways();
-        if ways.len() >= WAYS_MAX {
+        let mut queues = self.queues();
+        if queues.len() >= QUEUES_MAX {
             return Err(Refused::Overloaded(format!(
-                "{WAYS_MAX} members of consumer groups settle deliveries here already; try again later"
+                "this node has reached its limit of {QUEUES_MAX} consumers that settle deliveries; try again later"
             )));
         }
         let (queue, batches) = Batches::new(|waiting: &Waiting| waiting.settlements.len() * SETTLEMENT_BYTES);
         tokio::spawn(run(Arc::clone(self), partition, of.clone(), batches));
-        let way = Way { queue, room: Arc::new(Semaphore::new(WAITING_MAX)) };
-        ways.insert(of.clone(), way.clone());
-        Ok(way)
+        let batch_queue = BatchQueue { queue, room: Arc::new(Semaphore::new(WAITING_MAX)) };
+        queues.insert(of.clone(), batch_queue.clone());
+        Ok(batch_queue)
     }
 
-    fn ways(&self) -> std::sync::MutexGuard<'_, BTreeMap<Membership, Way>> {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queues(&self) -> std::sync::MutexGuard<'_, BTreeMap<Membership, BatchQueue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Begun {
-    /// Waits for what becomes of them.
+    /// Waits for the results.
     pub async fn end(self) -> Result<Ends, Refused> {
-        self.0.await.map_err(|_| Refused::Unavailable("the gateway stops".to_owned()))?
+        self.0.await.map_err(|_| {
+            Refused::Unavailable("this node is shutting down; retry on another node".to_owned())
+        })?
     }
 }
 
@@ -152,33 +158,34 @@ async fn run(settling: Arc<Settling>, partition: Partition, of: Membership, mut 
     while timeout(IDLE, batches.wait()).await == Ok(true) {
         send(&settling, &partition, &of, batches.take()).await;
     }
-    // Closed before it is forgotten: what comes now is given back to its sender, who makes another way.
+    // Close the queue before removing it, so that a late sender gets its item back and creates a
+    // new queue.
     batches.close();
-    settling.ways().remove(&of);
+    settling.queues().remove(&of);
     while batches.wait().await {
         send(&settling, &partition, &of, batches.take()).await;
     }
 }
 
-/// Makes one command of all that waits, and tells each what became of its part.
+/// Sends a batch as one command, and gives each caller its part of the results.
 async fn send(settling: &Settling, partition: &Partition, of: &Membership, waiting: Vec<Waiting>) {
     let settlements = || waiting.iter().flat_map(|waiting| &waiting.settlements);
     let mut answer = match execute(&settling.topics, partition, of, &waiting).await {
         Ok(EventsAnswer::Settled { results, floor, in_hand, .. }) => {
             Ok((results.into_iter(), floor, in_hand))
         }
-        Ok(other) => Err(Refused::Unavailable(format!("settlements were answered with {other:?}"))),
+        Ok(other) => Err(Refused::Unavailable(format!("unexpected answer to settlements: {other:?}"))),
         Err(refused) => Err(refused),
     };
     if answer.is_ok() {
         let goes_on = |settlement: &&Settlement| settlement.disposition == Disposition::InProgress;
         let place =
             |settlement: &Settlement| (of.partition, GrantId { op: settlement.granted, seq: settlement.seq });
-        settling.gates.settled(of, settlements().filter(|settlement| !goes_on(settlement)).map(place));
-        settling.gates.prolonged(of, settlements().filter(goes_on).map(place));
+        settling.windows.settled(of, settlements().filter(|settlement| !goes_on(settlement)).map(place));
+        settling.windows.extended_leases(of, settlements().filter(goes_on).map(place));
     }
-    for Waiting { settlements, told, .. } in waiting {
-        let _nobody_waits = told.send(match &mut answer {
+    for Waiting { settlements, reply, .. } in waiting {
+        let _nobody_waits = reply.send(match &mut answer {
             Ok((results, floor, in_hand)) => Ok(Ends {
                 settled: results.take(settlements.len()).collect(),
                 floor: *floor,
@@ -218,11 +225,12 @@ async fn execute(
     topics.extended_or(partition, &marked, plain).await
 }
 
-/// Members that have said something lately, at most: an acknowledgement may name any member.
-const WAYS_MAX: usize = 20_000;
-/// Settlements of a member that wait, at most: who settles more waits.
+/// Maximum number of queues. The limit is needed because an acknowledgement may name any member.
+const QUEUES_MAX: usize = 20_000;
+/// Maximum number of queued settlements per member. Further callers wait.
 const WAITING_MAX: usize = 4096;
-/// What a settlement counts for in a command, with some words on why: so one has 1,024 at most.
+/// The assumed size of a settlement, including a short reason. It limits a command to 1,024 of
+/// them.
 const SETTLEMENT_BYTES: usize = 256;
-/// A way that nobody takes for so long is closed.
+/// Time after which an unused queue is closed.
 const IDLE: Duration = Duration::from_secs(60);

@@ -1,10 +1,12 @@
-//! Signatures of what is posted, as the Standard Webhooks specification has them (standardwebhooks.com, "Signature scheme").
+//! Signs webhook requests according to the Standard Webhooks specification (standardwebhooks.com,
+//! "Signature scheme").
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 
-/// The three headers: a receiver that knows one of the secrets can tell that the message is ours, and fresh.
+/// Returns the id, timestamp and signature headers. A receiver that knows one of the secrets can
+/// verify that the request is authentic and recent.
 pub(super) fn headers(
     secrets: &[String],
     id: &str,
@@ -20,7 +22,7 @@ pub(super) fn headers(
     headers
 }
 
-/// Whether a secret can sign: base64 of 24 to 64 bytes, with or without its prefix.
+/// Returns true if `secret` is the base64 of 24 to 64 bytes, with an optional `whsec_` prefix.
 pub fn is_secret(secret: &str) -> bool {
     key_of(secret).is_some_and(|key| KEY_BYTES.contains(&key.len()))
 }

@@ -1,4 +1,5 @@
-//! Room for what lasts: streams that hold something at the node for as long as their clients stay.
+//! Concurrency limits for long-lived streams, which hold resources for as long as their clients
+//! stay connected.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::topics::Refused;
 
-/// So many of a kind at once, and no more.
+/// A limit on one kind of resource.
 #[derive(Clone, Debug)]
 pub struct Slots {
     what: &'static str,
@@ -14,7 +15,7 @@ pub struct Slots {
     free: Arc<Semaphore>,
 }
 
-/// Room for one or some; it is free again when this is dropped.
+/// A reservation of one or more slots, released on drop.
 #[derive(Debug)]
 pub struct Slot {
     _permit: OwnedSemaphorePermit,
@@ -25,18 +26,18 @@ impl Slots {
         Self { what, max, free: Arc::new(Semaphore::new(max)) }
     }
 
-    /// Room for one more, if there is any.
+    /// Reserves one slot, or fails if none is free.
     pub fn slot(&self) -> Result<Slot, Refused> {
         self.slots(1)
     }
 
-    /// Room for so many more, if there is for all of them.
+    /// Reserves `count` slots, or fails if fewer are free.
     pub fn slots(&self, count: usize) -> Result<Slot, Refused> {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let permit = Arc::clone(&self.free).try_acquire_many_owned(count);
         let refused = |_| {
             Refused::Overloaded(format!(
-                "there are {} {} here already; try another node",
+                "this node has reached its limit of {} {}; retry on another node",
                 self.max, self.what
             ))
         };

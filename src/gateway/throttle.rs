@@ -1,65 +1,69 @@
-//! What may be posted to an endpoint, and when: no faster than its rate, and not while its receiver is down.
+//! The rate limiter and circuit breaker of a webhook endpoint, as a pure state machine.
 //!
 //! ```text
-//! closed --failures in a row--> open --its rest is over--> half-open --the one that was let through is taken--> closed
-//!                                 ^                            |
-//!                                 '----- it fails as well -----'  and rests twice as long
+//! closed --consecutive failures--> open --backoff ends--> half-open --probe succeeds--> closed
+//!                                   ^                         |
+//!                                   '------ probe fails ------'  (the backoff doubles)
 //! ```
 //!
-//! The rate is that of a bucket which holds a tenth of a second. Time is that since any moment, told by who asks.
+//! The rate limiter is a token bucket that holds a tenth of a second. The caller passes the time,
+//! measured from any fixed origin.
 
 use std::time::Duration;
 
-/// The valve of an endpoint at one node.
+/// The rate limiter and circuit breaker of one endpoint on one node.
 #[derive(Clone, Debug)]
-pub(super) struct Valve {
-    /// Opens the circuit; zero is never.
+pub(super) struct Throttle {
+    /// Consecutive failures that open the circuit; zero disables the breaker.
     failures_max: u32,
-    /// Between two posts; zero is as fast as they come.
+    /// The interval between posts; zero means no rate limit.
     interval: Duration,
-    /// When the next post would be, if all came evenly.
+    /// Time of the next post if posts were evenly spaced.
     next: Duration,
     failures: u32,
-    rest: Duration,
+    backoff: Duration,
     circuit: Circuit,
 }
 
-/// Whether the receiver is taken to be there.
+/// The state of the circuit breaker.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Circuit {
-    /// It is.
+    /// Posts are allowed.
     Closed,
-    /// It is left alone until then.
+    /// No posts are allowed before `until`.
     Open { until: Duration },
-    /// One is let through to see. Nothing is known of that one after this, and the next may try.
+    /// One probe is in flight. If it has no result by `until`, another may start.
     HalfOpen { until: Duration },
 }
 
-/// Whether one may be posted now.
+/// The decision on a request to post.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Entry {
-    /// It may. A probe is the one that is let through to see.
+    /// Post now. A probe tests whether the receiver has recovered.
     Go { is_probe: bool },
-    /// Not before this.
+    /// Wait at least this long.
     Wait(Duration),
 }
 
-impl Valve {
-    /// Opens the circuit after so many failures in a row, never if that is zero.
+impl Throttle {
+    /// Creates a throttle whose circuit opens after `failures_max` consecutive failures, or never
+    /// if that is zero.
     pub(super) fn new(failures_max: u32) -> Self {
         let (next, interval) = (Duration::ZERO, Duration::ZERO);
-        Self { failures_max, interval, next, failures: 0, rest: REST_MIN, circuit: Circuit::Closed }
+        Self { failures_max, interval, next, failures: 0, backoff: BACKOFF_MIN, circuit: Circuit::Closed }
     }
 
-    /// So many may be posted in a second, by all who post; this one posts of so many partitions out of so many. Zero is without bound.
+    /// Sets the cluster-wide `rate` per second, of which this node gets the fraction `own / all`.
+    /// Zero means no limit.
     pub(super) fn set_rate(&mut self, rate: u32, (own, all): (usize, usize)) {
         let (own, all) = (u128::try_from(own).unwrap_or(1), u128::try_from(all).unwrap_or(1));
         let nanos = (NANOS_PER_S * all).checked_div(u128::from(rate) * own).unwrap_or_default();
         self.interval = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
     }
 
-    /// Whether one may be posted now. It has `patience` until something is to be known of it.
-    pub(super) fn enter(&mut self, now: Duration, patience: Duration) -> Entry {
+    /// Decides whether an event may be posted now. A probe gets `probe_timeout` to produce a
+    /// result.
+    pub(super) fn enter(&mut self, now: Duration, probe_timeout: Duration) -> Entry {
         match self.circuit {
             Circuit::Open { until } | Circuit::HalfOpen { until } if now < until => {
                 return Entry::Wait(until - now);
@@ -73,17 +77,17 @@ impl Valve {
         self.next = at + self.interval;
         let is_probe = self.circuit != Circuit::Closed;
         if is_probe {
-            self.circuit = Circuit::HalfOpen { until: now + patience };
+            self.circuit = Circuit::HalfOpen { until: now + probe_timeout };
         }
         Entry::Go { is_probe }
     }
 
-    /// The receiver has answered: it is there, whatever it said.
+    /// Records that the receiver has responded, which closes the circuit.
     pub(super) fn answered(&mut self) {
-        (self.failures, self.rest, self.circuit) = (0, REST_MIN, Circuit::Closed);
+        (self.failures, self.backoff, self.circuit) = (0, BACKOFF_MIN, Circuit::Closed);
     }
 
-    /// A post has failed. Those that were on their way when the circuit opened say nothing new.
+    /// Records a failed post. Posts that started before the circuit opened do not change its state.
     pub(super) fn failed(&mut self, now: Duration, is_probe: bool) {
         self.failures = self.failures.saturating_add(1);
         let opens = match self.circuit {
@@ -92,13 +96,14 @@ impl Valve {
             Circuit::Open { .. } => false,
         };
         if opens {
-            self.circuit = Circuit::Open { until: now + self.rest };
-            self.rest = (self.rest * 2).min(REST_MAX);
+            self.circuit = Circuit::Open { until: now + self.backoff };
+            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
         }
     }
 
-    /// So many deliveries are worth having at once, out of `most`: none for a receiver that is left alone, one to see whether it is
-    /// there, and no more than can be posted before long. And when that changes by itself.
+    /// Returns the number of open deliveries to request, up to `most`, and the time until that
+    /// changes by itself. It is 0 while the circuit is open, 1 for a probe, and otherwise what the
+    /// rate allows within [`HELD`].
     pub(super) fn credits(&self, now: Duration, most: u32) -> (u32, Option<Duration>) {
         match self.circuit {
             Circuit::Closed => {
@@ -115,19 +120,19 @@ impl Valve {
         self.circuit
     }
 
-    /// Failures since the receiver answered last.
+    /// Returns the number of consecutive failures.
     pub(super) fn failures(&self) -> u32 {
         self.failures
     }
 }
 
-/// A receiver is left alone for so long at first,
-const REST_MIN: Duration = Duration::from_secs(1);
-/// and never for longer.
-const REST_MAX: Duration = Duration::from_secs(300);
-/// Of what the rate allows, so much may be posted at once.
+/// The first backoff of an open circuit.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+/// The longest backoff.
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// The burst size, as a duration at the configured rate.
 const BURST: Duration = Duration::from_millis(100);
-/// What is to be posted within this may be in hand already.
+/// The gateway holds only the deliveries that it can post within this time.
 const HELD: Duration = Duration::from_secs(5);
 const NANOS_PER_S: u128 = 1_000_000_000;
 
@@ -135,98 +140,98 @@ const NANOS_PER_S: u128 = 1_000_000_000;
 mod tests {
     use std::time::Duration;
 
-    use super::{Circuit, Entry, Valve};
+    use super::{Circuit, Entry, Throttle};
 
     const GO: Entry = Entry::Go { is_probe: false };
     const PROBE: Entry = Entry::Go { is_probe: true };
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
     }
 
-    /// A valve of two failures that have been.
-    fn open() -> Valve {
-        let mut valve = Valve::new(2);
+    /// Returns a throttle whose circuit was opened by two failures.
+    fn open() -> Throttle {
+        let mut throttle = Throttle::new(2);
         for _ in 0..2 {
-            assert_eq!(valve.enter(ms(0), PATIENCE), GO);
-            valve.failed(ms(0), false);
+            assert_eq!(throttle.enter(ms(0), PROBE_TIMEOUT), GO);
+            throttle.failed(ms(0), false);
         }
-        valve
+        throttle
     }
 
     #[test]
     fn failures_in_a_row_open_the_circuit_and_one_answer_between_does_not() {
-        let mut valve = Valve::new(2);
+        let mut throttle = Throttle::new(2);
         for _ in 0..5 {
-            valve.failed(ms(0), false);
-            valve.answered();
+            throttle.failed(ms(0), false);
+            throttle.answered();
         }
-        assert_eq!((valve.circuit(), valve.credits(ms(0), 8)), (Circuit::Closed, (8, None)));
-        let mut valve = open();
-        assert_eq!(valve.enter(ms(400), PATIENCE), Entry::Wait(ms(600)));
-        assert_eq!(valve.credits(ms(400), 8), (0, Some(ms(600))));
+        assert_eq!((throttle.circuit(), throttle.credits(ms(0), 8)), (Circuit::Closed, (8, None)));
+        let mut throttle = open();
+        assert_eq!(throttle.enter(ms(400), PROBE_TIMEOUT), Entry::Wait(ms(600)));
+        assert_eq!(throttle.credits(ms(400), 8), (0, Some(ms(600))));
     }
 
     #[test]
     fn one_is_let_through_to_see_and_what_it_finds_counts() {
-        let mut valve = open();
-        assert_eq!(valve.credits(ms(1000), 8), (1, None));
-        assert_eq!(valve.enter(ms(1000), PATIENCE), PROBE);
-        assert_eq!(valve.enter(ms(1001), PATIENCE), Entry::Wait(ms(9999)), "there is one already");
-        valve.failed(ms(1500), true);
-        assert_eq!(valve.circuit(), Circuit::Open { until: ms(3500) }, "twice as long");
-        assert_eq!(valve.enter(ms(3500), PATIENCE), PROBE);
-        valve.answered();
-        assert_eq!((valve.enter(ms(3501), PATIENCE), valve.failures()), (GO, 0));
-        valve.failed(ms(3600), false);
-        valve.failed(ms(3600), false);
-        assert_eq!(valve.circuit(), Circuit::Open { until: ms(4600) }, "it begins anew");
+        let mut throttle = open();
+        assert_eq!(throttle.credits(ms(1000), 8), (1, None));
+        assert_eq!(throttle.enter(ms(1000), PROBE_TIMEOUT), PROBE);
+        assert_eq!(throttle.enter(ms(1001), PROBE_TIMEOUT), Entry::Wait(ms(9999)), "there is one already");
+        throttle.failed(ms(1500), true);
+        assert_eq!(throttle.circuit(), Circuit::Open { until: ms(3500) }, "twice as long");
+        assert_eq!(throttle.enter(ms(3500), PROBE_TIMEOUT), PROBE);
+        throttle.answered();
+        assert_eq!((throttle.enter(ms(3501), PROBE_TIMEOUT), throttle.failures()), (GO, 0));
+        throttle.failed(ms(3600), false);
+        throttle.failed(ms(3600), false);
+        assert_eq!(throttle.circuit(), Circuit::Open { until: ms(4600) }, "it begins anew");
     }
 
     #[test]
     fn what_was_on_its_way_says_nothing_new_unless_it_is_taken() {
-        let mut valve = open();
-        let before = valve.circuit();
-        valve.failed(ms(500), false);
-        assert_eq!(valve.circuit(), before);
-        assert_eq!(valve.enter(ms(1000), PATIENCE), PROBE);
-        valve.failed(ms(1100), false);
-        assert_eq!(valve.circuit(), Circuit::HalfOpen { until: ms(11_000) });
-        valve.answered();
-        assert_eq!(valve.circuit(), Circuit::Closed);
+        let mut throttle = open();
+        let before = throttle.circuit();
+        throttle.failed(ms(500), false);
+        assert_eq!(throttle.circuit(), before);
+        assert_eq!(throttle.enter(ms(1000), PROBE_TIMEOUT), PROBE);
+        throttle.failed(ms(1100), false);
+        assert_eq!(throttle.circuit(), Circuit::HalfOpen { until: ms(11_000) });
+        throttle.answered();
+        assert_eq!(throttle.circuit(), Circuit::Closed);
     }
 
     #[test]
     fn a_probe_of_which_nothing_is_heard_is_followed_by_another() {
-        let mut valve = open();
-        assert_eq!(valve.enter(ms(1000), PATIENCE), PROBE);
-        assert_eq!(valve.enter(ms(11_000), PATIENCE), PROBE);
+        let mut throttle = open();
+        assert_eq!(throttle.enter(ms(1000), PROBE_TIMEOUT), PROBE);
+        assert_eq!(throttle.enter(ms(11_000), PROBE_TIMEOUT), PROBE);
     }
 
     #[test]
     fn nobody_is_left_alone_for_longer_than_five_minutes_nor_at_all_when_no_number_is_said() {
-        let mut valve = open();
+        let mut throttle = open();
         let mut now = ms(0);
         for _ in 0..20 {
-            let (_, rest) = valve.credits(now, 8);
-            now += rest.expect("it is open");
-            assert!(rest <= Some(ms(300_000)), "{rest:?}");
-            assert_eq!(valve.enter(now, PATIENCE), PROBE);
-            valve.failed(now, true);
+            let (_, backoff) = throttle.credits(now, 8);
+            now += backoff.expect("it is open");
+            assert!(backoff <= Some(ms(300_000)), "{backoff:?}");
+            assert_eq!(throttle.enter(now, PROBE_TIMEOUT), PROBE);
+            throttle.failed(now, true);
         }
-        let mut never = Valve::new(0);
+        let mut never = Throttle::new(0);
         (0..1000).for_each(|_| never.failed(ms(0), false));
         assert_eq!(never.circuit(), Circuit::Closed);
     }
 
     #[test]
     fn a_rate_is_kept_over_any_second_but_for_a_tenth_of_it() {
-        let mut valve = Valve::new(0);
-        valve.set_rate(50, (1, 1));
+        let mut throttle = Throttle::new(0);
+        throttle.set_rate(50, (1, 1));
         let mut posted = Vec::new();
         for at in 0..3000 {
-            while valve.enter(ms(at), PATIENCE) == GO {
+            while throttle.enter(ms(at), PROBE_TIMEOUT) == GO {
                 posted.push(at);
             }
         }
@@ -234,17 +239,17 @@ mod tests {
             let count = posted.iter().filter(|at| (from..from + 1000).contains(*at)).count();
             assert!((49..=57).contains(&count), "{count} in the second from {from} ms");
         }
-        assert_eq!(valve.credits(ms(0), 1000), (250, None));
-        assert!(matches!(valve.enter(ms(2999), PATIENCE), Entry::Wait(_)));
+        assert_eq!(throttle.credits(ms(0), 1000), (250, None));
+        assert!(matches!(throttle.enter(ms(2999), PROBE_TIMEOUT), Entry::Wait(_)));
     }
 
     #[test]
     fn who_posts_of_some_partitions_has_their_share_of_the_rate() {
-        let mut valve = Valve::new(0);
-        valve.set_rate(30, (1, 3));
-        let posted = (0..10_000).filter(|at| valve.enter(ms(*at), PATIENCE) == GO).count();
+        let mut throttle = Throttle::new(0);
+        throttle.set_rate(30, (1, 3));
+        let posted = (0..10_000).filter(|at| throttle.enter(ms(*at), PROBE_TIMEOUT) == GO).count();
         assert!((100..=102).contains(&posted), "{posted} in ten seconds");
-        valve.set_rate(0, (1, 3));
-        assert!((0..1000).all(|_| valve.enter(ms(20_000), PATIENCE) == GO));
+        throttle.set_rate(0, (1, 3));
+        assert!((0..1000).all(|_| throttle.enter(ms(20_000), PROBE_TIMEOUT) == GO));
     }
 }

@@ -1,5 +1,7 @@
-//! Topics that were deleted: the catalog keeps each until its partitions have gone, so that a deletion goes on whatever becomes of
-//! the gateway that was asked for it. The gateway beside the catalog's leader sees to it.
+//! Finishes interrupted topic deletions.
+//!
+//! The catalog retains a deleted topic until all its partitions are removed, so a deletion survives
+//! the failure of the gateway that started it. The gateway on the catalog's primary completes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,25 +11,25 @@ use tokio::time::sleep;
 use super::topics::Topics;
 use chronon_server::status_cell::StatusCell;
 
-/// Sees deleted topics off, as long as the gateway runs.
+/// Finishes pending deletions for as long as the gateway runs.
 pub async fn run(topics: Arc<Topics>, status: StatusCell) {
     loop {
-        sleep(LOOK_EACH).await;
+        sleep(POLL_INTERVAL).await;
         if !status.leads(topics.catalog()) {
             continue;
         }
-        match topics.going().await {
-            Ok(going) => {
-                for topic in going {
-                    if let Err(error) = topics.see_off(&topic).await {
-                        tracing::debug!(%error, topic = topic.name, "a deleted topic has not gone yet");
+        match topics.deleting().await {
+            Ok(deleting) => {
+                for topic in deleting {
+                    if let Err(error) = topics.finish_deletion(&topic).await {
+                        tracing::debug!(%error, topic = topic.name, "cannot finish deleting a topic yet");
                     }
                 }
             }
-            Err(error) => tracing::debug!(%error, "the catalog does not tell of deleted topics"),
+            Err(error) => tracing::debug!(%error, "cannot read deleted topics from the catalog"),
         }
     }
 }
 
-/// How soon a deletion that was interrupted goes on.
-const LOOK_EACH: Duration = Duration::from_secs(1);
+/// The interval between checks for pending deletions.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! Topics and their partitions, as the catalog tells them.
+//! Looks up and changes topics in the catalog, maps them to partitions, and sends commands and
+//! queries to those partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,9 +15,10 @@ use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Op};
 
 use super::cluster::{Cluster, Failure, encoded};
+use super::error_text;
 use super::numbering::TopicPolicy;
 
-/// The topics that this gateway has met, and how to reach their partitions.
+/// Access to topics and their partitions, with a cache of the catalog.
 #[derive(Debug)]
 pub struct Topics {
     pub cluster: Cluster,
@@ -25,17 +27,17 @@ pub struct Topics {
     pub tracking_fates: Mutex<BTreeSet<GroupId>>,
     pub policy: TopicPolicy,
     catalog: GroupId,
-    shares: Vec<GroupId>,
+    event_groups: Vec<GroupId>,
 }
 
-/// A topic.
+/// A topic's name and its catalog record.
 #[derive(Debug)]
 pub struct KnownTopic {
     pub name: String,
     pub topic: Topic,
 }
 
-/// A partition: the topic's share of a group.
+/// A partition: the part of a topic that one consensus group holds.
 #[derive(Clone, Debug)]
 pub struct Partition {
     pub topic: Arc<KnownTopic>,
@@ -53,53 +55,53 @@ impl Partition {
     }
 }
 
-/// What a topic had that was deleted.
+/// The numbers of events removed by deleting a topic.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Gone {
+pub struct DeletedCounts {
     pub scheduled: u64,
     pub ready: u64,
     pub dead: u64,
 }
 
-/// Why nothing came of what a client wants.
+/// The reason why a client's request failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Refused {
-    /// The cluster does not answer.
+    /// The cluster is unavailable.
     #[error("{0}")]
     Unavailable(String),
-    /// There is too much at once; it may be tried again.
+    /// A capacity limit was reached. The client may retry.
     #[error("{0}")]
     Overloaded(String),
-    /// The client is wrong.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// There is no such thing.
+    /// The topic, partition, group or event does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// It is no member of its consumer group any more.
+    /// The consumer is no longer a member of its group.
     #[error("not a member of the consumer group any more: subscribe again")]
     NotAMember,
-    /// Another subscription has its name.
-    #[error("another subscription of the consumer group goes on under this subscription_id")]
+    /// Another subscription has taken over the same subscription id.
+    #[error("another subscription to the consumer group has taken over this subscription_id")]
     Replaced,
 }
 
 impl Topics {
-    /// None when the cluster has no groups for events.
+    /// Returns `None` if the cluster has no catalog or no event groups.
     pub fn new(cluster: Cluster, policy: TopicPolicy) -> Option<Self> {
         let catalog = *cluster.groups_of("catalog").first()?;
-        let shares = cluster.groups_of("events");
-        (!shares.is_empty()).then(|| Self {
+        let event_groups = cluster.groups_of("events");
+        (!event_groups.is_empty()).then(|| Self {
             cluster,
             known: Mutex::default(),
             tracking_fates: Mutex::default(),
             policy,
             catalog,
-            shares,
+            event_groups,
         })
     }
 
-    /// A topic by its name; made if that is allowed.
+    /// Returns a topic, creating it if the policy allows.
     pub async fn get(&self, name: &str) -> Result<Arc<KnownTopic>, Refused> {
         check_topic(name)?;
         if let Some(known) = self.known().get(name) {
@@ -110,13 +112,14 @@ impl Topics {
         }
         if !self.policy.creates_topics {
             return Err(Refused::NotFound(format!(
-                "no such topic: {name}; `chronon topic create` makes one"
+                "no such topic: {name}; create it with `chronon topic create`"
             )));
         }
         self.create(name, 0, self.policy.config.clone()).await
     }
 
-    /// Makes a topic, or finds that it is there; of as many partitions as there are groups for them when `partitions` is 0.
+    /// Creates a topic, or returns the existing one. If `partitions` is 0, it gets one per event
+    /// group.
     pub async fn create(
         &self,
         name: &str,
@@ -124,23 +127,23 @@ impl Topics {
         config: TopicConfig,
     ) -> Result<Arc<KnownTopic>, Refused> {
         check_topic(name)?;
-        let most = u32::try_from(self.shares.len()).unwrap_or(u32::MAX).min(PARTITIONS_MAX);
+        let most = u32::try_from(self.event_groups.len()).unwrap_or(u32::MAX).min(PARTITIONS_MAX);
         let partitions = if partitions == 0 { most } else { partitions };
         if partitions > most {
             return Err(Refused::Invalid(format!(
-                "a topic of this cluster has {most} partitions at most, as many as there are groups of kind `events`"
+                "cannot create {partitions} partitions: the limit in this cluster is {most}, one per group of kind `events`"
             )));
         }
         let create = CatalogCommand::Create { name: name.to_owned(), partitions, config };
         self.change(name, &create).await
     }
 
-    /// Has a topic behave otherwise, in each of its partitions.
+    /// Changes a topic's configuration in the catalog and in each partition.
     pub async fn alter(&self, name: &str, config: TopicConfig) -> Result<Arc<KnownTopic>, Refused> {
         self.change_everywhere(name, &CatalogCommand::Alter { name: name.to_owned(), config }).await
     }
 
-    /// Has a topic deliver nothing, or go on, in each of its partitions.
+    /// Pauses or resumes delivery in each partition of a topic.
     pub async fn pause(&self, name: &str, pauses: bool) -> Result<Arc<KnownTopic>, Refused> {
         self.change_everywhere(name, &CatalogCommand::Pause { name: name.to_owned(), pauses }).await
     }
@@ -152,24 +155,24 @@ impl Topics {
     ) -> Result<Arc<KnownTopic>, Refused> {
         let topic = self.change(name, command).await?;
         for partition in self.partitions(&topic) {
-            self.tell(&partition).await?;
+            self.open_in(&partition).await?;
         }
         Ok(topic)
     }
 
-    /// A topic that has to be there.
+    /// Returns a topic, or an error if it does not exist.
     pub async fn existing(&self, name: &str) -> Result<Arc<KnownTopic>, Refused> {
         let unknown = || Refused::NotFound(format!("no such topic: {name}"));
         self.find(name).await?.ok_or_else(unknown)
     }
 
-    /// All topics, by name.
+    /// Lists all topics by name, with a linearizable read.
     pub async fn list(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
         self.list_of(Freshness::Linearizable).await
     }
 
-    /// All topics, by name, as far as the own replica has heard: it costs nobody else anything.
-    pub async fn list_as_known(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
+    /// Lists all topics by name, with a stale read of the local replica.
+    pub async fn list_stale(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
         self.list_of(Freshness::Stale).await
     }
 
@@ -185,69 +188,71 @@ impl Topics {
         }
     }
 
-    /// Topics that were deleted and have not gone yet, as far as the own replica has heard.
-    pub async fn going(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
-        let mut going = Vec::new();
+    /// Lists the topics whose deletion is in progress, with a stale read.
+    pub async fn deleting(&self) -> Result<Vec<Arc<KnownTopic>>, Refused> {
+        let mut deleting = Vec::new();
         let mut after = String::new();
         loop {
             let page = self.ask(CatalogQuery::TopicsAfter(after), Freshness::Stale).await?;
-            let Some((last, _)) = page.last() else { return Ok(going) };
+            let Some((last, _)) = page.last() else { return Ok(deleting) };
             after = last.clone();
             let page = page.into_iter().filter(|(_, topic)| topic.is_going);
-            going.extend(page.map(|(name, topic)| Arc::new(KnownTopic { name, topic })));
+            deleting.extend(page.map(|(name, topic)| Arc::new(KnownTopic { name, topic })));
         }
     }
 
-    /// Deletes a topic: from then on nobody finds it.
-    pub async fn delete(&self, name: &str) -> Result<Gone, Refused> {
+    /// Deletes a topic. Lookups stop finding it as soon as the catalog has committed that.
+    pub async fn delete(&self, name: &str) -> Result<DeletedCounts, Refused> {
         let delete = CatalogCommand::Delete { name: name.to_owned() };
-        let topic = self.order(&delete).await?;
+        let topic = self.catalog_command(&delete).await?;
         self.known().remove(name);
-        self.see_off(&Arc::new(KnownTopic { name: name.to_owned(), topic })).await
+        self.finish_deletion(&Arc::new(KnownTopic { name: name.to_owned(), topic })).await
     }
 
-    /// Has the partitions of a topic go that was deleted, and then frees its name. It may be tried again and again.
-    pub async fn see_off(&self, topic: &Arc<KnownTopic>) -> Result<Gone, Refused> {
+    /// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
+    pub async fn finish_deletion(&self, topic: &Arc<KnownTopic>) -> Result<DeletedCounts, Refused> {
         let (name, id) = (topic.name.clone(), topic.topic.number);
-        let mut gone = Gone::default();
+        let mut deleted = DeletedCounts::default();
         for partition in self.partitions(topic) {
             let close = encoded(&EventsCommand::Close { topic: name.clone(), id });
             let closed = self.cluster.command(partition.group, close).await;
             let (_, answer) = closed.map_err(|failure| refused(&failure))?;
             match codec::decode(answer.as_slice()) {
                 Ok(EventsAnswer::Closed { scheduled, ready, dead }) => {
-                    gone.scheduled += scheduled;
-                    gone.ready += ready;
-                    gone.dead += dead;
+                    deleted.scheduled += scheduled;
+                    deleted.ready += ready;
+                    deleted.dead += dead;
                 }
-                other => return Err(Refused::Unavailable(format!("a deletion was answered with {other:?}"))),
+                other => {
+                    return Err(Refused::Unavailable(format!("unexpected answer to a deletion: {other:?}")));
+                }
             }
         }
-        match self.order(&CatalogCommand::Remove { name, number: id }).await {
-            // Somebody else was quicker.
-            Ok(_) | Err(Refused::NotFound(_)) => Ok(gone),
+        match self.catalog_command(&CatalogCommand::Remove { name, number: id }).await {
+            // Another gateway may have finished first.
+            Ok(_) | Err(Refused::NotFound(_)) => Ok(deleted),
             Err(error) => Err(error),
         }
     }
 
-    /// The group that holds the catalog.
+    /// Returns the group that holds the catalog.
     pub fn catalog(&self) -> GroupId {
         self.catalog
     }
 
-    /// Changes a topic that is there.
+    /// Executes a catalog command, and caches the resulting topic.
     pub async fn change(&self, name: &str, command: &CatalogCommand) -> Result<Arc<KnownTopic>, Refused> {
-        let topic = self.order(command).await?;
+        let topic = self.catalog_command(command).await?;
         Ok(self.note(name, topic))
     }
 
-    async fn order(&self, command: &CatalogCommand) -> Result<Topic, Refused> {
+    async fn catalog_command(&self, command: &CatalogCommand) -> Result<Topic, Refused> {
         let done = self.cluster.command(self.catalog, encoded(command)).await;
         let (_, answer) = done.map_err(|failure| refused(&failure))?;
         codec::decode(answer.as_slice()).map_err(|error| Refused::Unavailable(error.to_string()))
     }
 
-    /// A topic that is there.
+    /// Looks a topic up with a linearizable read.
     pub async fn find(&self, name: &str) -> Result<Option<Arc<KnownTopic>>, Refused> {
         let found = self.ask(CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable).await?;
         let found = found.into_iter().find(|(_, topic)| !topic.is_going);
@@ -257,7 +262,7 @@ impl Topics {
         Ok(found.map(|(name, topic)| self.note(&name, topic)))
     }
 
-    /// The partition of this id.
+    /// Returns the partition with the cluster-wide `id`.
     pub async fn partition(&self, id: i32) -> Result<Partition, Refused> {
         let unknown = || Refused::NotFound(format!("no such partition: {id}"));
         let number = u32::try_from(id).map_err(|_| unknown())?;
@@ -274,16 +279,17 @@ impl Topics {
         Ok(self.nth(&topic, place))
     }
 
-    /// The partitions of a topic, in order.
+    /// Returns the partitions of a topic, in order.
     pub fn partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
         (0..topic.topic.partitions).map(|place| self.nth(topic, place)).collect()
     }
 
-    /// All partitions of a topic when `id` is -1; otherwise the one of this id, or at this place of the topic: earlier clients count
-    /// a topic's partitions from 0. Under `--chronosdb`, 0 is the first partition.
+    /// Returns all partitions of a topic if `id` is -1. Otherwise returns the one with that id or,
+    /// for older clients, at that position. An id of 0 means all partitions, except under
+    /// `--chronosdb`, where it is the first.
     pub fn some_partitions(&self, topic: &Arc<KnownTopic>, id: i32) -> Result<Vec<Partition>, Refused> {
         let all = self.partitions(topic);
-        // Who says nothing says 0: that is no partition's number.
+        // An unset protobuf field reads as 0, which is not a partition id.
         if id == -1 || (id == 0 && !self.policy.numbers_from_zero) {
             return Ok(all);
         }
@@ -293,21 +299,21 @@ impl Topics {
         Ok(vec![found.ok_or_else(unknown)?])
     }
 
-    /// The partition of what has this key.
+    /// Returns the partition that a routing key maps to.
     pub fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
         let place = self.policy.key_hash.of(key) % u64::from(topic.topic.partitions.max(1));
         self.nth(topic, u32::try_from(place).unwrap_or_default())
     }
 
     fn nth(&self, topic: &Arc<KnownTopic>, place: u32) -> Partition {
-        // Topics begin with different groups, so that those of one partition are spread.
-        let share = (topic.topic.number as usize + place as usize) % self.shares.len();
+        // Each topic starts at a different group, which spreads single-partition topics.
+        let share = (topic.topic.number as usize + place as usize) % self.event_groups.len();
         let id = i32::try_from(topic.topic.number * PARTITIONS_MAX + place).unwrap_or(i32::MAX);
         let shown_id = if self.policy.numbers_from_zero { place.cast_signed() } else { id };
-        Partition { topic: Arc::clone(topic), id, shown_id, group: self.shares[share] }
+        Partition { topic: Arc::clone(topic), id, shown_id, group: self.event_groups[share] }
     }
 
-    /// Has a command executed by a partition, which is told of its topic if it has not met it.
+    /// Executes a command in a partition, first opening the topic there if needed.
     pub async fn command(
         &self,
         partition: &Partition,
@@ -322,7 +328,7 @@ impl Topics {
         partition: &Partition,
         body: impl Fn() -> Blob,
     ) -> Result<(Op, A), Refused> {
-        let mut told = false;
+        let mut opened = false;
         loop {
             match self.cluster.command(partition.group, body()).await {
                 Ok((op, answer)) => {
@@ -331,25 +337,25 @@ impl Topics {
                         .map(|answer| (op, answer))
                         .map_err(|error| Refused::Unavailable(error.to_string()));
                 }
-                Err(Failure::Refused(error)) if !told && is_unknown_topic(error.as_slice()) => {
-                    told = true;
-                    // It may have been deleted, and even made again, since this gateway heard of it.
+                Err(Failure::Refused(error)) if !opened && is_unknown_topic(error.as_slice()) => {
+                    opened = true;
+                    // The topic may have been deleted, and even recreated, since it was cached.
                     let topic = self.existing(&partition.topic.name).await?;
                     if topic.topic.number != partition.topic.topic.number {
                         let name = &topic.name;
                         return Err(Refused::Unavailable(format!(
-                            "topic {name} is another one by now; try again"
+                            "topic {name} was deleted and created again; try again"
                         )));
                     }
-                    self.tell(partition).await?;
+                    self.open_in(partition).await?;
                 }
                 Err(failure) => return Err(refused(&failure)),
             }
         }
     }
 
-    /// Tells a partition of its topic, and how that behaves.
-    async fn tell(&self, partition: &Partition) -> Result<(), Refused> {
+    /// Opens the topic in a partition, or updates its configuration there.
+    async fn open_in(&self, partition: &Partition) -> Result<(), Refused> {
         let KnownTopic { name, topic } = &*partition.topic;
         let open =
             EventsCommand::Open { topic: name.clone(), config: topic.config.clone(), id: topic.number };
@@ -362,12 +368,12 @@ impl Topics {
         Ok(())
     }
 
-    /// Asks a partition about its state.
+    /// Queries a partition with a linearizable read.
     pub async fn view(&self, partition: &Partition, question: EventsQuery) -> Result<EventsView, Refused> {
         self.view_as_of(partition, question).await.map(|(_, view)| view)
     }
 
-    /// The same, and as of which op it is.
+    /// Like [`Self::view`], but also returns the op that the answer reflects.
     pub async fn view_as_of(
         &self,
         partition: &Partition,
@@ -377,30 +383,39 @@ impl Topics {
         seen(self.cluster.query(partition.group, asked, Freshness::Linearizable).await)
     }
 
-    /// Asks a group of partitions about its state, as the own replica has it, and as of which op that is.
-    pub async fn glance(&self, group: GroupId, question: EventsQuery) -> Result<(Op, EventsView), Refused> {
+    /// Queries the local replica of a group with a stale read. Also returns the op that the answer
+    /// reflects.
+    pub async fn stale_read(
+        &self,
+        group: GroupId,
+        question: EventsQuery,
+    ) -> Result<(Op, EventsView), Refused> {
         let asked = encoded(&BuiltinQuery::Events(question));
         seen(self.cluster.query(group, asked, Freshness::Stale).await)
     }
 
-    /// The groups that hold partitions.
+    /// Returns the groups that hold partitions.
     pub fn groups(&self) -> Vec<GroupId> {
-        self.shares.clone()
+        self.event_groups.clone()
     }
 
-    /// Waits for news of a group, and as of which op they are.
-    pub async fn news_of(&self, group: GroupId, question: EventsQuery) -> Result<(Op, EventsView), Refused> {
+    /// Long-polls a group. Also returns the op that the answer reflects.
+    pub async fn long_poll_group(
+        &self,
+        group: GroupId,
+        question: EventsQuery,
+    ) -> Result<(Op, EventsView), Refused> {
         let asked = encoded(&BuiltinQuery::Events(question));
-        seen(self.cluster.await_news(group, asked).await)
+        seen(self.cluster.long_poll(group, asked).await)
     }
 
-    /// Waits for news of a partition, and as of which op they are.
+    /// Long-polls a partition. Also returns the op that the answer reflects.
     pub async fn news(
         &self,
         partition: &Partition,
         question: EventsQuery,
     ) -> Result<(Op, EventsView), Refused> {
-        self.news_of(partition.group, question).await
+        self.long_poll_group(partition.group, question).await
     }
 
     async fn ask(
@@ -450,7 +465,7 @@ fn seen(answer: Result<(Op, Blob), Failure>) -> Result<(Op, EventsView), Refused
     }
 }
 
-/// What a client is told of a failure.
+/// Converts a cluster failure into the error for the client.
 pub fn refused(failure: &Failure) -> Refused {
     match failure {
         Failure::Refused(error) => match codec::decode(error.as_slice()) {
@@ -462,11 +477,11 @@ pub fn refused(failure: &Failure) -> Refused {
                     | EventsError::UnknownGroup(_)
                     | EventsError::UnknownEvent(_),
                 ),
-            ) => Refused::NotFound(error.to_string()),
+            ) => Refused::NotFound(error_text::of_error(&error)),
             Ok(error @ BuiltinError::Catalog(CatalogError::UnknownTopic(_))) => {
-                Refused::NotFound(error.to_string())
+                Refused::NotFound(error_text::of_error(&error))
             }
-            Ok(error) => Refused::Invalid(error.to_string()),
+            Ok(error) => Refused::Invalid(error_text::of_error(&error)),
             Err(error) => Refused::Unavailable(error.to_string()),
         },
         Failure::TooLong(why) => Refused::Invalid(why.clone()),

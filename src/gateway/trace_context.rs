@@ -1,5 +1,5 @@
-//! Trace context (W3C Trace Context, level 1) that an event carries as `traceparent` in its meta: what happens to an event of a
-//! sampled trace is logged with the ids of that trace, and receivers of posts get the context as its headers.
+//! Propagates W3C Trace Context (level 1), which an event carries as `traceparent` in its meta.
+//! Events of a sampled trace are logged with its ids, and webhooks receive the context as headers.
 
 use chronon_core::events::{Delivery, NewEvent, Published};
 
@@ -15,7 +15,7 @@ pub struct Traced {
 }
 
 impl Traced {
-    /// None when the event carries no context, or the trace is not sampled.
+    /// Returns `None` if the event has no trace context or the trace is not sampled.
     pub fn of(event: &NewEvent) -> Option<Self> {
         let parent = event.meta.iter().find(|(key, _)| key == TRACEPARENT)?;
         let (trace_id, parent_id) = sampled(&parent.1)?;
@@ -46,13 +46,14 @@ impl Traced {
     }
 }
 
-/// The headers that hand the context of an event on, whether its trace is sampled or not.
+/// Returns the headers that propagate an event's trace context, sampled or not.
 pub fn headers(event: &NewEvent) -> impl Iterator<Item = (&'static str, &str)> {
     let handed_on = |name| event.meta.iter().find(move |(key, _)| key == name);
     [TRACEPARENT, TRACESTATE].into_iter().filter_map(move |name| Some((name, handed_on(name)?.1.as_str())))
 }
 
-/// The ids of trace and parent in a `traceparent`; none when it is malformed or the trace is not sampled.
+/// Parses the trace id and parent id of a `traceparent`. Returns `None` if it is malformed or not
+/// sampled.
 fn sampled(text: &str) -> Option<(&str, &str)> {
     let mut fields = text.split('-');
     let mut field = |length: usize| {
@@ -61,7 +62,7 @@ fn sampled(text: &str) -> Option<(&str, &str)> {
     };
     let (version, trace_id, parent_id, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
     let is_nothing = |id: &str| id.bytes().all(|byte| byte == b'0');
-    // Versions to come may say more behind the flags.
+    // Future versions may add fields after the flags.
     let is_well_formed = version != "ff" && (version != "00" || fields.next().is_none());
     let flags = u8::from_str_radix(flags, 16).ok()?;
     let counts = is_well_formed && !is_nothing(trace_id) && !is_nothing(parent_id) && flags & SAMPLED != 0;
@@ -70,7 +71,7 @@ fn sampled(text: &str) -> Option<(&str, &str)> {
 
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
-/// Of the flags.
+/// The `sampled` bit of the trace flags.
 const SAMPLED: u8 = 1;
 
 #[cfg(test)]

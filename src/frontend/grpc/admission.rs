@@ -4,12 +4,12 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use chronon_gateway::drain::Leaving;
+use chronon_gateway::drain::DrainSignal;
 use tonic::Status;
 
-/// Lets calls in, or sends them elsewhere.
-pub(super) async fn admit(State(leaving): State<Leaving>, request: Request, next: Next) -> Response {
-    match leaving.keeps_out(request.uri().path()) {
+/// Passes a call on, or rejects it with `UNAVAILABLE`.
+pub(super) async fn admit(State(draining): State<DrainSignal>, request: Request, next: Next) -> Response {
+    match draining.rejection(request.uri().path()) {
         None => next.run(request).await,
         Some(why) => Status::unavailable(why).into_http::<Body>(),
     }

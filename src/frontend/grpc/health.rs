@@ -1,4 +1,5 @@
-//! `grpc.health.v1`: SERVING while the node is ready and the gateway accepts calls.
+//! The standard gRPC health service (`grpc.health.v1`). It reports SERVING while the node is ready
+//! and the gateway accepts calls.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use chronon_gateway::drain::Leaving;
+use chronon_gateway::drain::DrainSignal;
 use chronon_server::status_cell::StatusCell;
 
 /// Reads the node's status at each call, so that it never lags behind `/readyz`.
@@ -18,7 +19,7 @@ use chronon_server::status_cell::StatusCell;
 pub(crate) struct Health {
     services: BTreeSet<String>,
     status: StatusCell,
-    leaving: Leaving,
+    draining: DrainSignal,
 }
 
 impl Health {
@@ -26,23 +27,23 @@ impl Health {
     pub(crate) fn server(
         mut services: BTreeSet<String>,
         status: StatusCell,
-        leaving: Leaving,
+        draining: DrainSignal,
     ) -> HealthServer<Self> {
         services.insert(String::new());
-        HealthServer::new(Self { services, status, leaving })
+        HealthServer::new(Self { services, status, draining })
     }
 
     fn of(&self, service: &str) -> ServingStatus {
         if !self.services.contains(service) {
             ServingStatus::ServiceUnknown
-        } else if self.leaving.is_open() && self.status.get().ready {
+        } else if self.draining.is_open() && self.status.get().ready {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing
         }
     }
 
-    /// Waits for a status other than `last`. Returns `None` if the gateway ends without one.
+    /// Waits for a status other than `last`. Returns `None` if the gateway shuts down first.
     async fn change(&self, service: &str, last: Option<ServingStatus>) -> Option<ServingStatus> {
         let mut has_ended = false;
         loop {
@@ -53,7 +54,7 @@ impl Health {
             if has_ended {
                 return None;
             }
-            has_ended = timeout(POLL_INTERVAL, self.leaving.ends()).await.is_ok();
+            has_ended = timeout(POLL_INTERVAL, self.draining.ends()).await.is_ok();
         }
     }
 }
@@ -82,7 +83,7 @@ impl health_server::Health for Health {
             Some((Ok(HealthCheckResponse { status: status.into() }), (health, service, Some(status))))
         });
         // The protocol tells clients to watch again after any status but UNIMPLEMENTED.
-        let end = stream::once(async { Err(Status::unavailable("this node is about to end")) });
+        let end = stream::once(async { Err(Status::unavailable("this node is shutting down")) });
         Ok(Response::new(changes.chain(end).boxed()))
     }
 }

@@ -1,4 +1,5 @@
-//! Connections over TLS, once both sides believe each other. Who is not believed is told why, and so is the operator.
+//! Performs the TLS handshakes of the gRPC port. A failure is reported to the client as an alert,
+//! and is logged and counted.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -15,27 +16,28 @@ use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::ServerTls;
-use super::following::follow;
+use super::reload::watch_files;
 use chronon_server::metrics::{GatewayMetrics, HandshakeFailure};
 use chronon_server::net::listening::{Accepted, Listening};
 
-/// All connections, until nobody wants them any more. One that takes its time keeps no other waiting.
+/// Returns a stream of established connections. Handshakes run concurrently, so a slow client
+/// delays no other.
 pub(crate) fn incoming(
     mut listening: Listening,
-    shown: ServerTls,
+    server_tls: ServerTls,
     metrics: GatewayMetrics,
 ) -> ReceiverStream<io::Result<TlsStream<Accepted>>> {
     let (sender, accepted) = mpsc::channel(1);
-    let in_force = follow(shown, metrics.clone());
+    let current = watch_files(server_tls, metrics.clone());
     tokio::spawn(async move {
-        let mut refusals = Refusals { metrics, told: None };
-        // No more than the listener has room for.
+        let mut refusals = Refusals { metrics, warned: None };
+        // The listener's connection limit bounds this set.
         let mut handshakes = JoinSet::new();
         loop {
             tokio::select! {
                 () = sender.closed() => return,
                 (stream, peer) = listening.next() => {
-                    let config = Arc::clone(&in_force.borrow());
+                    let config = Arc::clone(&current.borrow());
                     handshakes.spawn(async move { (shake_hands(config, stream).await, peer) });
                 }
                 Some(Ok((shaken, peer))) = handshakes.join_next() => match shaken {
@@ -59,36 +61,36 @@ async fn shake_hands(config: Arc<ServerConfig>, stream: Accepted) -> io::Result<
     match shaken {
         Ok(stream) => Ok(stream),
         Err((error, mut stream)) => {
-            // The client has been told why. Were the connection closed with something unread, the system would reset it, and the client
-            // might never read that: a client of TLS 1.3 has sent its first request by then.
-            let farewell = async {
+            // Drain the socket so that the client can read the alert. A TLS 1.3 client has already
+            // sent its first request, and closing with unread data would reset the connection.
+            let drain = async {
                 stream.shutdown().await?;
                 copy(&mut stream.take(LEFT_BYTES_MAX), &mut sink()).await
             };
-            // Who does not listen is let go of all the same.
-            let _ = timeout(FAREWELL_MAX, farewell).await;
+            // Close the connection anyway if the client does not.
+            let _ = timeout(DRAIN_TIMEOUT, drain).await;
             Err(error)
         }
     }
 }
 
-/// Says and counts who was refused.
+/// Logs and counts failed handshakes.
 struct Refusals {
     metrics: GatewayMetrics,
-    told: Option<Instant>,
+    warned: Option<Instant>,
 }
 
 impl Refusals {
     fn note(&mut self, error: &io::Error, peer: SocketAddr) {
         let failure = failure(error);
         self.metrics.handshake_failed(failure);
-        // Who looks whether the port is open says nothing and goes: that is no news.
+        // A port probe connects and closes without sending anything. Do not warn about it.
         let is_news = error.kind() != ErrorKind::UnexpectedEof;
-        if is_news && self.told.is_none_or(|told| told.elapsed() >= TELL_EACH) {
-            self.told = Some(Instant::now());
-            tracing::warn!(%peer, why = %error, remedy = chronon_wire::tls::remedy(error), "no connection over TLS");
+        if is_news && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL) {
+            self.warned = Some(Instant::now());
+            tracing::warn!(%peer, why = %error, remedy = chronon_wire::tls::remedy(error), "a TLS handshake failed");
         } else {
-            tracing::debug!(%peer, why = %error, "no connection over TLS");
+            tracing::debug!(%peer, why = %error, "a TLS handshake failed");
         }
     }
 }
@@ -101,10 +103,10 @@ fn failure(error: &io::Error) -> HandshakeFailure {
     }
 }
 
-/// Who connects and says nothing is let go of.
+/// The timeout of a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client that was refused may take to hear it, and how much is read of what it says meanwhile.
-const FAREWELL_MAX: Duration = Duration::from_secs(1);
+/// The limits on time and bytes for draining a rejected connection.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const LEFT_BYTES_MAX: u64 = 1 << 20;
-/// How often it is said to everybody that somebody was refused.
-const TELL_EACH: Duration = Duration::from_secs(10);
+/// Minimum interval between warnings about failed handshakes.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,8 +1,7 @@
-//! Certificates for the gRPC interface: what files hold becomes what a listener shows, or what a client trusts, or a word on what is
-//! wrong.
+//! Loads the TLS configuration of the gRPC server from PEM files, and checks its certificates.
 
 mod accepting;
-mod following;
+mod reload;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -19,7 +18,8 @@ use chronon_wire::tls::{
 
 pub(crate) use accepting::incoming;
 
-/// What a listener shows, and whom it serves, as its files had it when they were read.
+/// The TLS configuration of a server: its certificate and key, and optionally the CAs of its
+/// clients.
 #[derive(Debug)]
 pub struct ServerTls {
     files: TlsFiles,
@@ -43,7 +43,7 @@ impl ServerTls {
         Self::of(files, Contents::read(files)?)
     }
 
-    /// What the files say now, unless that is what they said before.
+    /// Reads the files again. Returns `None` if they are unchanged.
     fn read_again(&self) -> Result<Option<Self>, TlsError> {
         let contents = Contents::read(&self.files)?;
         if contents == self.contents { Ok(None) } else { Self::of(&self.files, contents).map(Some) }
@@ -61,8 +61,8 @@ impl ServerTls {
             }
             _ => builder.with_no_client_auth(),
         };
-        let shown = builder.with_single_cert(contents.certificates.clone(), contents.key.clone_key());
-        let mut config = shown.map_err(|what| TlsError::Unusable {
+        let server_tls = builder.with_single_cert(contents.certificates.clone(), contents.key.clone_key());
+        let mut config = server_tls.map_err(|what| TlsError::Unusable {
             certificate: files.certificate.clone(),
             key: files.key.clone(),
             what,
@@ -75,7 +75,7 @@ impl ServerTls {
         Ok(Self { files: files.clone(), contents, config: Arc::new(config) })
     }
 
-    /// When the first certificate of those that are shown expires.
+    /// Returns the earliest expiry time in the certificate chain.
     fn expires(&self) -> Option<SystemTime> {
         self.contents.certificates.iter().filter_map(expiry).min()
     }
@@ -92,7 +92,8 @@ impl Contents {
     }
 }
 
-/// When a certificate expires. What verifies certificates tells it of one that is looked at too late, before it asks who signed it.
+/// Returns a certificate's expiry time, taken from the error of verifying it at a time far in the
+/// future.
 fn expiry(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
     match first_objection(certificate, UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX)))? {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {

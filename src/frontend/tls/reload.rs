@@ -1,5 +1,7 @@
-//! Files for TLS are replaced while a node runs, as certificates expire: whoever connects from then on is shown what is in them. Connections
-//! that are open go on. Files that do not go together, as in the middle of a change, leave in force what was.
+//! Reloads the TLS files when they change, so that certificates can be rotated without a restart.
+//!
+//! New connections use the new files, and open ones are unaffected. If the files are inconsistent,
+//! as in the middle of a rotation, the previous configuration stays in use.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -12,47 +14,52 @@ use tokio::time::sleep;
 use super::ServerTls;
 use chronon_server::metrics::GatewayMetrics;
 
-/// What is in force, for as long as somebody wants to know.
-pub(super) fn follow(shown: ServerTls, metrics: GatewayMetrics) -> watch::Receiver<Arc<ServerConfig>> {
-    let (sender, receiver) = watch::channel(Arc::clone(&shown.config));
+/// Starts the reload task, and returns a receiver of the current configuration. The task ends when
+/// that is dropped.
+pub(super) fn watch_files(
+    server_tls: ServerTls,
+    metrics: GatewayMetrics,
+) -> watch::Receiver<Arc<ServerConfig>> {
+    let (sender, receiver) = watch::channel(Arc::clone(&server_tls.config));
     tokio::spawn(async move {
-        let mut following = Following { shown: Arc::new(shown), metrics, refused: None, warned: None };
+        let mut reloader =
+            Reloader { server_tls: Arc::new(server_tls), metrics, refused: None, warned: None };
         loop {
-            following.look_at_the_date();
-            tokio::select! { () = sender.closed() => return, () = sleep(LOOK_EACH) => {} }
-            if following.look_at_the_files().await {
-                sender.send_replace(Arc::clone(&following.shown.config));
+            reloader.check_expiry();
+            tokio::select! { () = sender.closed() => return, () = sleep(POLL_INTERVAL) => {} }
+            if reloader.reload().await {
+                sender.send_replace(Arc::clone(&reloader.server_tls.config));
             }
         }
     });
     receiver
 }
 
-struct Following {
-    shown: Arc<ServerTls>,
+struct Reloader {
+    server_tls: Arc<ServerTls>,
     metrics: GatewayMetrics,
-    /// Why the files were of no use when that was last said.
+    /// The last reload error that was logged.
     refused: Option<String>,
-    /// When it was said that a certificate has expired.
+    /// Time of the last warning about an expired certificate.
     warned: Option<Instant>,
 }
 
-impl Following {
-    /// Whether there is something new.
-    async fn look_at_the_files(&mut self) -> bool {
-        let before = Arc::clone(&self.shown);
-        // A file system that hangs must not have clients wait.
+impl Reloader {
+    /// Reloads the files. Returns true if the configuration has changed.
+    async fn reload(&mut self) -> bool {
+        let before = Arc::clone(&self.server_tls);
+        // Read on another thread, so that a hanging file system does not block clients.
         let read = match spawn_blocking(move || before.read_again()).await {
             Ok(read) => read,
-            // The runtime ends.
+            // The runtime is shutting down.
             Err(_) => return false,
         };
         match read {
             Ok(None) => self.refused = None,
-            Ok(Some(shown)) => {
-                (self.shown, self.refused, self.warned) = (Arc::new(shown), None, None);
-                let expires = self.shown.expires().map(chronon_text::format_time_seconds);
-                tracing::info!(expires, "new files for TLS are in force");
+            Ok(Some(server_tls)) => {
+                (self.server_tls, self.refused, self.warned) = (Arc::new(server_tls), None, None);
+                let expires = self.server_tls.expires().map(chronon_text::format_time_seconds);
+                tracing::info!(expires, "reloaded the TLS files");
                 return true;
             }
             Err(error) => {
@@ -60,7 +67,7 @@ impl Following {
                 if self.refused.as_ref() != Some(&why) {
                     tracing::warn!(
                         why,
-                        "the files for TLS have changed and are of no use; those before stay in force"
+                        "the changed TLS files cannot be used; the previous ones stay in use"
                     );
                     self.refused = Some(why);
                 }
@@ -69,19 +76,21 @@ impl Following {
         false
     }
 
-    fn look_at_the_date(&mut self) {
-        let Some(expires) = self.shown.expires() else { return };
+    fn check_expiry(&mut self) {
+        let Some(expires) = self.server_tls.expires() else { return };
         self.metrics.certificate_expires(expires);
-        if expires < SystemTime::now() && self.warned.is_none_or(|warned| warned.elapsed() >= WARN_EACH) {
+        if expires < SystemTime::now()
+            && self.warned.is_none_or(|warned| warned.elapsed() >= WARNING_INTERVAL)
+        {
             self.warned = Some(Instant::now());
             let expired = chronon_text::format_time_seconds(expires);
-            let certificate = self.shown.files.certificate.display();
+            let certificate = self.server_tls.files.certificate.display();
             tracing::warn!(expired, %certificate, "the certificate for gRPC has expired: clients refuse it");
         }
     }
 }
 
-/// How often the files are read.
-const LOOK_EACH: Duration = Duration::from_secs(3);
-/// How often it is said that a certificate has expired.
-const WARN_EACH: Duration = Duration::from_secs(3600);
+/// The interval between reads of the files.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval between warnings about an expired certificate.
+const WARNING_INTERVAL: Duration = Duration::from_secs(3600);

@@ -1,5 +1,5 @@
-//! Archive compaction. A pending event pins its archive chunk and all later ones. The gateway of the
-//! group's leader appends such events again, so that the old chunks can be dropped.
+//! Archive compaction. A pending event pins its archive chunk and all later ones. The gateway of
+//! the group's leader appends such events again, so that the old chunks can be dropped.
 
 mod plan;
 
@@ -19,23 +19,23 @@ use super::publishing::size;
 use super::topics::{Partition, Refused, Topics};
 use chronon_server::status_cell::StatusCell;
 
-/// Carries events forward.
+/// The task that compacts archives by re-appending old events.
 #[derive(Debug)]
-pub struct Carrying {
+pub struct Compactor {
     pub topics: Arc<Topics>,
     pub payloads: Arc<Payloads>,
     pub status: StatusCell,
 }
 
-/// What was carried.
+/// The totals of one compaction.
 #[derive(Clone, Copy, Debug, Default)]
 struct Done {
     events: usize,
-    /// Events that had ended and were kept for others.
+    /// Settled events that were retained for replay and are now dropped.
     ended: usize,
 }
 
-/// Commands to one partition.
+/// The contents of the next command to one partition.
 #[derive(Debug, Default)]
 struct Batch {
     events: Vec<Carried>,
@@ -43,15 +43,15 @@ struct Batch {
     ended: Vec<u64>,
 }
 
-impl Carrying {
-    /// Compacts the archive of one group, as long as the gateway runs.
+impl Compactor {
+    /// Compacts the archive of one group, for as long as the gateway runs.
     pub async fn run(self: Arc<Self>, group: GroupId) {
         let Some(archiving) = self.topics.cluster.archiving(group) else { return };
         let mut planner = Planner::new(archiving);
-        let mut pause = LOOK_EACH;
+        let mut pause = POLL_INTERVAL;
         loop {
             sleep(pause).await;
-            pause = LOOK_EACH;
+            pause = POLL_INTERVAL;
             let PinnedArchive { cuts, lacks_space, .. } =
                 self.status.pinned_archive(group).unwrap_or_default();
             let overlong = self.status.overlong(group);
@@ -64,19 +64,21 @@ impl Carrying {
                 Ok(Some((below, Done { events, ended }))) => {
                     planner.compacted(reason, below);
                     if events + ended > 0 {
-                        tracing::info!(%group, %below, events, ended, ?reason, "old events were written to the log once more: their part of the archive can go");
+                        tracing::info!(%group, %below, events, ended, ?reason, "compacted the archive: old events were appended to the log again, so their chunks can be deleted");
                     }
                     if reason == Reason::DiskStillFull && ended > 0 {
                         tracing::warn!(%group, ended, "the disk is full: the oldest settled events were dropped before their retention ended; add space or lower the topics' retention");
                     }
                 }
                 Ok(None) => {
-                    tracing::debug!(%group, "too much of the archive is needed to write it once more")
+                    tracing::debug!(%group, "skipped archive compaction: too many events are still needed")
                 }
-                Err(error) => tracing::debug!(%error, %group, "old events stay where they are for now"),
+                Err(error) => {
+                    tracing::debug!(%error, %group, "archive compaction failed, and will be retried")
+                }
             }
             // A survey reads the whole state, so it gets a bounded share of the time.
-            pause = LOOK_EACH.max(began.elapsed() * if lacks_space { 2 } else { 20 });
+            pause = POLL_INTERVAL.max(began.elapsed() * if lacks_space { 2 } else { 20 });
         }
     }
 
@@ -96,7 +98,7 @@ impl Carrying {
         let (mut done, mut after) = (Done::default(), None);
         loop {
             let (held, next) = self.held(group, below, after).await?;
-            self.carry_some(group, held, survey.reason, &mut done).await?;
+            self.relocate(group, held, survey.reason, &mut done).await?;
             match next {
                 Some(next) => after = Some(next),
                 None => return Ok(Some((below, done))),
@@ -110,20 +112,20 @@ impl Carrying {
         below: Op,
         after: Option<HeldPlace>,
     ) -> Result<(Vec<Held>, Option<HeldPlace>), Refused> {
-        match self.topics.glance(group, EventsQuery::Held { below, after }).await? {
+        match self.topics.stale_read(group, EventsQuery::Held { below, after }).await? {
             (_, EventsView::Held { held, next }) => Ok((held, next)),
             (_, other) => Err(Refused::Unavailable(format!("group {group} answered {other:?}"))),
         }
     }
 
-    async fn carry_some(
+    async fn relocate(
         &self,
         group: GroupId,
         mut held: Vec<Held>,
         reason: Reason,
         done: &mut Done,
     ) -> Result<(), Refused> {
-        // In the order of the log, which is read in passing.
+        // Sort by log position, so that read-ahead is effective.
         held.sort_by_key(|held| (held.stored.op, held.stored.index, held.stored.item));
         let mut batches: BTreeMap<(String, u32), Batch> = BTreeMap::new();
         for Held { topic, id, holder, stored, ended, .. } in held {
@@ -176,13 +178,13 @@ impl Carrying {
         self.topics.command(&partition, &carry).await.map(|_| ())
     }
 
-    /// None of a topic that was deleted meanwhile.
+    /// Returns the topic's partition in `group`, or `None` if the topic has been deleted.
     async fn partition(&self, group: GroupId, topic: &str) -> Result<Option<Partition>, Refused> {
         let Some(topic) = self.topics.find(topic).await? else { return Ok(None) };
         Ok(self.topics.partitions(&topic).into_iter().find(|partition| partition.group == group))
     }
 }
 
-const LOOK_EACH: Duration = Duration::from_secs(1);
-/// Of a command.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Size at which a batch is sent.
 const BATCH_BYTES: usize = 1 << 20;

@@ -48,14 +48,15 @@ pub(super) fn judge(planned: &[i64], timetable: &Timetable, now_ms: i64) -> Verd
         return Verdict::Wait;
     }
     // A follow-up plan forgets past occurrences, so the last one may have fired just now. Only a
-    // first plan has exactly `AT_ONCE` of them.
+    // schedule's initial plan has exactly `AT_ONCE` of them.
     let fired = past.last().copied().or((planned.len() != AT_ONCE).then_some(now_ms));
     let is_busy = fired.is_some_and(|at| next - at <= MOVE_MS_MAX)
         || timetable.after(next - MOVE_MS_MAX - 1).next().is_some_and(|at| at <= now_ms);
     let mut ahead = [future, meant.as_slice()].concat();
     ahead.push(timetable.after(last).next().unwrap_or(i64::MAX));
     ahead.sort_unstable();
-    // A rule without such gaps is an interval. One uneven step is unavoidable, as when clocks change.
+    // A rule without such gaps is an interval. One uneven step is unavoidable, as when clocks
+    // change.
     let has_gap = ahead.windows(2).any(|pair| pair[1] - pair[0] > MOVE_MS_MAX);
     if is_busy && has_gap { Verdict::Wait } else { Verdict::Replace }
 }

@@ -1,6 +1,8 @@
-//! Recurring schedules: a gateway whose node leads a group tells it the next occurrences of those that want a plan.
+//! Plans recurring schedules. The gateway on a group's primary computes the next occurrences of
+//! each schedule that needs them, and submits them as a command.
 //!
-//! Which of several gateways is first does not matter: a plan that is not the next one of its schedule is refused.
+//! Concurrent gateways are safe: the partition rejects a plan that does not follow the schedule's
+//! previous one.
 
 mod drift;
 mod review;
@@ -26,7 +28,7 @@ use super::topics::{Partition, Refused, Topics};
 use crate::clock::now_ms;
 use chronon_server::status_cell::StatusCell;
 
-/// Plans what is to come.
+/// The task that plans recurring schedules.
 #[derive(Debug)]
 pub struct Planning {
     pub topics: Arc<Topics>,
@@ -35,22 +37,22 @@ pub struct Planning {
 }
 
 impl Planning {
-    /// Sees to the schedules of one group, as long as the gateway runs.
+    /// Plans and reviews the schedules of one group, for as long as the gateway runs.
     pub async fn run(self: Arc<Self>, group: GroupId) {
-        // A review holds the turn from withdrawing a plan until it has sent the replacement.
+        // A review holds this lock from withdrawing a plan until it has sent the replacement.
         let turn = Mutex::new(());
         join(self.extend_plans(group, &turn), self.review(group, &turn)).await;
     }
 
     async fn extend_plans(&self, group: GroupId, turn: &Mutex<()>) {
         loop {
-            match self.topics.news_of(group, EventsQuery::Unplanned).await {
+            match self.topics.long_poll_group(group, EventsQuery::Unplanned).await {
                 Ok((_, EventsView::Recurring(wanting))) if !wanting.is_empty() => {
                     if self.status.leads(group) {
                         let _turn = turn.lock().await;
                         for schedule in &wanting {
                             if let Err(error) = self.plan(group, schedule).await {
-                                tracing::debug!(%error, schedule = schedule.name, "a schedule is not planned");
+                                tracing::debug!(%error, schedule = schedule.name, "cannot plan a schedule");
                             }
                         }
                     }
@@ -58,7 +60,7 @@ impl Planning {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(%error, %group, "no news of schedules");
+                    tracing::debug!(%error, %group, "cannot poll for schedules");
                     sleep(PAUSE).await;
                 }
             }
@@ -133,7 +135,7 @@ pub async fn log_zone_table() {
     }
 }
 
-/// The event of a schedule at an instant, by which it is named.
+/// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
 pub fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
     let name = EventName {
         partition_key: String::new(),
@@ -150,7 +152,7 @@ fn instant_of(name: &EventName) -> Option<i64> {
     label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
 }
 
-/// Instants of one plan.
+/// The number of occurrences in one plan.
 const AT_ONCE: usize = 16;
 const PAUSE: Duration = Duration::from_millis(200);
 const ZONE_TABLE_POLL: Duration = Duration::from_secs(30);

@@ -55,13 +55,14 @@ impl Planning {
         turn: &Mutex<()>,
         settled: &mut Settled,
     ) -> Result<(), Refused> {
-        let (_, EventsView::Topics(topics)) = self.topics.glance(group, EventsQuery::Topics).await? else {
+        let (_, EventsView::Topics(topics)) = self.topics.stale_read(group, EventsQuery::Topics).await?
+        else {
             return Ok(());
         };
         let table = chronon_text::ZoneTable::current().to_string();
         let mut still_settled = Settled::new();
         for topic in topics {
-            let (_, view) = self.topics.glance(group, EventsQuery::Recurring { topic }).await?;
+            let (_, view) = self.topics.stale_read(group, EventsQuery::Recurring { topic }).await?;
             let EventsView::Recurring(schedules) = view else { continue };
             for schedule in schedules {
                 let key = (schedule.topic.clone(), schedule.name.clone());
@@ -120,7 +121,8 @@ impl Planning {
             return Ok(None);
         }
 
-        // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
+        // The revision makes the partition refuse this if a user has changed the schedule
+        // meanwhile.
         let (schedule, rule, revision) = (name.clone(), seen.rule.clone(), Some(seen.revision));
         let recur =
             ExtendedCommand::Recur { topic: topic.clone(), schedule, rule, event: event.clone(), revision };

@@ -1,4 +1,5 @@
-//! Finds the civil times that an expression matches. Croner matches dates; no time zone is involved.
+//! Finds the civil times that an expression matches. Croner matches dates; no time zone is
+//! involved.
 
 use croner::{Cron, CronComponent, CronPattern, Weekday, YEAR_UPPER_LIMIT};
 use jiff::civil::{Date, DateTime, Time};

@@ -4,7 +4,7 @@
 //! request --dialect--> Rule --fields--> Calendar (civil times) --timetable--> instants
 //! ```
 //!
-//! A stored rule keeps its days for good. [`check`] is stricter than [`instants`], and applies to
+//! A stored rule never changes its meaning. [`check`] is stricter than [`instants`], and applies to
 //! new rules only.
 
 mod calendar;

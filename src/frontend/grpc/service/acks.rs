@@ -1,4 +1,5 @@
-//! Acknowledgements. Those that have arrived together go to their partitions together, and are answered in their order.
+//! Handles the `Ack` stream. Acknowledgements that arrive together are sent to their partitions as
+//! a batch, and are answered in order.
 
 use std::collections::BTreeMap;
 
@@ -15,23 +16,24 @@ use chronon_gateway::settling::{Begun, Ends};
 use chronon_wire::limits::shorten;
 use chronon_wire::proto::cronos_db as pb;
 
-/// Acknowledgements on their way.
+/// A batch of acknowledgements in flight.
 struct Burst {
-    /// One for each; none says yet that it succeeded.
+    /// One response per acknowledgement, none marked as successful yet.
     answers: Vec<pb::AckResponse>,
-    by_member: Vec<(Vec<Said>, Begun)>,
+    by_member: Vec<(Vec<PendingAck>, Begun)>,
 }
 
-/// One of them.
-struct Said {
-    /// Among the answers.
+/// One acknowledgement of a batch.
+struct PendingAck {
+    /// Its index among the responses.
     place: usize,
-    /// What the consumer says, for metrics.
+    /// Its disposition, as a metric label.
     how: &'static str,
 }
 
 impl Api {
-    /// Earlier clients tell answers by their order: it is that of what they answer.
+    /// Serves an `Ack` stream. Responses keep the order of the requests, because older clients
+    /// match them by position.
     pub(super) fn settle_stream(
         &self,
         acks: Streaming<pb::AckRequest>,
@@ -46,9 +48,10 @@ impl Api {
                         Some(Err(TryReadyChunksError(acks, error))) => (acks, Some(error)),
                         None => return,
                     },
-                    why = api.0.leaving.begins() => (Vec::new(), Some(Status::unavailable(why))),
+                    why = api.0.draining.is_draining() => (Vec::new(), Some(Status::unavailable(why))),
                 };
-                // What a node began while it is cut off might be done, and nobody told.
+                // Start nothing while cut off: it might take effect without the client learning of
+                // it.
                 let burst = api.unless_cut_off(api.begin_to_settle(acks)).await;
                 if sender.send(burst).await.is_err() {
                     return;
@@ -75,32 +78,39 @@ impl Api {
     async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
         tokio::select! {
             biased;
-            why = self.0.leaving.is_cut_off() => Err(Status::unavailable(why)),
+            why = self.0.draining.is_cut_off() => Err(Status::unavailable(why)),
             done = work => Ok(done),
         }
     }
 
     async fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
         let mut answers = Vec::with_capacity(acks.len());
-        let mut members: BTreeMap<Membership, (Vec<Said>, Vec<Settlement>)> = BTreeMap::new();
+        let mut members: BTreeMap<Membership, (Vec<PendingAck>, Vec<Settlement>)> = BTreeMap::new();
         for (place, ack) in acks.into_iter().enumerate() {
             let disposition = disposition(&ack);
             let mut answer = pb::AckResponse { delivery_id: ack.delivery_id, ..pb::AckResponse::default() };
             match convert::read_delivery_id(&answer.delivery_id) {
                 Some((of, grant, attempt)) => {
-                    let (said, settlements) = members.entry(of).or_default();
-                    said.push(Said { place, how: word(&disposition) });
+                    let (pending, settlements) = members.entry(of).or_default();
+                    pending.push(PendingAck { place, how: word(&disposition) });
                     settlements.push(Settlement { seq: grant.seq, attempt, granted: grant.op, disposition });
                 }
-                None => answer.error = format!("delivery_id {:?} names no delivery", answer.delivery_id),
+                None => {
+                    answer.error = format!(
+                        "delivery_id {:?} is malformed; pass the delivery_id of a delivery unchanged",
+                        answer.delivery_id
+                    )
+                }
             }
             answers.push(answer);
         }
         let mut by_member = Vec::with_capacity(members.len());
-        for (of, (said, settlements)) in members {
+        for (of, (pending, settlements)) in members {
             match self.0.settling.begin(&of, settlements).await {
-                Ok(begun) => by_member.push((said, begun)),
-                Err(error) => said.iter().for_each(|said| answers[said.place].error = error.to_string()),
+                Ok(begun) => by_member.push((pending, begun)),
+                Err(error) => {
+                    pending.iter().for_each(|pending| answers[pending.place].error = error.to_string())
+                }
             }
         }
         Burst { answers, by_member }
@@ -108,15 +118,15 @@ impl Api {
 
     async fn settled(&self, Burst { mut answers, by_member }: Burst) -> Vec<pb::AckResponse> {
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-        for (said, begun) in by_member {
+        for (pending, begun) in by_member {
             let Ends { settled, floor, .. } = match begun.end().await {
                 Ok(ends) => ends,
                 Err(error) => {
-                    said.iter().for_each(|said| answers[said.place].error = error.to_string());
+                    pending.iter().for_each(|pending| answers[pending.place].error = error.to_string());
                     continue;
                 }
             };
-            for (Said { place, how }, settled) in said.into_iter().zip(settled) {
+            for (PendingAck { place, how }, settled) in pending.into_iter().zip(settled) {
                 let answer = &mut answers[place];
                 answer.committed_offset = convert::signed(floor);
                 match settled {
@@ -131,8 +141,8 @@ impl Api {
     }
 }
 
-/// Cuts the texts of an acknowledgement. No more of a reason is kept, and one that no command holds
-/// would fail all that came with it. The answer quotes the id, and no valid id is nearly so long.
+/// Truncates the texts of an acknowledgement. The state retains no longer reason, and an oversized
+/// one would fail its whole batch. The response quotes the id, and valid ids are much shorter.
 fn shortened(mut ack: pb::AckRequest) -> pb::AckRequest {
     shorten(&mut ack.error, WHY_BYTES_MAX);
     shorten(&mut ack.delivery_id, DELIVERY_ID_BYTES_MAX);
@@ -165,7 +175,7 @@ fn word(disposition: &Disposition) -> &'static str {
 }
 
 const DELIVERY_ID_BYTES_MAX: usize = 1024;
-/// Acknowledgements that are taken from a stream at once.
+/// Maximum number of acknowledgements in a batch.
 const BURST_ACKS_MAX: usize = 256;
-/// Bursts of a stream that have no answers yet: who sends more waits.
+/// Maximum number of unanswered batches per stream, beyond which the client waits.
 const BURSTS_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! Between what clients say and what the core knows.
+//! Converts between protobuf messages and the types of `chronon-core`, and validates events.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -11,13 +11,15 @@ use chronon_core::events::{
 use chronon_core::types::{Blob, Hash, Nanos, Op, Timestamp};
 
 use chronon_gateway::consuming::Delivered;
+use chronon_gateway::error_text;
 use chronon_gateway::flow_control::Membership;
 use chronon_gateway::topics::{Partition, Refused};
 use chronon_wire::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
 use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use chronon_wire::proto::ext::{BackedUpEnd, BackedUpName};
 
-/// Converts an event that a client publishes. Refuses one that a default gRPC client could not receive.
+/// Converts an event that a client publishes. Refuses one that a default gRPC client could not
+/// receive.
 pub(super) fn new_event(event: Event, allow_duplicate: bool) -> Result<NewEvent, Refused> {
     let event = stored_event(event, allow_duplicate)?;
     let bytes = content_bytes(&event);
@@ -49,7 +51,7 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
     }
     let due = match (event.delay_ms, event.schedule_ts) {
         (None, 0) => return invalid("schedule_ts is required"),
-        // Who sets a time may have said besides that there is no delay.
+        // A client that sets a time may also send an explicit delay of 0.
         (None | Some(0), at @ (..=-1 | 1..)) => Due::At(at),
         (Some(delay), _) => match u64::try_from(delay) {
             Ok(delay) => Due::In(delay),
@@ -107,14 +109,14 @@ pub(super) fn response(partition: &Partition, published: &Published) -> PublishR
                 Refusal::PayloadTooLong { max } if *max as usize == PAYLOAD_BYTES_MAX => {
                     "payload exceeds 4MB limit".to_owned()
                 }
-                other => other.to_string(),
+                other => error_text::of_refusal(other),
             };
             PublishResponse { partition_id, ..invalid(error) }
         }
     }
 }
 
-/// The answer to an event that is not accepted.
+/// Returns the response for a rejected event.
 pub(super) fn invalid(error: String) -> PublishResponse {
     PublishResponse { error, status: PublishStatus::Refused.into(), ..PublishResponse::default() }
 }
@@ -160,16 +162,17 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
     }
 }
 
-/// Names a delivery: partition, place in the ready sequence, op of its grant, attempt, member, consumer group.
+/// Formats a delivery id: partition, position in the ready sequence, op of the grant, attempt,
+/// member and consumer group.
 fn delivery_id(of: &Membership, grant: GrantId, attempt: u32) -> String {
     let Membership { partition, group, member } = of;
     let mut id = String::with_capacity(DELIVERY_ID_BYTES + group.len());
     let written = write!(id, "{partition}.{}.{}.{attempt}.{:x}.{group}", grant.seq, grant.op.get(), member.0);
-    written.expect("a string takes all");
+    written.expect("writing to a string cannot fail");
     id
 }
 
-/// What a delivery's name says: whose it is, its grant, and the attempt.
+/// Parses a delivery id into its member, grant and attempt.
 pub(super) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
     let mut parts = id.splitn(6, '.');
     let partition = parts.next()?.parse().ok()?;
@@ -181,7 +184,7 @@ pub(super) fn read_delivery_id(id: &str) -> Option<(Membership, GrantId, u32)> {
     Some((Membership { partition, group, member }, GrantId { op, seq }, attempt))
 }
 
-/// What clients may say of a consumer group when they make it; zero is the default.
+/// The consumer-group options in a request. Zero means unset.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     pub mode: GroupMode,
@@ -194,7 +197,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Whether a group that there is has to be as this says.
+    /// Returns true if the request sets any option that an existing group must then match.
     pub(super) fn insists(&self) -> bool {
         self.mode != GroupMode::Unspecified
             || !self.filter.is_empty()
@@ -202,7 +205,7 @@ impl Wanted {
     }
 }
 
-/// What is not said is as in a group that there is `already`, or as usual.
+/// Resolves requested options. Unset ones come from the existing group, or else from the defaults.
 pub(super) fn options(wanted: Wanted, already: Option<GroupOptions>) -> GroupOptions {
     let already = already.unwrap_or_else(|| GroupOptions {
         mode: Mode::Shared,
@@ -235,12 +238,13 @@ pub(super) fn options(wanted: Wanted, already: Option<GroupOptions>) -> GroupOpt
     }
 }
 
-/// The member that a subscription is: the same one again when it has a name.
+/// Returns a subscription's member id: a hash of `subscription_id`, or random if that is empty.
 pub(super) fn member(subscription_id: &str) -> Result<MemberId, Refused> {
     let mut bytes = [0; 16];
     if subscription_id.is_empty() {
-        getrandom::fill(&mut bytes)
-            .map_err(|error| Refused::Unavailable(format!("no random bytes: {error}")))?;
+        getrandom::fill(&mut bytes).map_err(|error| {
+            Refused::Unavailable(format!("cannot get random bytes from the operating system: {error}"))
+        })?;
     } else {
         bytes.copy_from_slice(&Hash::of(subscription_id.as_bytes()).as_bytes()[..16]);
     }
@@ -251,17 +255,17 @@ pub(super) fn millis(at: Timestamp) -> i64 {
     i64::try_from(at.as_nanos() / NANOS_PER_MS).unwrap_or(i64::MAX)
 }
 
-/// A time in milliseconds since the Unix epoch, which is not negative.
+/// Converts milliseconds since the Unix epoch. A negative value becomes 0.
 pub(super) fn at_ms(ms: i64) -> Timestamp {
     Timestamp::from_nanos(u64::try_from(ms).unwrap_or_default().saturating_mul(NANOS_PER_MS))
 }
 
-/// A span that a client sent. One beyond the 584 years that [`Nanos`] holds is as good as for ever.
+/// Converts a duration in milliseconds, saturating at the 584 years that [`Nanos`] holds.
 pub(super) fn span(ms: u64) -> Nanos {
     Nanos::from_nanos(ms.saturating_mul(NANOS_PER_MS))
 }
 
-/// A name of a backup.
+/// Converts a retained message id for a backup.
 pub(super) fn past_name(past: &PastName) -> BackedUpName {
     let end = match past.end {
         PastEnd::Settled => BackedUpEnd::Settled,
@@ -272,16 +276,17 @@ pub(super) fn past_name(past: &PastName) -> BackedUpName {
     BackedUpName { hash, accepted_ts: millis(past.accepted_at), end: end.into() }
 }
 
-/// What [`past_name`] has told.
-pub(super) fn told_name(told: &BackedUpName) -> Result<PastName, Refused> {
+/// Reverses [`past_name`].
+pub(super) fn read_past_name(told: &BackedUpName) -> Result<PastName, Refused> {
     let BackedUpName { hash, accepted_ts, .. } = told;
     let end = match told.end() {
         BackedUpEnd::Settled => PastEnd::Settled,
         BackedUpEnd::TakenBack => PastEnd::Cancelled,
         BackedUpEnd::LetGo => PastEnd::Expired,
     };
-    let hash = <[u8; 16]>::try_from(hash.as_ref())
-        .map_err(|_| Refused::Invalid(format!("a name's hash has 16 bytes, and not {}", hash.len())))?;
+    let hash = <[u8; 16]>::try_from(hash.as_ref()).map_err(|_| {
+        Refused::Invalid(format!("a message id hash in the backup has {} bytes; it must have 16", hash.len()))
+    })?;
     Ok(PastName { name: NameHash::from_bytes(hash), accepted_at: at_ms(*accepted_ts), end })
 }
 
@@ -289,7 +294,7 @@ pub(super) fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Of most, without the name of the group.
+/// The typical length of a delivery id, without the group's name.
 const DELIVERY_ID_BYTES: usize = 64;
 const NANOS_PER_MS: u64 = 1_000_000;
 const ACK_TIMEOUT_MS: u64 = 30_000;

@@ -1,4 +1,4 @@
-//! `DeadLetterService`.
+//! `DeadLetterService`: lists, redrives and discards the dead letters of a consumer group.
 
 use std::collections::BTreeMap;
 
@@ -99,14 +99,15 @@ impl Api {
         self.letter(&partition, row).await
     }
 
-    /// Topics share groups: the partition of another one would lead to letters of this one that nobody has named.
+    /// Returns a partition of `topic`. Topics share consensus groups, so accepting another topic's
+    /// partition id would select the wrong letters.
     async fn partition_in(&self, topic: &str, id: i32) -> Result<Partition, Refused> {
         let known = self.0.topics.existing(topic).await?;
         let found = self.0.topics.partitions(&known).into_iter().find(|partition| partition.has_id(id));
         found.ok_or_else(|| Refused::NotFound(format!("topic {topic} has no partition {id}")))
     }
 
-    /// With its event.
+    /// Builds a dead letter's message, reading its event from the log.
     async fn letter(&self, partition: &Partition, row: DeadView) -> Result<DeadLetter, Refused> {
         let event = self.0.payloads.get(partition.group, row.stored).await?;
         Ok(DeadLetter {
@@ -118,7 +119,8 @@ impl Api {
         })
     }
 
-    /// Dead letters of a partition from this place on, as many as it tells at once; none where there is no such consumer group.
+    /// Returns one page of a partition's dead letters from position `from`, or `None` if the
+    /// consumer group does not exist.
     pub(super) async fn dead(
         &self,
         partition: &Partition,
@@ -147,7 +149,8 @@ impl Api {
         answer.map_err(|error| status(&error))
     }
 
-    /// All that are dead when it comes to them; one that dies again meanwhile stays dead.
+    /// Applies `command` to every dead letter in one pass. A letter that dies again meanwhile stays
+    /// dead.
     async fn revive_all(
         &self,
         topic: &str,
@@ -197,32 +200,38 @@ impl Api {
     ) -> Result<u32, Refused> {
         match self.0.topics.command(partition, command).await? {
             (_, EventsAnswer::Revived(revived)) => Ok(revived),
-            (_, other) => Err(Refused::Unavailable(format!("letters were answered with {other:?}"))),
+            (_, other) => {
+                Err(Refused::Unavailable(format!("unexpected answer about dead letters: {other:?}")))
+            }
         }
     }
 }
 
-/// Where a letter stands in the ready sequence.
+/// Returns a letter's position in the ready sequence.
 fn place(letter: &LetterName) -> Result<u64, Refused> {
     u64::try_from(letter.ready_seq)
-        .map_err(|_| Refused::Invalid(format!("no letter is at {}", letter.ready_seq)))
+        .map_err(|_| Refused::Invalid(format!("ready_seq is {}: it must not be negative", letter.ready_seq)))
 }
 
 pub(super) fn unknown(group: &str) -> Refused {
     Refused::NotFound(format!("no such consumer group: {group}"))
 }
 
-/// The first letter of a page: its partition, and its place there.
+/// Parses a page token into the partition and position of its first letter.
 fn read_page(page: &str) -> Result<Option<(i32, u64)>, Refused> {
     if page.is_empty() {
         return Ok(None);
     }
     let parts = page.split_once(':');
     let first = parts.and_then(|(partition, seq)| Some((partition.parse().ok()?, seq.parse().ok()?)));
-    first.map(Some).ok_or_else(|| Refused::Invalid(format!("page {page:?} is none that an answer named")))
+    first.map(Some).ok_or_else(|| {
+        Refused::Invalid(format!(
+            "page {page:?} is not a valid token; pass next_page of the previous response"
+        ))
+    })
 }
 
-/// Letters that one answer tells.
+/// Maximum number of letters in a page.
 const ROWS: usize = 1000;
-/// Reports of a redrive that wait to be sent.
+/// Capacity of the queue of progress reports.
 const REPORTS_AHEAD: usize = 16;

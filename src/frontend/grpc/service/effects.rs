@@ -1,4 +1,4 @@
-//! `EffectService`: the endpoints of topics, and what workers pull (`pull.rs`).
+//! `EffectService`: manages webhook endpoints, and serves pull workers (see `pull.rs`).
 
 use chronon_core::catalog::{CatalogCommand, Endpoint, TOPIC_SCHEME};
 use chronon_core::events::{EventsCommand, GroupChange, GroupOptions};
@@ -21,7 +21,7 @@ use chronon_wire::proto::ext::{
 use chronon_wire::status::{BreakerReport, EndpointReport};
 
 impl Api {
-    /// An endpoint as it is now, whoever changed it last.
+    /// Returns an endpoint's current definition from the catalog.
     async fn endpoint(&self, topic: &str, name: &str) -> Result<Option<Endpoint>, Refused> {
         let topics = self.0.topics.list().await?;
         let known = topics.iter().find(|known| known.name == topic);
@@ -29,13 +29,14 @@ impl Api {
         Ok(endpoints.find(|endpoint| endpoint.name == name).cloned())
     }
 
-    /// Whether this node may not post there. That is no reason to refuse the endpoint: nodes are configured one by one, and a backup
-    /// is restored whole.
+    /// Returns true if this node's allow-list excludes the target. Such an endpoint is still
+    /// accepted, because nodes are configured one at a time and a backup must restore completely.
     fn forbids(&self, Endpoint { target, .. }: &Endpoint) -> bool {
         !target.starts_with(TOPIC_SCHEME) && !self.0.poster.allows(target)
     }
 
-    /// The group of an endpoint, or one that is left of an earlier endpoint of this name, is to behave as the endpoint says.
+    /// Applies an endpoint's settings to its consumer group, which may be left over from an earlier
+    /// endpoint of the same name.
     async fn alter_group_of(&self, endpoint: &Endpoint, partition: &Partition) -> Result<(), Refused> {
         let GroupOptions { ack_timeout, attempts_max, rest, rest_max, .. } = endpoint.group_options();
         let change = GroupChange {
@@ -66,14 +67,15 @@ impl EffectService for Api {
             let endpoint = read(wanted, secrets, before)?;
             let command = CatalogCommand::SetEndpoint { topic: topic.clone(), endpoint: endpoint.clone() };
             let known = self.0.topics.change(&topic, &command).await?;
-            // What becomes ready from here on is posted, whenever somebody begins to.
+            // Create the group now, so that events that become ready before posting starts are not
+            // missed.
             for partition in self.0.topics.partitions(&known) {
                 self.alter_group_of(&endpoint, &partition).await?;
                 let (group, options) = (endpoint.group(), endpoint.group_options());
                 let make = EventsCommand::MakeGroup { topic: topic.clone(), group, options };
                 self.0.topics.command(&partition, &make).await?;
             }
-            Ok(ext::Endpoint { forbidden: self.forbids(&endpoint), ..told(&topic, &endpoint) })
+            Ok(ext::Endpoint { forbidden: self.forbids(&endpoint), ..to_message(&topic, &endpoint) })
         };
         set.await.map(Response::new).map_err(|error: Refused| status(&error))
     }
@@ -107,7 +109,7 @@ impl EffectService for Api {
                 ext::Endpoint {
                     breaker: Some(breaker),
                     forbidden: self.forbids(endpoint),
-                    ..told(&known.name, endpoint)
+                    ..to_message(&known.name, endpoint)
                 }
             })
         });
@@ -133,7 +135,7 @@ impl EffectService for Api {
     async fn fail(&self, request: Request<FailRequest>) -> Result<Response<SettleResponse>, Status> {
         let FailRequest { delivery_id, error, give_up, retry_delay_ms } = request.into_inner();
         if give_up && retry_delay_ms > 0 {
-            let both = "retry_delay_ms is for what is tried again, and give_up says that it is not";
+            let both = "retry_delay_ms cannot be combined with give_up, which ends all retries";
             return Err(Status::invalid_argument(both));
         }
         let disposition = if give_up { pb::Disposition::Term } else { pb::Disposition::Nack };
@@ -156,26 +158,28 @@ impl EffectService for Api {
     async fn abandon(&self, request: Request<ReviveRequest>) -> Result<Response<ReviveResponse>, Status> {
         let request = request.into_inner();
         if request.letters.is_empty() {
-            return Err(Status::invalid_argument("letters is required: what is abandoned is to be named"));
+            return Err(Status::invalid_argument("letters is required: list the dead letters to abandon"));
         }
         let discard = |topic, group, letters| EventsCommand::Discard { topic, group, letters };
         self.revive(request, discard).await
     }
 }
 
-/// What is not said stays as it was `before`, or is as usual.
+/// Validates an endpoint. Unset fields keep their values from `before`, or get the defaults.
 fn read(wanted: ext::Endpoint, secrets: Vec<String>, before: Option<Endpoint>) -> Result<Endpoint, Refused> {
     if !Allowed::is_target(&wanted.target) && !wanted.target.starts_with(TOPIC_SCHEME) {
         return Err(Refused::Invalid(format!(
-            "target {:?} is neither topic:NAME nor a URL of http or https with a path, as in https://hooks.example.com/in",
+            "target {:?} is neither topic:NAME nor an http or https URL with a path, as in https://hooks.example.com/in",
             wanted.target
         )));
     }
     if !secrets.iter().all(|secret| signature::is_secret(secret)) {
-        // Without it: secrets are for nobody's logs.
-        return Err(Refused::Invalid("a secret is `whsec_` and base64 of 24 to 64 bytes".to_owned()));
+        // Do not quote the secret: the error may be logged.
+        return Err(Refused::Invalid(
+            "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes".to_owned(),
+        ));
     }
-    let before = before.unwrap_or_else(usual);
+    let before = before.unwrap_or_else(default_endpoint);
     let or = |value: u32, before: u32| if value == 0 { before } else { value };
     let ms =
         |value: u32, before: Nanos| if value == 0 { before } else { Nanos::from_millis(u64::from(value)) };
@@ -194,8 +198,8 @@ fn read(wanted: ext::Endpoint, secrets: Vec<String>, before: Option<Endpoint>) -
     })
 }
 
-/// An endpoint of which nothing is said.
-fn usual() -> Endpoint {
+/// Returns an endpoint with the default settings.
+fn default_endpoint() -> Endpoint {
     Endpoint {
         name: String::new(),
         target: String::new(),
@@ -211,7 +215,7 @@ fn usual() -> Endpoint {
     }
 }
 
-pub(super) fn told(topic: &str, endpoint: &Endpoint) -> ext::Endpoint {
+pub(super) fn to_message(topic: &str, endpoint: &Endpoint) -> ext::Endpoint {
     let ms = |span: Nanos| u32::try_from(span.as_nanos() / 1_000_000).unwrap_or(u32::MAX);
     ext::Endpoint {
         topic: topic.to_owned(),

@@ -1,4 +1,4 @@
-//! `EventService`.
+//! `EventService`: publish, subscribe, acknowledge and replay.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -30,7 +30,8 @@ use chronon_wire::proto::cronos_db::event_service_server::EventService;
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Api {
-    /// Publishes one event; what is wrong with it is part of the answer, what is wrong with the cluster is not.
+    /// Publishes one event. An invalid event is reported in the response, and other failures as a
+    /// gRPC status.
     pub(super) async fn publish_one(
         &self,
         event: Option<pb::Event>,
@@ -65,7 +66,8 @@ impl Api {
         Ok(response)
     }
 
-    /// Publishes each event that is valid; those of one partition by one entry, if one holds them.
+    /// Publishes the valid events of a batch. Those of one partition go into one log entry if they
+    /// fit.
     async fn publish_batch_of(
         &self,
         events: Vec<pb::Event>,
@@ -86,7 +88,7 @@ impl Api {
                 Err(other) => return Err(other),
             }
         }
-        // All at once: each waits for disks of its own.
+        // Publish to the partitions concurrently, since each waits for its own commit.
         let publishing = by_partition.into_values().map(|(partition, places, events)| {
             let publishing = Arc::clone(&self.0.publishing);
             tokio::spawn(async move {
@@ -96,7 +98,8 @@ impl Api {
             })
         });
         for published in publishing.collect::<Vec<_>>() {
-            let stops = |_| Refused::Unavailable("the gateway stops".to_owned());
+            let stops =
+                |_| Refused::Unavailable("this node is shutting down; retry on another node".to_owned());
             let (partition, places, traced, published) = published.await.map_err(stops)?;
             match published {
                 Ok(published) => {
@@ -119,7 +122,7 @@ impl Api {
         Ok(results)
     }
 
-    /// The event as its partition takes it, and which that is.
+    /// Validates and converts an event, and returns it with its partition.
     pub(super) async fn placed(
         &self,
         mut event: pb::Event,
@@ -188,7 +191,7 @@ impl EventService for Api {
             |_| Status::deadline_exceeded(format!("no subscribe request came within {IDLE_TIMEOUT:?}"));
         let wanted = timeout(IDLE_TIMEOUT, requests.message()).await.map_err(late)??;
         let wanted =
-            wanted.ok_or_else(|| Status::invalid_argument("a subscribe request is to come first"))?;
+            wanted.ok_or_else(|| Status::invalid_argument("the stream ended without a subscribe request"))?;
         if wanted.consumer_group.is_empty() {
             return Err(Status::invalid_argument("consumer_group is required"));
         }
@@ -216,14 +219,14 @@ impl EventService for Api {
         let most = if wanted.max_events == 0 { u64::MAX } else { wanted.max_events };
         let membership =
             |partition: &Partition| Membership { partition: partition.id, group: group.clone(), member };
-        let gate = self.0.settling.gates.open(partitions.iter().map(membership), credits, most);
+        let window = self.0.settling.windows.open(partitions.iter().map(membership), credits, most);
         for partition in partitions {
             let (group, options) = (group.clone(), options.clone());
             let wanted = Subscription { group, options, insists, member, credits: share, stays: false };
             let consuming = Arc::clone(&self.0.consuming);
-            let (gate, sender, slot) = (Arc::clone(&gate), sender.clone(), Arc::clone(&slot));
+            let (window, sender, slot) = (Arc::clone(&window), sender.clone(), Arc::clone(&slot));
             tokio::spawn(async move {
-                consuming.consume(partition, wanted, gate, sender).await;
+                consuming.consume(partition, wanted, window, sender).await;
                 drop(slot);
             });
         }
@@ -233,7 +236,7 @@ impl EventService for Api {
         });
         let follow = move |request: Result<pb::SubscribeRequest, Status>| {
             if let Some(credits) = changed_credits(&request?, &topic.name, &group)? {
-                gate.set_credits(credits, credits.div_ceil(shares));
+                window.set_credits(credits, credits.div_ceil(shares));
             }
             Ok(())
         };
@@ -266,7 +269,7 @@ fn credits(max_buffer_size: i32) -> Result<Option<u32>, Status> {
         Ok(0) => Ok(None),
         Ok(credits) if credits <= CREDITS_MAX => Ok(Some(credits)),
         _ => Err(Status::invalid_argument(format!(
-            "max_buffer_size is {max_buffer_size}: it is 1 to {CREDITS_MAX}, or 0 for {CREDITS}"
+            "max_buffer_size is {max_buffer_size}: it must be 1 to {CREDITS_MAX}, or 0 for {CREDITS}"
         ))),
     }
 }
@@ -305,11 +308,12 @@ pub(super) fn status_word(status: pb::PublishStatus) -> &'static str {
     }
 }
 
-/// Of a subscriber that names none.
+/// The default credits of a subscription.
 const CREDITS: u32 = 100;
-/// Events of a replay that wait to be sent: each may have 4 MiB.
+/// Capacity of a replay's queue. It is small because an event may have 4 MiB.
 const REPLAY_QUEUE: usize = 16;
-/// Deliveries that wait to be sent on a stream: few enough to be in the processor's caches still when they are.
+/// Capacity of a subscription's queue: small enough that deliveries are still in the CPU cache when
+/// they are sent.
 const STREAM_QUEUE: usize = 256;
 /// The longest batch has room for this much text in every result.
 const SHORT_ERROR_BYTES: usize = 32;

@@ -1,7 +1,8 @@
-//! Converts the core's fate reports into protobuf messages.
+//! Converts the core's reports on the outcome of an event (its fate) into protobuf messages.
 //!
 //! `state` keeps the words that clients already match on. A dropped or discarded dead letter is
-//! therefore `FAILED_TERMINAL` and a filtered delivery `SKIPPED`; `why` and `status` tell them apart.
+//! therefore `FAILED_TERMINAL` and a filtered delivery `SKIPPED`; `why` and `status` tell them
+//! apart.
 
 use chronon_core::events::{DeliveryState, EventStatus, FateReport};
 
@@ -42,8 +43,8 @@ impl Api {
             let mut fate = delivery_fate(name, state, *status);
             let obstacle = match group(name) {
                 _ if *status != EventStatus::Buffered => None,
-                _ if seen.as_ref().is_some_and(|seen| seen.config.is_paused) => Some("the topic pauses"),
-                Some(group) if group.is_paused => Some("the group pauses"),
+                _ if seen.as_ref().is_some_and(|seen| seen.config.is_paused) => Some("the topic is paused"),
+                Some(group) if group.is_paused => Some("the group is paused"),
                 Some(group) if group.members == 0 => Some("the group has no consumer"),
                 _ => None,
             };
@@ -67,12 +68,12 @@ impl Api {
 
 pub(super) fn delivery_fate(group: &str, state: &DeliveryState, status: EventStatus) -> DeliveryFate {
     let (attempts, until_ts, why) = match (status, state) {
-        (EventStatus::Filtered, _) => (0, 0, "the group's filter leaves it out"),
-        (EventStatus::Skipped, _) => (0, 0, "the group began later"),
-        (EventStatus::Discarded, _) => (0, 0, "it was given up, and its dead letter was discarded"),
+        (EventStatus::Filtered, _) => (0, 0, "the group's filter excludes it"),
+        (EventStatus::Skipped, _) => (0, 0, "the group starts after this event"),
+        (EventStatus::Discarded, _) => (0, 0, "it was dead-lettered, and its dead letter was discarded"),
         (EventStatus::Dropped, _) => (0, 0, DROPPED),
-        (EventStatus::Expired, _) => (0, 0, "it was not settled while it was of use, and kept"),
-        (EventStatus::Buffered, _) => (0, 0, "it waits for a consumer with room"),
+        (EventStatus::Expired, _) => (0, 0, "it expired or passed its retention before it was settled"),
+        (EventStatus::Buffered, _) => (0, 0, "it waits for a consumer with free credits"),
         (_, DeliveryState::Processing { attempt, until, .. }) => {
             (*attempt, millis(*until), "a consumer has it")
         }
@@ -114,29 +115,29 @@ fn state_word(status: EventStatus) -> &'static str {
 fn reason(status: EventStatus, deliveries: &[EventStatus]) -> &'static str {
     match status {
         EventStatus::Scheduled => "it is not due yet",
-        EventStatus::Dead => "a consumer group has given it up",
+        EventStatus::Dead => "a consumer group has dead-lettered it",
         EventStatus::Dropped => DROPPED,
-        EventStatus::Discarded => "a consumer group has given it up, and its dead letter was discarded",
+        EventStatus::Discarded => "a consumer group has dead-lettered it, and its dead letter was discarded",
         EventStatus::Processed if deliveries.is_empty() => "every consumer group is done with it",
         EventStatus::Processed if deliveries.iter().all(|status| *status == EventStatus::Processed) => {
-            "every consumer group has settled it; it is kept for those that come later"
+            "every consumer group has settled it; it is retained for replay and new groups"
         }
-        EventStatus::Processed => "every consumer group that it is for has settled it",
+        EventStatus::Processed => "every consumer group that it applies to has settled it",
         EventStatus::Filtered => "it was filtered out: no consumer group's filter matches it",
         EventStatus::Skipped if deliveries.is_empty() => "it was skipped: no consumer acknowledged it",
         EventStatus::Skipped => {
             "it was skipped: every consumer group starts after it; `chronon consumers seek` moves a group back"
         }
-        EventStatus::Cancelled => "its publisher has taken it back before it was due",
+        EventStatus::Cancelled => "it was cancelled before it was due",
         EventStatus::Expired => {
-            "it was of no use any more, or was let go, before every consumer group had settled it"
+            "it expired or passed its retention before every consumer group had settled it"
         }
         _ if deliveries.is_empty() => "it is due, and the topic has no consumer group",
         _ => "it is due, and not settled by every consumer group",
     }
 }
 
-const DROPPED: &str = "it was given up, and its dead letter was dropped at the topic's limit";
+const DROPPED: &str = "it was dead-lettered, and its dead letter was dropped at the topic's limit";
 
 #[cfg(test)]
 mod tests {

@@ -1,4 +1,4 @@
-//! `ConsumerGroupService`, as earlier clients know it.
+//! ChronosDB's `ConsumerGroupService`: creates, describes and rebalances consumer groups.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -81,7 +81,8 @@ impl ConsumerGroupService for Api {
 }
 
 impl Api {
-    /// How a group is to behave that somebody makes or joins: what he does not say is as in the group that there is.
+    /// Resolves the options for creating or joining a group. Unset ones come from the existing
+    /// group.
     pub(super) async fn options(
         &self,
         topic: &Arc<KnownTopic>,
@@ -100,7 +101,7 @@ impl Api {
         Ok(convert::options(wanted, None))
     }
 
-    /// A group is made in every partition.
+    /// Creates a consumer group in every partition of its topic.
     pub(super) async fn make_group(&self, wanted: CreateConsumerGroupRequest) -> Result<(), Refused> {
         let topic = self.0.topics.get(&wanted.topic).await?;
         let options = Wanted {
@@ -122,20 +123,24 @@ impl Api {
             match self.0.topics.command(&partition, &make).await? {
                 (_, EventsAnswer::GroupMade) => {}
                 (_, other) => {
-                    return Err(Refused::Unavailable(format!("a group was answered with {other:?}")));
+                    return Err(Refused::Unavailable(format!(
+                        "unexpected answer to creating a consumer group: {other:?}"
+                    )));
                 }
             }
         }
         Ok(())
     }
 
-    /// A consumer group of a topic, or of the first topic that has one of this name.
+    /// Finds a consumer group in `topic` or, if that is empty, in the first topic that has one of
+    /// this name.
     async fn group_of(&self, group_id: &str, topic: &str) -> Result<ConsumerGroupMetadata, Refused> {
         let group = self.groups_of(topic).await?.into_iter().find(|group| group.group_id == group_id);
         group.ok_or_else(|| Refused::NotFound(format!("no such consumer group: {group_id}")))
     }
 
-    /// The consumer groups of a topic, or of all of them when it has no name, each over all partitions.
+    /// Lists the consumer groups of `topic`, or of all topics if that is empty, summed over their
+    /// partitions.
     async fn groups_of(&self, topic: &str) -> Result<Vec<ConsumerGroupMetadata>, Refused> {
         let topics = if topic.is_empty() {
             self.0.topics.list().await?
@@ -160,8 +165,8 @@ impl Api {
     }
 }
 
-/// Where each member is to subscribe: one partition each, in turn, or all where there are fewer members than partitions. The same
-/// members get the same answer, in whatever order they are told.
+/// Assigns one partition to each member, round-robin. If there are fewer members than partitions,
+/// each gets all of them. The result does not depend on the order of `members`.
 fn assignments(partitions: &[i32], mut members: Vec<String>) -> HashMap<String, i32> {
     members.sort();
     members.dedup();
@@ -192,7 +197,7 @@ fn add(all: &mut ConsumerGroupMetadata, topic: &str, partition: i32, group: &Gro
     all.mode = group_mode(group.options.mode).into();
 }
 
-/// What a member subscribes to that takes from all partitions.
+/// The partition id that subscribes to all partitions.
 const ALL_PARTITIONS: i32 = -1;
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::convert;
 use super::events::status_word;
 use super::{Api, status};
+use chronon_gateway::error_text;
 use chronon_gateway::fate_tracking::unexpected;
 use chronon_gateway::publishing::{WhenFull, size};
 use chronon_gateway::topics::{Partition, Refused};
@@ -91,7 +92,7 @@ impl Api {
         if !found.events.is_empty() {
             return Ok(found);
         }
-        let unknown = EventsError::UnknownEvent(event.message_id.clone());
+        let unknown = error_text::of_events(&EventsError::UnknownEvent(event.message_id.clone()));
         let keys = self.other_keys(&found).await?;
         Err(Refused::NotFound(match keys.first() {
             Some(key) => format!(
@@ -102,7 +103,7 @@ impl Api {
                     "{unknown}; if it was published with a partition_key, pass that too (--partition-key)"
                 )
             }
-            None => unknown.to_string(),
+            None => unknown,
         }))
     }
 

@@ -113,7 +113,7 @@ impl Api {
         let (topic, event, offset) = (partition.topic.name.clone(), event.clone(), known.view.offset);
         let query = FateQuery::Event { topic, event, offset, known: Some(known.clone()) };
         loop {
-            match self.0.topics.fate_news(partition, &query).await? {
+            match self.0.topics.long_poll_fates(partition, &query).await? {
                 // The long poll timed out.
                 FateView::Event(Some(report)) if report == known => {}
                 FateView::Event(report) => return Ok(report),

@@ -1,4 +1,4 @@
-//! Events of a topic by where they stand, a page at a time.
+//! Lists the events of a topic by state, one page at a time.
 
 use chronon_core::events::{
     DeadView, DeliveryState, EventStatus, EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView,
@@ -12,7 +12,7 @@ use super::page::PageBudget;
 use chronon_gateway::topics::{Partition, Refused};
 use chronon_wire::proto::ext::{ListByStateRequest, ListByStateResponse, ListedEvent};
 
-/// A row that is listed, once it was read.
+/// A listed event, before its payload has been read.
 struct Row {
     mark: Mark,
     seq: Option<u64>,
@@ -22,14 +22,14 @@ struct Row {
     delivery: Option<(DeliveryState, EventStatus)>,
 }
 
-/// Where a row stands in its partition: by its place in the ready sequence, or when it is due and by its offset.
+/// A row's position in its partition: its ready sequence number, or its due time and offset.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 struct Mark {
     due_ms: i64,
     number: u64,
 }
 
-/// Where a page begins: in the partition at this place among those of the topic, behind this row.
+/// The start of a page: after row `last` of the topic's partition at index `place`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 struct Page {
     place: usize,
@@ -82,7 +82,8 @@ impl Api {
         Ok(ListByStateResponse { events, next_page: page.show() })
     }
 
-    /// Rows of a partition behind a mark that are in a state, and the mark of the last that was looked at; none when nothing is there.
+    /// Reads the rows after `last` that are in `state`. Also returns the position of the last row
+    /// scanned. Returns `None` at the end of the partition.
     async fn read_rows(
         &self,
         partition: &Partition,
@@ -136,7 +137,7 @@ impl Api {
                     rows.into_iter().zip(statuses).filter(|(row, statuses)| is_in(state, row, statuses));
                 (rows.map(ready_row).collect(), behind)
             }
-            // Nobody has used the partition yet, or it has met no member of the group.
+            // The partition has never been used, or does not have this group.
             EventsView::Unknown if !group.is_empty() => {
                 let is_used = self.partition_view(partition).await?.is_some();
                 return if is_used { Err(unknown()) } else { Ok(None) };
@@ -184,19 +185,20 @@ fn read_state(text: &str, has_group: bool) -> Result<EventStatus, Refused> {
     let Some(state) = read_status(text).filter(|state| listable().any(|status| status == *state)) else {
         let words: Vec<&str> = listable().map(EventStatus::word).collect();
         return Err(Refused::Invalid(format!(
-            "state is {text:?}: it is one of {}",
+            "state is {text:?}: it must be one of {}",
             words.join(", ").to_uppercase()
         )));
     };
     let needs_group =
         matches!(state, EventStatus::Buffered | EventStatus::Open | EventStatus::Resting | EventStatus::Dead);
     if needs_group && !has_group {
-        return Err(Refused::Invalid(format!("consumer_group is required: it tells what is {text}")));
+        return Err(Refused::Invalid(format!("consumer_group is required to list events in state {text}")));
     }
     Ok(state)
 }
 
-/// Returns true if a retained event is in a state: in the group that was named, or else over all groups.
+/// Returns true if a retained event is in a state: in the group that was named, or else over all
+/// groups.
 fn is_in(state: EventStatus, row: &KeptView, statuses: &Statuses) -> bool {
     match state {
         EventStatus::Ready => !row.ended,
@@ -221,7 +223,11 @@ impl Page {
             };
             parts.next().is_none().then_some(Self { place, last })
         };
-        read().ok_or_else(|| Refused::Invalid(format!("page {text:?} is none that an answer named")))
+        read().ok_or_else(|| {
+            Refused::Invalid(format!(
+                "page {text:?} is not a valid token; pass next_page of the previous response"
+            ))
+        })
     }
 
     fn show(self) -> String {
@@ -232,10 +238,10 @@ impl Page {
     }
 }
 
-/// Events of a page.
+/// The default number of events in a page.
 const ROWS: usize = 100;
 const ROWS_MAX: usize = 1000;
-/// Looks into partitions that one page takes: it ends with what was found by then.
+/// Maximum number of partition queries for one page. The page then ends with what was found.
 const READS_MAX: usize = 32;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The services, one a file.
+//! The implementations of the gRPC services, and the mapping of errors to gRPC statuses.
 
 mod acks;
 mod admin;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use tonic::Status;
 use tonic::service::Routes;
 
-use super::Gateway;
+use super::state::Gateway;
 use chronon_gateway::topics::Refused;
 use chronon_wire::limits::{REQUEST_BYTES_MAX, shorten};
 use chronon_wire::proto::cronos_db::consumer_group_service_server::ConsumerGroupServiceServer;
@@ -45,7 +45,7 @@ use chronon_wire::proto::ext::lifecycle_service_server::LifecycleServiceServer;
 use chronon_wire::proto::ext::schedule_service_server::ScheduleServiceServer;
 use chronon_wire::proto::ext::topic_service_server::TopicServiceServer;
 
-/// What all services are about.
+/// The type that implements every service.
 #[derive(Clone, Debug)]
 struct Api(Arc<Gateway>);
 
@@ -69,7 +69,7 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(ClusterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
 }
 
-/// What a client is told that cannot be told in the answer itself.
+/// Converts an error to a gRPC status.
 fn status(refused: &Refused) -> Status {
     let mut why = refused.to_string();
     shorten(&mut why, STATUS_BYTES_MAX);
@@ -83,6 +83,6 @@ fn status(refused: &Refused) -> Status {
     }
 }
 
-/// An error may quote a request, and travels in a header. Clients accept 8 KiB of headers by default,
-/// and percent-encoding can triple the text.
+/// An error may quote a request, and travels in a header. Clients accept 8 KiB of headers by
+/// default, and percent-encoding can triple the text.
 const STATUS_BYTES_MAX: usize = 2 << 10;

@@ -1,4 +1,4 @@
-//! The byte budget of one page of a list.
+//! Limits the size of one page of a paginated gRPC response.
 
 use prost::Message;
 
@@ -11,8 +11,8 @@ pub(super) struct PageBudget {
 }
 
 impl PageBudget {
-    /// Counts a row and returns true, unless the page is too full for it. The first row always fits,
-    /// so that paging makes progress.
+    /// Counts a row and returns true, unless the page is too full for it. The first row always
+    /// fits, so that paging makes progress.
     pub(super) fn admits(&mut self, row: &impl Message) -> bool {
         let length = row.encoded_len();
         let bytes = self.bytes + 1 + prost::length_delimiter_len(length) + length;

@@ -1,4 +1,4 @@
-//! What workers ask of `EffectService`, in the words of consumer groups.
+//! The pull-worker methods of `EffectService`, implemented on top of consumer groups.
 
 use std::time::Duration;
 
@@ -26,11 +26,14 @@ impl Api {
             return required("worker");
         }
         if claim.count > CLAIM_MAX {
-            let why = format!("count is {}: it is 1 to {CLAIM_MAX}, or 0 for 1", claim.count);
+            let why = format!("count is {}: it must be 1 to {CLAIM_MAX}, or 0 for 1", claim.count);
             return Err(Refused::Invalid(why));
         }
         if claim.wait_ms > WAIT_MS_MAX {
-            return Err(Refused::Invalid(format!("wait_ms is {}: it is 0 to {WAIT_MS_MAX}", claim.wait_ms)));
+            return Err(Refused::Invalid(format!(
+                "wait_ms is {}: it must be 0 to {WAIT_MS_MAX}",
+                claim.wait_ms
+            )));
         }
         let options = Wanted {
             mode: claim.mode(),
@@ -55,7 +58,7 @@ impl Api {
         self.0.pulling.claim(self.0.topics.partitions(&topic), &wanted).await
     }
 
-    /// A worker's word is that of any consumer.
+    /// Settles a worker's delivery as an ordinary acknowledgement.
     pub(super) async fn settle_for_worker(
         &self,
         delivery_id: String,
@@ -74,7 +77,7 @@ impl Api {
         Response::new(SettleResponse { success, error })
     }
 
-    /// A page of what a consumer group has not ended: in one state, or in all of them one after the other.
+    /// Lists one page of a group's unfinished deliveries, in one state or in each state in turn.
     pub(super) async fn list_unended(
         &self,
         wanted: ListEffectsRequest,
@@ -96,18 +99,19 @@ impl Api {
     }
 }
 
-/// The states that are listed, in this order.
+/// Returns the states to list, in order.
 fn states(state: &str) -> Result<&'static [&'static str], Refused> {
     if state.is_empty() {
         return Ok(&UNENDED);
     }
     let place = UNENDED.iter().position(|known| read_status(known) == read_status(state));
-    let unknown =
-        || Refused::Invalid(format!("state is {state:?}: it is {}, or empty for all", UNENDED.join(", ")));
+    let unknown = || {
+        Refused::Invalid(format!("state is {state:?}: it must be {}, or empty for all", UNENDED.join(", ")))
+    };
     place.map(|place| &UNENDED[place..=place]).ok_or_else(unknown)
 }
 
-/// In which of the states a page begins, and where.
+/// Parses a page token into an index into `states` and the token within that state.
 fn read_page(page: &str, states: &[&str]) -> Result<(usize, String), Refused> {
     if page.is_empty() {
         return Ok((0, String::new()));
@@ -115,11 +119,15 @@ fn read_page(page: &str, states: &[&str]) -> Result<(usize, String), Refused> {
     let read = page
         .split_once(':')
         .and_then(|(state, rest)| Some((states.iter().position(|known| *known == state)?, rest.to_owned())));
-    read.ok_or_else(|| Refused::Invalid(format!("page {page:?} is none that an answer named")))
+    read.ok_or_else(|| {
+        Refused::Invalid(format!(
+            "page {page:?} is not a valid token; pass next_page of the previous response"
+        ))
+    })
 }
 
 const UNENDED: [&str; 3] = ["PROCESSING", "FAILED_RETRYABLE", "DEAD"];
-/// A claim waits so long at most.
+/// The longest wait of a claim.
 const WAIT_MS_MAX: u32 = 60_000;
 
 #[cfg(test)]

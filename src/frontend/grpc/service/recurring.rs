@@ -1,4 +1,5 @@
-//! Recurring schedules.
+//! The `ScheduleService` methods for recurring schedules: create, list, pause, delete, trigger and
+//! backfill.
 
 use chronon_core::events::{
     Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, META_BYTES_MAX, NewEvent, Published,
@@ -8,6 +9,7 @@ use chronon_core::events::{
 use super::Api;
 use super::convert;
 use chronon_gateway::clock::now_ms;
+use chronon_gateway::error_text;
 use chronon_gateway::planning::occurrence;
 use chronon_gateway::publishing::WhenFull;
 use chronon_gateway::recurrence;
@@ -20,7 +22,8 @@ impl Api {
     pub(super) async fn set_schedule(&self, wanted: SetRecurringRequest) -> Result<Recurring, Refused> {
         let (name, rule, event) = declaration(wanted)?;
         if let Err(why) = recurrence::check(&rule, now_ms()) {
-            // A program may go on declaring a rule that an earlier release accepted, or that has ended.
+            // A program may keep declaring a rule that an earlier release accepted, or that has
+            // ended.
             match self.schedule(&event.topic, &name).await {
                 Ok((_, known)) if recurrence::is_same(&known.rule, &rule) => {
                     tracing::warn!(schedule = ?name, "a stored rule is kept, but a new one would be refused: {why}");
@@ -58,7 +61,7 @@ impl Api {
 
     async fn declare(&self, name: String, rule: Rule, event: Event) -> Result<Recurring, Refused> {
         let topic = self.0.topics.get(&event.topic).await?;
-        // Each occurrence has a name and a time of its own.
+        // Placeholders: each occurrence gets its own message id and time.
         let event = Event { message_id: name.clone(), schedule_ts: 1, delay_ms: None, ..event };
         let event = convert::new_event(event, false)?;
         let partition = self.0.topics.partition_of(&topic, &name);
@@ -67,7 +70,7 @@ impl Api {
             && recurrence::is_same(&known.rule, &rule)
             && self.0.payloads.get(partition.group, known.made).await? == event
         {
-            return Ok(told(known));
+            return Ok(to_message(known));
         }
         let (of, schedule) = (topic.name.clone(), name.clone());
         let recur = ExtendedCommand::Recur {
@@ -90,7 +93,7 @@ impl Api {
                 return self.pause_schedule(&of, &name, true).await.map_err(lost);
             }
         }
-        self.schedule(&topic.name, &name).await.map(|(_, view)| told(&view))
+        self.schedule(&topic.name, &name).await.map(|(_, view)| to_message(&view))
     }
 
     pub(super) async fn list_schedules(&self, topic: &str) -> Result<Vec<Recurring>, Refused> {
@@ -99,7 +102,7 @@ impl Api {
         for partition in self.0.topics.partitions(&known) {
             let question = EventsQuery::Recurring { topic: topic.to_owned() };
             if let EventsView::Recurring(rows) = self.0.topics.view(&partition, question).await? {
-                schedules.extend(rows.iter().map(told));
+                schedules.extend(rows.iter().map(to_message));
             }
         }
         schedules.sort_by(|a, b| a.name.cmp(&b.name));
@@ -115,7 +118,7 @@ impl Api {
         let (partition, _) = self.schedule(topic, name).await?;
         let pause = EventsCommand::Pause { topic: topic.to_owned(), schedule: name.to_owned(), pauses };
         self.0.topics.command(&partition, &pause).await?;
-        self.schedule(topic, name).await.map(|(_, view)| told(&view))
+        self.schedule(topic, name).await.map(|(_, view)| to_message(&view))
     }
 
     pub(super) async fn delete_schedule(&self, topic: &str, name: &str) -> Result<(), Refused> {
@@ -124,7 +127,7 @@ impl Api {
         self.0.topics.command(&partition, &forget).await.map(|_| ())
     }
 
-    /// One occurrence now: it has the name of this instant.
+    /// Publishes one occurrence now, named after the current instant.
     pub(super) async fn trigger(&self, topic: &str, name: &str) -> Result<PublishResponse, Refused> {
         let (partition, schedule) = self.schedule(topic, name).await?;
         let template = self.0.payloads.get(partition.group, schedule.made).await?;
@@ -155,7 +158,9 @@ impl Api {
                     match published {
                         Published::Accepted { .. } => response.published_count += 1,
                         Published::Duplicate { .. } => response.duplicate_count += 1,
-                        Published::Refused(why) => return Err(Refused::Invalid(why.to_string())),
+                        Published::Refused(why) => {
+                            return Err(Refused::Invalid(error_text::of_refusal(&why)));
+                        }
                     }
                 }
             }
@@ -165,14 +170,14 @@ impl Api {
             }
             if response.published_count + response.duplicate_count >= BACKFILLED_MAX {
                 return Err(Refused::Invalid(format!(
-                    "{BACKFILLED_MAX} occurrences are done, up to {}, as many as one request may have",
+                    "the backfill stopped at {}, after the limit of {BACKFILLED_MAX} occurrences per request; send another request for the rest",
                     recurrence::label(after)
                 )));
             }
         }
     }
 
-    /// A schedule, and the partition that it belongs to.
+    /// Returns a schedule and its partition.
     async fn schedule(&self, topic: &str, name: &str) -> Result<(Partition, RecurringView), Refused> {
         let known = self.0.topics.existing(topic).await?;
         let partition = self.0.topics.partition_of(&known, name);
@@ -205,7 +210,7 @@ fn declaration(wanted: SetRecurringRequest) -> Result<(String, Rule, Event), Ref
     Ok((name, recurrence::rule(&cron, &zone, every_ms).map_err(Refused::Invalid)?, event))
 }
 
-fn told(view: &RecurringView) -> Recurring {
+fn to_message(view: &RecurringView) -> Recurring {
     let (cron, zone, every_ms) = match &view.rule {
         Rule::Cron { expression, zone } => (expression.clone(), zone.clone(), 0),
         Rule::Every { ms } => (String::new(), String::new(), *ms),
@@ -215,7 +220,7 @@ fn told(view: &RecurringView) -> Recurring {
     Recurring { topic, name, cron, zone, every_ms, paused, next_ts: next.unwrap_or_default() }
 }
 
-/// Instants to come that are told of a schedule.
+/// The number of upcoming occurrences reported for a schedule.
 const NEXT: usize = 3;
 const BACKFILLED_AT_ONCE: usize = 64;
 const BACKFILLED_MAX: i32 = 10_000;

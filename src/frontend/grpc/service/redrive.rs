@@ -1,7 +1,7 @@
-//! `DeadLetterService.RedriveMatching`: some dead letters are delivered again, at a rate.
+//! `DeadLetterService.RedriveMatching`, which redelivers selected dead letters at a limited rate.
 //!
-//! All are chosen before the first is redriven. So what dies meanwhile stays dead, however long it takes, and no clock has to tell
-//! what was before.
+//! All letters are selected before the first is redriven. Letters that die during the redrive
+//! therefore stay dead, however long it takes, and no clock is needed to exclude them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -21,14 +21,16 @@ use chronon_wire::proto::ext::{LetterName, RedriveProgress, RedriveRequest};
 
 type Reports = mpsc::Sender<Result<RedriveProgress, Status>>;
 
-/// Dead letters of a partition: their places in its ready sequence, and in the log.
+/// The selected dead letters of a partition, each as its ready sequence number and its location in
+/// the log.
 struct Chosen {
     partition: Partition,
     letters: Vec<(u64, Stored)>,
 }
 
 impl Api {
-    /// Redrives, and tells of each step; a client that listens no more has it end with the one that is on its way.
+    /// Redrives the matching letters and reports each step. If the client disconnects, stops after
+    /// the step in progress.
     pub(super) async fn redrive_chosen(self, wanted: RedriveRequest, reports: Reports) {
         let done = async {
             let mut chosen = self.choose(&wanted).await?;
@@ -42,7 +44,7 @@ impl Api {
         }
     }
 
-    /// Those that are wanted, as far as the state can tell.
+    /// Selects letters by every criterion that needs no log read.
     async fn choose(&self, wanted: &RedriveRequest) -> Result<Vec<Chosen>, Refused> {
         for (field, at) in [("died_from_ts", wanted.died_from_ts), ("died_before_ts", wanted.died_before_ts)]
         {
@@ -77,7 +79,8 @@ impl Api {
         if is_there { Ok(chosen) } else { Err(unknown(&wanted.consumer_group)) }
     }
 
-    /// Meta is in the log, so each event is read, which takes its time.
+    /// Keeps the letters whose meta matches `filter`. This is slow, because it reads each event
+    /// from the log.
     async fn keep_with_meta(
         &self,
         chosen: &mut [Chosen],
@@ -95,7 +98,7 @@ impl Api {
                         matched += 1;
                     }
                 }
-                tell(reports, RedriveProgress { matched, ..RedriveProgress::default() }).await?;
+                report(reports, RedriveProgress { matched, ..RedriveProgress::default() }).await?;
             }
         }
         Ok(())
@@ -108,7 +111,7 @@ impl Api {
         reports: &Reports,
     ) -> Result<(), Refused> {
         let matched = chosen.iter().map(|chosen| chosen.letters.len() as u64).sum();
-        tell(reports, RedriveProgress { matched, ..RedriveProgress::default() }).await?;
+        report(reports, RedriveProgress { matched, ..RedriveProgress::default() }).await?;
         let (step_letters, a_letter) = pace(wanted.rate_per_s);
         let (mut redriven, mut next_at) = (0, Instant::now());
         for Chosen { partition, letters } in chosen {
@@ -119,14 +122,14 @@ impl Api {
                     if reports.is_closed() {
                         return Ok(());
                     }
-                    // From now, not from the start: time that a failover took is not made up for by a burst.
+                    // Count from now, so that no burst follows a delay such as a failover.
                     next_at = Instant::now() + a_letter.mul_f64(step.len() as f64);
                     let (topic, group) = (wanted.topic.clone(), wanted.consumer_group.clone());
                     let redrive = EventsCommand::Redrive { topic, group, letters: places.clone().collect() };
                     redriven += u64::from(self.revive_in(partition, &redrive).await?);
                 }
                 let name = |seq| LetterName { partition_id: partition.shown_id, ready_seq: signed(seq) };
-                tell(reports, RedriveProgress { matched, redriven, letters: places.map(name).collect() })
+                report(reports, RedriveProgress { matched, redriven, letters: places.map(name).collect() })
                     .await?;
             }
         }
@@ -141,7 +144,7 @@ fn died_so(letter: &DeadLetter, wanted: &RedriveRequest) -> bool {
         && wanted.died_before_ts.is_none_or(|before| at < before)
 }
 
-/// How many letters a step has, and how much time each of them is given.
+/// Returns the number of letters per step, and the time per letter.
 fn pace(rate_per_s: u32) -> (usize, Duration) {
     match rate_per_s {
         0 => (STEP_LETTERS_MAX, Duration::ZERO),
@@ -149,11 +152,11 @@ fn pace(rate_per_s: u32) -> (usize, Duration) {
     }
 }
 
-async fn tell(reports: &Reports, progress: RedriveProgress) -> Result<(), Refused> {
+async fn report(reports: &Reports, progress: RedriveProgress) -> Result<(), Refused> {
     reports.send(Ok(progress)).await.map_err(|_| Refused::Unavailable("the client is gone".to_owned()))
 }
 
-/// Of one command, and of one report.
+/// Maximum number of letters in one command and one report.
 const STEP_LETTERS_MAX: usize = 1000;
-/// Consumers are to feel a rate as a flow, and not as a burst each second.
+/// Several steps per second give consumers a steady flow instead of bursts.
 const STEPS_PER_S: usize = 10;

@@ -1,4 +1,5 @@
-//! Replay: what became ready, in that order, as it was published, without touching consumer groups.
+//! Replays a topic's retained events in the order in which they became ready, without affecting
+//! consumer groups.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,19 +16,19 @@ use chronon_gateway::clock::now_ms;
 use chronon_gateway::topics::{Partition, Refused};
 use chronon_wire::proto::cronos_db::{ReplayEvent, ReplayRequest};
 
-/// Which events, and how fast.
+/// The range and speed of a replay.
 #[derive(Clone, Copy, Debug)]
 struct Range {
     from: KeptFrom,
-    /// What became ready then is not told any more.
+    /// The exclusive upper bound on the ready time.
     until: Option<Timestamp>,
     count: u64,
-    /// As fast as they can be read when it is none.
+    /// The speed relative to the original timing; `None` means as fast as possible.
     speed: Option<f64>,
 }
 
-/// What is to come of one partition.
-struct Reel {
+/// The read position and buffered rows of one partition.
+struct Cursor {
     partition: Partition,
     next: KeptFrom,
     rows: VecDeque<KeptView>,
@@ -35,7 +36,7 @@ struct Reel {
 }
 
 impl Api {
-    /// Begins a replay: what is wrong with the request, or the partitions' events in the order in which they became ready.
+    /// Validates the request and starts a task that merges the partitions' events by ready time.
     pub(super) async fn begin_replay(
         &self,
         wanted: ReplayRequest,
@@ -46,11 +47,11 @@ impl Api {
         let unknown = || Refused::NotFound(format!("no such topic: {}", wanted.topic));
         let topic = self.0.topics.find(&wanted.topic).await?.ok_or_else(unknown)?;
         let partitions = self.0.topics.replayed_partitions(&topic, wanted.partition_id)?;
-        let new = |partition| Reel { partition, next: range.from, rows: VecDeque::new(), is_end: false };
-        let mut reels: Vec<Reel> = partitions.into_iter().map(new).collect();
+        let new = |partition| Cursor { partition, next: range.from, rows: VecDeque::new(), is_end: false };
+        let mut cursors: Vec<Cursor> = partitions.into_iter().map(new).collect();
         let api = self.clone();
         tokio::spawn(async move {
-            if let Err(error) = api.replay_all(&mut reels, range, &out).await {
+            if let Err(error) = api.replay_all(&mut cursors, range, &out).await {
                 let _nobody_listens = out.send(Err(error)).await;
             }
         });
@@ -59,21 +60,21 @@ impl Api {
 
     async fn replay_all(
         &self,
-        reels: &mut [Reel],
+        cursors: &mut [Cursor],
         range: Range,
         out: &mpsc::Sender<Result<ReplayEvent, Refused>>,
     ) -> Result<(), Refused> {
         let _hold = self.0.status.hold_archives();
         let mut last: Option<Timestamp> = None;
         for _ in 0..range.count {
-            for reel in reels.iter_mut() {
-                self.wind(reel).await?;
+            for cursor in cursors.iter_mut() {
+                self.refill(cursor).await?;
             }
-            let next = reels.iter_mut().filter(|reel| !reel.rows.is_empty());
-            let Some(reel) = next.min_by_key(|reel| reel.rows.front().map(|row| row.at)) else {
+            let next = cursors.iter_mut().filter(|cursor| !cursor.rows.is_empty());
+            let Some(cursor) = next.min_by_key(|cursor| cursor.rows.front().map(|row| row.at)) else {
                 return Ok(());
             };
-            let Some(row) = reel.rows.pop_front() else { return Ok(()) };
+            let Some(row) = cursor.rows.pop_front() else { return Ok(()) };
             if range.until.is_some_and(|until| row.at >= until) {
                 return Ok(());
             }
@@ -83,8 +84,8 @@ impl Api {
                     .await;
             }
             last = Some(row.at);
-            let (_, event) = self.0.payloads.next(reel.partition.group, row.stored).await?;
-            let event = convert::event(&reel.partition, row.offset, row.due_ms, event);
+            let (_, event) = self.0.payloads.next(cursor.partition.group, row.stored).await?;
+            let event = convert::event(&cursor.partition, row.offset, row.due_ms, event);
             let replayed = ReplayEvent { event: Some(event), replay_offset: signed(row.seq) };
             if out.send(Ok(replayed)).await.is_err() {
                 return Ok(());
@@ -93,27 +94,29 @@ impl Api {
         Ok(())
     }
 
-    /// Reads on, when what was read has been told.
-    async fn wind(&self, reel: &mut Reel) -> Result<(), Refused> {
-        if !reel.rows.is_empty() || reel.is_end {
+    /// Reads the next rows of a partition if its buffer is empty.
+    async fn refill(&self, cursor: &mut Cursor) -> Result<(), Refused> {
+        if !cursor.rows.is_empty() || cursor.is_end {
             return Ok(());
         }
         let question = EventsQuery::Kept {
-            topic: reel.partition.topic.name.clone(),
+            topic: cursor.partition.topic.name.clone(),
             group: String::new(),
-            from: reel.next,
+            from: cursor.next,
         };
-        match self.0.topics.view(&reel.partition, question).await? {
+        match self.0.topics.view(&cursor.partition, question).await? {
             EventsView::Kept { rows, is_end } => {
                 if let Some(last) = rows.last() {
-                    reel.next = KeptFrom::Seq(last.seq + 1);
+                    cursor.next = KeptFrom::Seq(last.seq + 1);
                 }
-                (reel.rows, reel.is_end) = (rows.into(), is_end);
+                (cursor.rows, cursor.is_end) = (rows.into(), is_end);
             }
-            // Nobody has published to it.
-            EventsView::Unknown => reel.is_end = true,
+            // The partition has never been used.
+            EventsView::Unknown => cursor.is_end = true,
             other => {
-                return Err(Refused::Unavailable(format!("a partition told {other:?} of what it keeps")));
+                return Err(Refused::Unavailable(format!(
+                    "unexpected answer about retained events: {other:?}"
+                )));
             }
         }
         Ok(())
@@ -133,14 +136,14 @@ fn range(wanted: &ReplayRequest, now_ms: i64) -> Result<Range, Refused> {
     check_millis("start_ts", start_ts, now_ms).map_err(Refused::Invalid)?;
     check_millis("end_ts", end_ts, now_ms).map_err(Refused::Invalid)?;
     if start_ts > 0 && start_offset > 0 {
-        return invalid("a replay begins at start_ts or at start_offset, and not at both".to_owned());
+        return invalid("set either start_ts or start_offset, not both".to_owned());
     }
     if end_ts > 0 && end_ts < start_ts {
         return invalid(format!("end_ts {end_ts} is before start_ts {start_ts}"));
     }
     if !(0.0..=SPEED_MAX).contains(&speed) {
         return invalid(format!(
-            "speed is {speed}: it is a factor up to {SPEED_MAX}, or 0 for as fast as can be"
+            "speed is {speed}: it must be a factor up to {SPEED_MAX}, or 0 for no limit"
         ));
     }
     let from = if start_ts > 0 {
@@ -148,13 +151,13 @@ fn range(wanted: &ReplayRequest, now_ms: i64) -> Result<Range, Refused> {
     } else {
         KeptFrom::Seq(u64::try_from(start_offset).unwrap_or_default())
     };
-    // All of the last millisecond.
+    // Include all of the last millisecond.
     let until = (end_ts > 0).then(|| at_ms(end_ts.saturating_add(1)));
     let count = u64::try_from(count).ok().filter(|count| *count > 0).unwrap_or(u64::MAX);
     Ok(Range { from, until, count, speed: (speed > 0.0).then_some(speed) })
 }
 
-/// Faster is as fast as can be.
+/// The largest speed factor. Anything faster would be the same as no limit.
 const SPEED_MAX: f64 = 1e9;
 
 #[cfg(test)]

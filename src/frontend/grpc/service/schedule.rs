@@ -1,4 +1,5 @@
-//! `ScheduleService`: events that are not due yet.
+//! `ScheduleService`: lists, cancels and moves events that are not due yet, and manages recurring
+//! schedules.
 
 use std::cmp::Ordering;
 
@@ -66,7 +67,7 @@ impl ScheduleService for Api {
             let (partition, report) = self.known_events(&topic, &name).await?.events.swap_remove(0);
             let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(&report)) else {
                 return Err(Refused::NotFound(format!(
-                    "event {} is not scheduled any more; `chronon event show` tells its fate",
+                    "event {} is not scheduled any more; `chronon event show` shows its status",
                     name.message_id
                 )));
             };
@@ -186,7 +187,7 @@ fn change(changed: Result<(u64, i64), Refused>) -> Result<Response<ChangeRespons
     }
 }
 
-/// The last event of the page before: when it is due, its partition, and its offset there.
+/// The last event of the previous page: its due time, partition and offset.
 type Last = (i64, i32, u64);
 
 fn read_page(page: &str) -> Result<Option<Last>, Refused> {
@@ -197,10 +198,15 @@ fn read_page(page: &str) -> Result<Option<Last>, Refused> {
     let mut read =
         || Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?));
     let last = read().filter(|_| parts.next().is_none());
-    last.map(Some).ok_or_else(|| Refused::Invalid(format!("page {page:?} is none that an answer named")))
+    last.map(Some).ok_or_else(|| {
+        Refused::Invalid(format!(
+            "page {page:?} is not a valid token; pass next_page of the previous response"
+        ))
+    })
 }
 
-/// Where a partition goes on behind that event: of one time, partitions come in the order of their ids.
+/// Returns the position after which `partition` continues. Events with equal due times are ordered
+/// by partition id.
 fn behind((due_ms, of, offset): Last, partition: i32) -> (i64, u64) {
     match partition.cmp(&of) {
         Ordering::Less => (due_ms, u64::MAX),
@@ -209,7 +215,7 @@ fn behind((due_ms, of, offset): Last, partition: i32) -> (i64, u64) {
     }
 }
 
-/// Events that one answer tells.
+/// Maximum number of events in a page.
 const ROWS: usize = 1000;
 
 #[cfg(test)]

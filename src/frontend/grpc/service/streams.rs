@@ -1,4 +1,4 @@
-//! `EventStream`: many events in flight on one stream.
+//! The `EventStream` service, which publishes many events concurrently over one gRPC stream.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl EventStream for Api {
             let error = loop {
                 let request = tokio::select! {
                     request = requests.message() => request,
-                    why = api.0.leaving.begins() => Err(Status::unavailable(why)),
+                    why = api.0.draining.is_draining() => Err(Status::unavailable(why)),
                 };
                 let request = match request {
                     Ok(Some(request)) => request,
@@ -44,7 +44,7 @@ impl EventStream for Api {
                 let (api, sender) = (api.clone(), sender.clone());
                 tokio::spawn(async move {
                     let published = api.publish_one(event, allow_duplicate, WhenFull::Wait).await;
-                    // What is wrong with one event ends the stream of none other.
+                    // One invalid event must not end the stream.
                     let published = published.or_else(|status| match status.code() {
                         Code::NotFound | Code::InvalidArgument => {
                             Ok(convert::invalid(status.message().to_owned()))
@@ -64,7 +64,7 @@ impl EventStream for Api {
     }
 }
 
-/// Events of one stream that have no answer yet: who sends more waits.
+/// Maximum number of unanswered events per stream, beyond which the client waits.
 const IN_FLIGHT_MAX: u32 = 4096;
-/// A long event counts once for every so many bytes, so that a stream holds 64 MiB at most.
+/// A large event counts once per this many bytes, so that a stream holds at most 64 MiB.
 const PLACE_BYTES: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! `TopicService`.
+//! `TopicService`: creates, describes, alters, pauses and deletes topics.
 
 use chronon_core::events::{EventsQuery, EventsView, TopicConfig};
 use chronon_core::types::Nanos;
@@ -66,7 +66,7 @@ impl TopicService for Api {
                 let question = EventsQuery::Partition { topic: name.clone() };
                 let mut state =
                     PartitionState { partition_id: partition.shown_id, ..PartitionState::default() };
-                // One that nobody has published to or consumed from is empty.
+                // A partition that has never been used is empty.
                 if let EventsView::Partition(view) = self.0.topics.view(&partition, question).await? {
                     state.next_offset = signed(view.next_offset);
                     state.next_ready_seq = signed(view.next_seq);
@@ -109,7 +109,7 @@ impl TopicService for Api {
         let DeleteTopicRequest { topic, confirm } = request.into_inner();
         if confirm != topic {
             return Err(Status::invalid_argument(format!(
-                "confirm is {confirm:?}: what deletes a topic is its name once more, {topic:?}"
+                "confirm is {confirm:?}: to delete the topic, give its name once more, {topic:?}"
             )));
         }
         let gone = self.0.topics.delete(&topic).await.map_err(|error| status(&error))?;
@@ -121,14 +121,14 @@ impl TopicService for Api {
     }
 }
 
-/// How a topic is to behave: as it does, but for what is wanted.
+/// Returns `config` with the requested changes applied.
 fn altered(config: &TopicConfig, wanted: &AlterTopicRequest) -> Result<TopicConfig, Refused> {
     let usual = TopicConfig::default();
     let mut config = config.clone();
     if let Some(max) = wanted.payload_bytes_max {
         if !(1..=usual.payload_bytes_max).contains(&max) {
             let most = usual.payload_bytes_max;
-            return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it is 1 to {most}")));
+            return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
         }
         config.payload_bytes_max = max;
     }
@@ -136,12 +136,12 @@ fn altered(config: &TopicConfig, wanted: &AlterTopicRequest) -> Result<TopicConf
         let window = u64::try_from(window).ok().filter(|window| (1..=DEDUP_WINDOW_MS_MAX).contains(window));
         let refused = || {
             let told = wanted.dedup_window_ms.unwrap_or_default();
-            Refused::Invalid(format!("dedup_window_ms is {told}: it is 1 to {DEDUP_WINDOW_MS_MAX}"))
+            Refused::Invalid(format!("dedup_window_ms is {told}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))
         };
         config.dedup_window = Nanos::from_millis(window.ok_or_else(refused)?);
     }
     if wanted.dedup_ids_max == Some(0) {
-        return Err(Refused::Invalid("dedup_ids_max is 0: it is 1 or more".to_owned()));
+        return Err(Refused::Invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
     }
     config.dedup_ids_max = wanted.dedup_ids_max.unwrap_or(config.dedup_ids_max);
     config.strict = wanted.strict.unwrap_or(config.strict);
@@ -158,7 +158,7 @@ fn altered(config: &TopicConfig, wanted: &AlterTopicRequest) -> Result<TopicConf
     Ok(config)
 }
 
-/// What has a topic behave as it does.
+/// Returns the request that reproduces a topic's configuration.
 pub(super) fn limits(name: &str, config: &TopicConfig) -> AlterTopicRequest {
     let ms = |span: Nanos| signed(span.as_nanos() / 1_000_000);
     AlterTopicRequest {
@@ -204,5 +204,6 @@ fn info(KnownTopic { name, topic }: &KnownTopic, partitions: Vec<PartitionState>
     }
 }
 
-/// The longest span, 584 years. A topic can be created with it, so a restore must be able to set it.
+/// The longest span, 584 years. A topic can be created with it, so a restore must be able to set
+/// it.
 const DEDUP_WINDOW_MS_MAX: u64 = u64::MAX / 1_000_000;

@@ -1,7 +1,7 @@
-//! Memory that the long requests of all calls share.
+//! A memory budget shared by the large requests of all gRPC calls.
 //!
-//! A limit for each message is not enough: one connection has thousands of calls, and a gzip message
-//! of 16 KiB inflates to 16 MiB.
+//! A per-message limit is not enough: one connection has thousands of calls, and a gzip message of
+//! 16 KiB inflates to 16 MiB.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

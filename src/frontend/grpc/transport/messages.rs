@@ -1,4 +1,5 @@
-//! Cuts a request body into gRPC messages, and passes on only whole messages that keep the limits.
+//! Splits a request body into gRPC messages, and passes on only complete messages that are within
+//! the limits.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -181,7 +182,8 @@ mod tests {
         encoder.finish().unwrap()
     }
 
-    /// Sends `bytes` in frames of `size`. Returns the bytes that pass, and the error that ends them.
+    /// Sends `bytes` in frames of `size`. Returns the bytes that pass, and the error that ends
+    /// them.
     async fn pass(bytes: &[u8], size: usize) -> (Vec<u8>, Option<Code>) {
         let frame = |chunk| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(chunk)));
         let body = StreamBody::new(stream::iter(bytes.chunks(size).map(frame).collect::<Vec<_>>()));

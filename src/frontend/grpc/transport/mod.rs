@@ -153,7 +153,8 @@ const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 const REQUESTS_BYTES_MAX: usize = 512 << 20;
 /// Concurrent calls of one connection, streams included. Further calls wait.
 const CALLS_MAX: u32 = 4096;
-/// HTTP/2's default is 16 KiB. Each frame costs the client a system call, and a batch should be one.
+/// HTTP/2's default is 16 KiB. Each frame costs the client a system call, and a batch should be
+/// one.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// A silent peer is pinged after this time.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(20);

@@ -1,8 +1,15 @@
-//! Backups: topics with everything that they have, as the requests that make it again.
+//! Streams a backup of topics, as the sequence of requests that recreates them.
 //!
-//! Nothing stands still meanwhile, so each event is told as it stands at some moment. None is missed: first come those that are ready,
-//! then those that wait, then those that became ready since, and at last those that the log says were put off meanwhile, for they may have
-//! moved to where was looked before. Of an event that is told twice the last word is right: it knows what became of it.
+//! The cluster keeps running, so each event is recorded as of some moment during the backup. No
+//! event is missed, because each partition is read in four passes:
+//!
+//! 1. ready events;
+//! 2. scheduled events;
+//! 3. events that have become ready since the first pass;
+//! 4. events that the log shows were rescheduled meanwhile, since they may have moved behind the
+//!    scan.
+//!
+//! If an event is recorded twice, the last record is the correct one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +24,7 @@ use tokio::sync::mpsc;
 
 use super::backup_statuses::{write_ending, write_name};
 use crate::grpc::service::convert::{self, millis, signed};
-use crate::grpc::service::effects::told as told_endpoint;
+use crate::grpc::service::effects::to_message as endpoint_message;
 use crate::grpc::service::groups::group_mode;
 use crate::grpc::service::ids::is_scheduled;
 use crate::grpc::service::topics::limits;
@@ -30,33 +37,33 @@ use chronon_wire::proto::ext::{
     RecurringRequest, SetEndpointRequest, SetRecurringRequest,
 };
 
-/// Where records go, and how many have gone.
-pub(in crate::grpc::service) struct Tape {
+/// The output stream of a backup, with a count of its records.
+pub(in crate::grpc::service) struct RecordSink {
     out: mpsc::Sender<Result<BackupRecord, tonic::Status>>,
     records: u64,
 }
 
-/// What is told of a partition's events.
+/// The context for backing up a partition's events.
 struct Reading<'a> {
     partition: &'a Partition,
-    /// Occurrences that recurring schedules have planned, and which has.
+    /// The planned occurrences of recurring schedules, each with its schedule's name.
     planned: BTreeMap<EventName, String>,
 }
 
 impl Api {
-    /// Tells all of `topics`, or of all topics there are.
+    /// Streams a backup of `topics`, or of all topics if that is empty.
     pub(in crate::grpc::service) async fn back_up(
         self,
         topics: Vec<String>,
         out: mpsc::Sender<Result<BackupRecord, tonic::Status>>,
     ) {
-        let mut tape = Tape { out, records: 0 };
-        if let Err(error) = self.tell_all(&topics, &mut tape).await {
-            let _nobody_listens = tape.out.send(Err(status(&error))).await;
+        let mut sink = RecordSink { out, records: 0 };
+        if let Err(error) = self.write_backup(&topics, &mut sink).await {
+            let _nobody_listens = sink.out.send(Err(status(&error))).await;
         }
     }
 
-    async fn tell_all(&self, names: &[String], tape: &mut Tape) -> Result<(), Refused> {
+    async fn write_backup(&self, names: &[String], sink: &mut RecordSink) -> Result<(), Refused> {
         let mut topics = Vec::new();
         if names.is_empty() {
             topics = self.0.topics.list().await?;
@@ -65,43 +72,43 @@ impl Api {
             topics.push(self.0.topics.existing(name).await?);
         }
         let _hold = self.0.status.hold_archives();
-        // All of them first: an endpoint may copy events to another topic.
+        // Write all topics first, because an endpoint may forward events to another topic.
         for topic in &topics {
             let KnownTopic { name, topic } = &**topic;
             let record = self.0.topics.policy.key_hash.backup_record(name.clone(), topic.partitions);
-            tape.tell(What::Topic(record)).await?;
-            tape.tell(What::Limits(limits(name, &topic.config))).await?;
+            sink.write(What::Topic(record)).await?;
+            sink.write(What::Limits(limits(name, &topic.config))).await?;
             if topic.config.is_paused {
-                tape.tell(What::PausedTopic(PauseTopicRequest { topic: name.clone() })).await?;
+                sink.write(What::PausedTopic(PauseTopicRequest { topic: name.clone() })).await?;
             }
         }
         for topic in &topics {
             let partitions = self.0.topics.partitions(topic);
-            self.tell_groups(&topic.name, &partitions, tape).await?;
+            self.write_groups(&topic.name, &partitions, sink).await?;
             for endpoint in &topic.topic.endpoints {
                 let secrets = endpoint.secrets.clone();
-                let endpoint = Some(told_endpoint(&topic.name, endpoint));
-                tape.tell(What::Endpoint(SetEndpointRequest { endpoint, secrets })).await?;
+                let endpoint = Some(endpoint_message(&topic.name, endpoint));
+                sink.write(What::Endpoint(SetEndpointRequest { endpoint, secrets })).await?;
             }
             for partition in &partitions {
-                let planned = self.tell_recurring(partition, tape).await?;
-                self.tell_events(Reading { partition, planned }, tape).await?;
+                let planned = self.write_recurring(partition, sink).await?;
+                self.write_events(Reading { partition, planned }, sink).await?;
             }
         }
-        // At last, for an event that is restored has to find its name free.
+        // Write message ids last, so that restored events are not rejected as duplicates.
         for topic in &topics {
             for partition in &self.0.topics.partitions(topic) {
-                self.tell_names(partition, tape).await?;
+                self.write_names(partition, sink).await?;
             }
         }
-        tape.tell(What::End(BackupEnd { records: tape.records })).await
+        sink.write(What::End(BackupEnd { records: sink.records })).await
     }
 
-    async fn tell_groups(
+    async fn write_groups(
         &self,
         topic: &str,
         partitions: &[Partition],
-        tape: &mut Tape,
+        sink: &mut RecordSink,
     ) -> Result<(), Refused> {
         let mut groups: BTreeMap<String, GroupView> = BTreeMap::new();
         for partition in partitions {
@@ -125,20 +132,20 @@ impl Api {
                 filter: options.filter.into_iter().collect(),
                 ..CreateConsumerGroupRequest::default()
             };
-            tape.tell(What::Group(group)).await?;
+            sink.write(What::Group(group)).await?;
             if is_paused {
                 let paused = GroupRequest { topic: topic.to_owned(), consumer_group: name };
-                tape.tell(What::PausedGroup(paused)).await?;
+                sink.write(What::PausedGroup(paused)).await?;
             }
         }
         Ok(())
     }
 
-    /// The occurrences that are planned.
-    async fn tell_recurring(
+    /// Writes a partition's recurring schedules, and returns their planned occurrences.
+    async fn write_recurring(
         &self,
         partition: &Partition,
-        tape: &mut Tape,
+        sink: &mut RecordSink,
     ) -> Result<BTreeMap<EventName, String>, Refused> {
         let question = EventsQuery::Recurring { topic: partition.topic.name.clone() };
         let EventsView::Recurring(rows) = self.0.topics.view(partition, question).await? else {
@@ -147,7 +154,7 @@ impl Api {
         let mut planned = BTreeMap::new();
         for row in rows {
             let event = self.0.payloads.get(partition.group, row.made).await?;
-            // Each occurrence is of use for as long after its own time.
+            // The time to live applies to each occurrence, from its own due time.
             let useful = match event.expires {
                 Some(Expires::After(useful)) => signed(useful),
                 _ => 0,
@@ -162,25 +169,25 @@ impl Api {
                 Rule::Every { ms } => (String::new(), String::new(), ms),
             };
             let recurring = SetRecurringRequest { event, name: row.name.clone(), cron, zone, every_ms };
-            tape.tell(What::Recurring(recurring)).await?;
+            sink.write(What::Recurring(recurring)).await?;
             planned.extend(row.planned.into_iter().map(|event| (event, row.name.clone())));
             if row.is_paused {
                 let paused = RecurringRequest { topic: row.topic, name: row.name };
-                tape.tell(What::PausedRecurring(paused)).await?;
+                sink.write(What::PausedRecurring(paused)).await?;
             }
         }
         Ok(planned)
     }
 
-    async fn tell_events(&self, mut reading: Reading<'_>, tape: &mut Tape) -> Result<(), Refused> {
+    async fn write_events(&self, mut reading: Reading<'_>, sink: &mut RecordSink) -> Result<(), Refused> {
         let partition = reading.partition;
         let topic = || partition.topic.name.clone();
         let question = EventsQuery::Partition { topic: topic() };
         let (began, EventsView::Partition(_)) = self.0.topics.view_as_of(partition, question).await? else {
-            // Nobody has published to it.
+            // The partition has never been used.
             return Ok(());
         };
-        let next = self.tell_ready(&mut reading, 0, tape).await?;
+        let next = self.write_ready(&mut reading, 0, sink).await?;
         let mut after = None;
         loop {
             let question = EventsQuery::Scheduled { topic: topic(), after };
@@ -188,19 +195,20 @@ impl Api {
             let Some(last) = rows.last() else { break };
             after = Some((last.due_ms, last.offset));
             for row in rows {
-                self.tell_event(&mut reading, (row.offset, row.due_ms, row.stored), None, tape).await?;
+                self.write_event(&mut reading, (row.offset, row.due_ms, row.stored), None, sink).await?;
             }
         }
-        self.tell_ready(&mut reading, next, tape).await?;
-        self.tell_put_off(&mut reading, began, tape).await
+        self.write_ready(&mut reading, next, sink).await?;
+        self.write_rescheduled(&mut reading, began, sink).await
     }
 
-    /// Those that are ready, from this place of the ready sequence on; where it ends.
-    async fn tell_ready(
+    /// Writes the ready events from position `from` of the ready sequence, and returns the next
+    /// position.
+    async fn write_ready(
         &self,
         reading: &mut Reading<'_>,
         from: u64,
-        tape: &mut Tape,
+        sink: &mut RecordSink,
     ) -> Result<u64, Refused> {
         let mut next = from;
         loop {
@@ -214,7 +222,8 @@ impl Api {
             {
                 let endings = endings.into_iter().zip(statuses.deliveries);
                 let endings = endings.map(|(ending, status)| write_ending(ending, status)).collect();
-                self.tell_event(reading, (offset, due_ms, stored), Some((millis(at), endings)), tape).await?;
+                self.write_event(reading, (offset, due_ms, stored), Some((millis(at), endings)), sink)
+                    .await?;
                 next = seq + 1;
             }
             if is_end {
@@ -224,33 +233,34 @@ impl Api {
     }
 
     /// Writes the events again that were moved, replaced or cancelled since this op.
-    async fn tell_put_off(
+    async fn write_rescheduled(
         &self,
         reading: &mut Reading<'_>,
         since: Op,
-        tape: &mut Tape,
+        sink: &mut RecordSink,
     ) -> Result<(), Refused> {
         let (topic, group) = (&reading.partition.topic.name, reading.partition.group);
         let question = EventsQuery::Partition { topic: topic.clone() };
         let (until, _) = self.0.topics.view_as_of(reading.partition, question).await?;
-        for event in self.put_off(group, topic, since, until).await? {
+        for event in self.rescheduled(group, topic, since, until).await? {
             let question = FateQuery::Named { topic: topic.clone(), event: event.clone() };
             let FateView::Named(named) = self.0.topics.fates(reading.partition, &question).await? else {
                 continue;
             };
             for report in &named.events {
                 if let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(report)) {
-                    self.tell_event(reading, (report.view.offset, due_ms, stored), None, tape).await?;
+                    self.write_event(reading, (report.view.offset, due_ms, stored), None, sink).await?;
                 } else if report.statuses.event == EventStatus::Cancelled {
-                    tape.tell(What::Event(tombstone(reading.partition, &event, report.view.offset))).await?;
+                    sink.write(What::Event(tombstone(reading.partition, &event, report.view.offset))).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// The events of a topic that the log says were put off behind one op, and up to another.
-    async fn put_off(
+    /// Returns the events of a topic that were rescheduled, replaced or cancelled after op `since`.
+    /// Reads the log at least up to `until`.
+    async fn rescheduled(
         &self,
         group: GroupId,
         topic: &str,
@@ -287,8 +297,8 @@ impl Api {
         Ok(names)
     }
 
-    /// The message ids of events of which there is nothing else any more.
-    async fn tell_names(&self, partition: &Partition, tape: &mut Tape) -> Result<(), Refused> {
+    /// Writes the message ids that are retained only for deduplication.
+    async fn write_names(&self, partition: &Partition, sink: &mut RecordSink) -> Result<(), Refused> {
         let topic = &partition.topic.name;
         let mut after = None;
         loop {
@@ -303,17 +313,18 @@ impl Api {
                 .map(|((_, past), statuses)| write_name(past, statuses.event))
                 .collect();
             let told = BackedUpNames { topic: topic.clone(), partition_id: partition.id, names };
-            tape.tell(What::Names(told)).await?;
+            sink.write(What::Names(told)).await?;
         }
     }
 
-    /// Writes one event. `ready` is the time at which it became ready and its endings, unless it is scheduled.
-    async fn tell_event(
+    /// Writes one event. `ready` is the time at which it became ready and its endings, unless it is
+    /// scheduled.
+    async fn write_event(
         &self,
         reading: &mut Reading<'_>,
         (offset, due_ms, stored): (u64, i64, Stored),
         ready: Option<(i64, Vec<BackedUpEnding>)>,
-        tape: &mut Tape,
+        sink: &mut RecordSink,
     ) -> Result<(), Refused> {
         let (_, event) = self.0.payloads.next(reading.partition.group, stored).await?;
         let allow_duplicate = event.allow_duplicate;
@@ -325,11 +336,12 @@ impl Api {
         };
         let (start_ms, endings) = ready.unwrap_or((due_ms, Vec::new()));
         let expires_ts = convert::expires_ts(event.expires, start_ms);
-        // A restore tells events apart by partition and offset, so the id must be unique across topics.
+        // A restore tells events apart by partition and offset, so the id must be unique across
+        // topics.
         let partition_id = reading.partition.id;
         let event = convert::event(reading.partition, offset, due_ms, event);
         let event = Some(Event { partition_id, expires_ts, ttl_ms, ..event });
-        tape.tell(What::Event(BackedUpEvent { event, allow_duplicate, planned_by, endings })).await
+        sink.write(What::Event(BackedUpEvent { event, allow_duplicate, planned_by, endings })).await
     }
 }
 
@@ -349,11 +361,11 @@ fn tombstone(partition: &Partition, name: &EventName, offset: u64) -> BackedUpEv
     BackedUpEvent { event: Some(event), allow_duplicate: true, ..BackedUpEvent::default() }
 }
 
-impl Tape {
-    async fn tell(&mut self, what: What) -> Result<(), Refused> {
+impl RecordSink {
+    async fn write(&mut self, what: What) -> Result<(), Refused> {
         self.records += 1;
         let told = self.out.send(Ok(BackupRecord { what: Some(what) })).await;
-        told.map_err(|_| Refused::Unavailable("nobody takes the backup any more".to_owned()))
+        told.map_err(|_| Refused::Unavailable("the backup client has disconnected".to_owned()))
     }
 }
 

@@ -1,7 +1,7 @@
-//! Final statuses in a backup of format 1, which has no field for them.
+//! Encodes the final statuses of events in backup format 1, which has no field for them.
 //!
-//! An ending without attempts carries the status word in `why`. A name carries a number above the
-//! `BackedUpEnd` values in `end`. A reader that knows neither takes both for "settled".
+//! An ending without attempts carries the status word in `why`. A message id carries a number above
+//! the `BackedUpEnd` values in `end`. An older reader treats both as "settled".
 
 use chronon_core::events::{DeadLetter, Ending, EventStatus, PastEnd, PastName};
 
@@ -47,7 +47,7 @@ pub(in crate::grpc::service) fn write_name(past: &PastName, status: EventStatus)
 }
 
 pub(in crate::grpc::service) fn read_name(name: &BackedUpName) -> Result<(PastName, EventStatus), Refused> {
-    let past = convert::told_name(name)?;
+    let past = convert::read_past_name(name)?;
     let status = match (END_NUMBERS.iter().find(|(number, _)| *number == name.end), past.end) {
         (Some((_, status)), _) => *status,
         (None, PastEnd::Settled) => EventStatus::Processed,

@@ -1,4 +1,4 @@
-//! `ClusterService`: who leads what, who is a member, and backups (`backup.rs`, `restore.rs`).
+//! `ClusterService`: cluster status, leadership transfer, membership changes, backup and restore.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -10,9 +10,9 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::membership::Wish;
+use super::membership::NodeChange;
 use crate::grpc::service::{Api, status};
-use chronon_gateway::admin_client::farthest;
+use chronon_gateway::admin_client::latest_report;
 use chronon_gateway::topics::Refused;
 use chronon_wire::proto::ext::cluster_service_server::ClusterService;
 use chronon_wire::proto::ext::{
@@ -35,7 +35,7 @@ impl ClusterService for Api {
         let cluster = &self.0.topics.cluster;
         let statuses = cluster.statuses().await;
         let group = |(group, kind): (GroupId, &str)| {
-            farthest(statuses.values().flatten(), group).map(|known| consensus_group(known, kind))
+            latest_report(statuses.values().flatten(), group).map(|known| consensus_group(known, kind))
         };
         let silent = statuses.iter().filter(|(_, status)| status.is_none());
         Ok(Response::new(ClusterStatusResponse {
@@ -67,21 +67,25 @@ impl ClusterService for Api {
         let node = node_id("node", node)?;
         let parsed: Result<SocketAddr, _> = address.parse();
         parsed.map_err(|_| {
-            Status::invalid_argument(format!("address is {address:?}: it is IP:PORT, as in 10.0.0.4:9200"))
+            Status::invalid_argument(format!(
+                "address is {address:?}: it must be IP:PORT, as in 10.0.0.4:9200"
+            ))
         })?;
-        let wish = match replaces {
-            0 => Wish::Join { node, address, votes: !learner },
+        let request = match replaces {
+            0 => NodeChange::Join { node, address, votes: !learner },
             _ if learner => {
-                return Err(Status::invalid_argument("a learner replaces nobody: learner or replaces"));
+                return Err(Status::invalid_argument(
+                    "a learner cannot replace a voter; set either learner or replaces",
+                ));
             }
             voter if voter == node.get() => {
                 return Err(Status::invalid_argument(
-                    "a node does not replace itself: it comes under another id",
+                    "a node cannot replace itself; give the new node a different id",
                 ));
             }
-            voter => Wish::Replace { node: node_id("replaces", voter)?, by: node, address },
+            voter => NodeChange::Replace { node: node_id("replaces", voter)?, by: node, address },
         };
-        Ok(Response::new(self.steps(wish, patience_ms)))
+        Ok(Response::new(self.steps(request, patience_ms)))
     }
 
     async fn remove_node(
@@ -89,8 +93,8 @@ impl ClusterService for Api {
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<Self::RemoveNodeStream>, Status> {
         let RemoveNodeRequest { node, patience_ms } = request.into_inner();
-        let wish = Wish::Leave { node: node_id("node", node)? };
-        Ok(Response::new(self.steps(wish, patience_ms)))
+        let request = NodeChange::Leave { node: node_id("node", node)? };
+        Ok(Response::new(self.steps(request, patience_ms)))
     }
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
@@ -110,20 +114,20 @@ impl ClusterService for Api {
 pub(in crate::grpc::service) type Steps = Pin<Box<dyn Stream<Item = Result<MembershipStep, Status>> + Send>>;
 
 impl Api {
-    fn steps(&self, wish: Wish, patience_ms: u32) -> Steps {
-        let patience = match patience_ms {
-            0 => PATIENCE,
+    fn steps(&self, request: NodeChange, patience_ms: u32) -> Steps {
+        let timeout = match patience_ms {
+            0 => CHANGE_TIMEOUT,
             ms => Duration::from_millis(u64::from(ms)),
         };
         let (sender, receiver) = mpsc::channel(STEPS_AHEAD);
-        tokio::spawn(self.clone().fulfil(wish, patience, sender));
+        tokio::spawn(self.clone().change_nodes(request, timeout, sender));
         Box::pin(ReceiverStream::new(receiver))
     }
 }
 
 fn node_id(what: &str, node: u64) -> Result<NodeId, Status> {
     let refused =
-        || Status::invalid_argument(format!("{what} is {node}: a node id is a whole number from 1"));
+        || Status::invalid_argument(format!("{what} is {node}: a node id must be a whole number from 1"));
     (node > 0).then(|| NodeId::new(node)).ok_or_else(refused)
 }
 
@@ -143,9 +147,10 @@ fn consensus_group(known: &GroupReport, kind: &str) -> ConsensusGroup {
     }
 }
 
-/// How long a change may take of which nothing is said: a node learns the log of a group meanwhile.
-const PATIENCE: Duration = Duration::from_secs(600);
-/// Steps that wait to be sent.
+/// The default timeout of one membership change, which includes the time for a new node to catch
+/// up.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Capacity of the queue of progress reports.
 const STEPS_AHEAD: usize = 16;
-/// Records of a backup that wait to be sent.
+/// Capacity of the queue of backup records.
 const RECORDS_AHEAD: usize = 64;

@@ -1,4 +1,5 @@
-//! `ClusterService.AddNode` and `RemoveNode`: a node becomes a member of each group, or of none, one change after the other.
+//! `ClusterService.AddNode` and `RemoveNode`, which add a node to every group or remove it from
+//! every group, one change at a time.
 
 use std::time::{Duration, Instant};
 
@@ -13,23 +14,29 @@ use chronon_server::members;
 use chronon_wire::proto::ext::MembershipStep;
 use chronon_wire::status::GroupReport;
 
-/// What is to become of a node.
+/// A requested change of the cluster's nodes.
 #[derive(Clone, Debug)]
-pub(in crate::grpc::service) enum Wish {
-    /// It is to be a member of each group, and to vote, if it does not only learn.
+pub(in crate::grpc::service) enum NodeChange {
+    /// Add the node to every group, as a voter or a learner.
     Join { node: NodeId, address: String, votes: bool },
-    /// It is to vote where another one does.
+    /// Replace the voter `node` with `by`.
     Replace { node: NodeId, by: NodeId, address: String },
-    /// It is to be a member of none.
+    /// Remove the node from every group.
     Leave { node: NodeId },
 }
 
 pub(in crate::grpc::service) type Steps = mpsc::Sender<Result<MembershipStep, Status>>;
 
 impl Api {
-    /// Makes all changes, and tells of each; a client that listens no more has them end with the one that is on its way.
-    pub(in crate::grpc::service) async fn fulfil(self, wish: Wish, patience: Duration, steps: Steps) {
-        if let Err(error) = self.change_all(&wish, patience, &steps).await {
+    /// Applies all changes and reports each. If the client disconnects, stops after the change in
+    /// progress.
+    pub(in crate::grpc::service) async fn change_nodes(
+        self,
+        request: NodeChange,
+        timeout: Duration,
+        steps: Steps,
+    ) {
+        if let Err(error) = self.change_all(&request, timeout, &steps).await {
             let refused = match error {
                 Refused::Invalid(why) => Status::failed_precondition(why),
                 other => status(&other),
@@ -38,22 +45,27 @@ impl Api {
         }
     }
 
-    async fn change_all(&self, wish: &Wish, patience: Duration, steps: &Steps) -> Result<(), Refused> {
+    async fn change_all(
+        &self,
+        request: &NodeChange,
+        timeout: Duration,
+        steps: &Steps,
+    ) -> Result<(), Refused> {
         let cluster = &self.0.topics.cluster;
         let groups = cluster.group_reports().await?;
         let changes: Vec<(GroupId, Vec<MembershipChange>)> =
-            groups.iter().map(|group| (GroupId::new(group.group), wish.changes(group))).collect();
+            groups.iter().map(|group| (GroupId::new(group.group), request.changes(group))).collect();
         let is_member = |node: NodeId| {
             groups.iter().flat_map(|group| &group.members).any(|member| member.node == node.get())
         };
-        if let Wish::Leave { node } | Wish::Replace { node, .. } = wish
+        if let NodeChange::Leave { node } | NodeChange::Replace { node, .. } = request
             && !is_member(*node)
         {
             return Err(Refused::NotFound(format!("node {node} is a member of no group")));
         }
         for (group, changes) in changes {
             for change in changes {
-                if !self.change_one(group, &change, patience, steps).await? {
+                if !self.change_one(group, &change, timeout, steps).await? {
                     return Ok(());
                 }
             }
@@ -61,15 +73,15 @@ impl Api {
         Ok(())
     }
 
-    /// Asks until the change is made; false when nobody listens any more.
+    /// Retries a change until it is done. Returns false if the client has disconnected.
     async fn change_one(
         &self,
         group: GroupId,
         change: &MembershipChange,
-        patience: Duration,
+        timeout: Duration,
         steps: &Steps,
     ) -> Result<bool, Refused> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let step = |done, waits_for| {
             Ok(MembershipStep { group: group.get(), change: change.to_string(), done, waits_for })
         };
@@ -90,7 +102,7 @@ impl Api {
     }
 }
 
-impl Wish {
+impl NodeChange {
     fn changes(&self, group: &GroupReport) -> Vec<MembershipChange> {
         match self {
             Self::Join { node, address, votes } => members::to_join(group, *node, address, *votes),
@@ -100,5 +112,5 @@ impl Wish {
     }
 }
 
-/// Between two questions for a change that waits.
+/// The interval between retries of a pending change.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -1,4 +1,4 @@
-//! What a backup tells is made again, by the requests that it is.
+//! Restores a backup by executing the requests that it consists of.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,7 @@ use super::backup_statuses::{read_ending, read_name};
 use crate::grpc::service::convert;
 use crate::grpc::service::{Api, status};
 use chronon_gateway::clock::now_ms;
+use chronon_gateway::error_text;
 use chronon_gateway::numbering::KeyHash;
 use chronon_gateway::publishing::{routing_key, size};
 use chronon_gateway::topics::{Partition, Refused};
@@ -24,13 +25,13 @@ use chronon_wire::proto::ext::{
     RestoreResponse,
 };
 
-/// A restoration that goes on.
+/// The state of a restore in progress.
 struct Restoration {
     api: Api,
     restored: RestoreResponse,
-    /// Topics that have other partitions than they had.
+    /// Topics whose partition count or key hash differs from the backup's.
     repartitioned: BTreeSet<String>,
-    /// Events that wait for being accepted together, by partition.
+    /// Events waiting to be restored as a batch, by partition.
     waiting: BTreeMap<i32, (Partition, Vec<Waiting>)>,
     /// The origin of each restored event, by its new partition and offset.
     origins: BTreeMap<i32, BTreeMap<u64, Origin>>,
@@ -64,7 +65,11 @@ impl Api {
         let mut count = 0;
         while let Some(record) = records.message().await? {
             match record.what {
-                None => return Err(Status::invalid_argument(format!("record {count} says nothing"))),
+                None => {
+                    return Err(Status::invalid_argument(format!(
+                        "record {count} of the backup is empty or of an unknown kind"
+                    )));
+                }
                 Some(What::Event(event)) => restoration.event(event).await?,
                 Some(what) => {
                     restoration.accept().await?;
@@ -72,7 +77,9 @@ impl Api {
                         if records == count {
                             return Ok(restoration.restored);
                         }
-                        let what = format!("the backup has {records} records, and {count} have come");
+                        let what = format!(
+                            "the backup is damaged: it should have {records} records, but has {count}"
+                        );
                         return Err(Status::data_loss(what));
                     }
                     restoration.make(what).await?;
@@ -80,12 +87,12 @@ impl Api {
             }
             count += 1;
         }
-        Err(Status::data_loss(format!("the backup breaks off after {count} records")))
+        Err(Status::data_loss(format!("the backup is truncated after {count} records")))
     }
 }
 
 impl Restoration {
-    /// Makes whatever is no event.
+    /// Restores a record other than an event.
     async fn make(&mut self, what: What) -> Result<(), Status> {
         let api = self.api.clone();
         let refused = |error: Refused| status(&error);
@@ -106,13 +113,13 @@ impl Restoration {
         Ok(())
     }
 
-    /// One that is there is somebody's: nothing is mixed with it.
+    /// Creates a topic. Fails if it exists, so that a backup is never merged into live data.
     async fn make_topic(&mut self, wanted: CreateTopicRequest) -> Result<(), Refused> {
         let key_hash = KeyHash::of_backup(&wanted);
         let (topics, CreateTopicRequest { topic, partitions, .. }) = (&self.api.0.topics, wanted);
         if topics.find(&topic).await?.is_some() {
             return Err(Refused::Invalid(format!(
-                "topic {topic} is there already, and a backup makes its topics: delete it, or restore elsewhere"
+                "topic {topic} already exists, and a restore must create its topics; delete it, or restore into another cluster"
             )));
         }
         let most = u32::try_from(topics.groups().len()).unwrap_or(u32::MAX);
@@ -152,7 +159,8 @@ impl Restoration {
         Ok(())
     }
 
-    /// Takes the names where they were. Which partition a name belongs to by now its hash does not tell: all of them take it then.
+    /// Restores message ids into their original partition. In a repartitioned topic an id's hash
+    /// does not identify its partition, so every partition gets it.
     async fn names(&mut self, told: &BackedUpNames) -> Result<(), Refused> {
         let topics = &self.api.0.topics;
         let names = told.names.iter().map(read_name).collect::<Result<Vec<_>, _>>()?;
@@ -171,7 +179,7 @@ impl Restoration {
             let EventsAnswer::Remembered(taken) = topics.extended_or(&partition, &remember, plain).await?
             else {
                 return Err(Refused::Unavailable(
-                    "names of a backup were answered with something else".to_owned(),
+                    "a partition gave an unexpected answer to restored message ids".to_owned(),
                 ));
             };
             most = most.max(taken.iter().flatten().count() as u64);
@@ -180,7 +188,8 @@ impl Restoration {
         Ok(())
     }
 
-    /// Where an event was, as long as the topic has as many partitions.
+    /// Returns an event's original partition, or the partition of its key if the topic was
+    /// repartitioned.
     async fn partition_of(&self, topic: &str, id: i32, key: &str) -> Result<Partition, Refused> {
         let topics = &self.api.0.topics;
         let known = topics.get(topic).await?;
@@ -192,7 +201,7 @@ impl Restoration {
         found.ok_or_else(|| Refused::Invalid(format!("topic {topic} has no partition {place}")))
     }
 
-    /// Has everything accepted that waits.
+    /// Sends all waiting events to their partitions.
     async fn accept(&mut self) -> Result<(), Status> {
         self.bytes = 0;
         for (partition, mut events) in std::mem::take(&mut self.waiting).into_values() {
@@ -219,7 +228,7 @@ impl Restoration {
         };
         let answer = self.api.0.topics.extended_or(partition, &restore, plain).await;
         let EventsAnswer::Published(results) = answer.map_err(|error| status(&error))? else {
-            return Err(Status::internal("events of a backup were answered with something else"));
+            return Err(Status::internal("a partition gave an unexpected answer to restored events"));
         };
         let (origins, mut again) = (self.origins.entry(partition.id).or_default(), Vec::new());
         for (mut one, result) in waiting.into_iter().zip(results) {
@@ -237,16 +246,19 @@ impl Restoration {
                 // The backup lists it twice, or its recurring schedule has planned it again.
                 Published::Duplicate { .. } => {}
                 Published::Refused(Refusal::ExpiresTooEarly) => self.restored.expired += 1,
-                Published::Refused(why) => return Err(Status::invalid_argument(why.to_string())),
+                Published::Refused(why) => {
+                    return Err(Status::invalid_argument(error_text::of_refusal(&why)));
+                }
             }
         }
         Ok(again)
     }
 }
 
-/// Of one entry, beside an event that is longer; events are so long that they are no more than one command may have.
+/// Maximum size of a batch, unless one event is larger. With [`EVENT_BYTES`], this also keeps the
+/// count within a command's limit.
 const BYTES_MAX: usize = 1 << 20;
-/// What an event takes beside its payload, at least.
+/// The overhead counted for each event.
 const EVENT_BYTES: usize = 256;
 /// The bytes of an ending beside its texts.
 const ENDING_BYTES: usize = 48;

@@ -1,5 +1,5 @@
-//! `RaftService` and `TransactionService`: what earlier clients ask of consensus. The answers are of view-stamped replication: a term is
-//! a view.
+//! ChronosDB's `RaftService` and `TransactionService`. Chronon uses Viewstamped Replication, so it
+//! reports the view as the Raft term. It rejects transactions.
 
 use chronon_core::types::GroupId;
 use tokio_stream::StreamExt as _;
@@ -66,18 +66,20 @@ impl RaftService for Api {
 }
 
 impl Api {
-    /// How the node last said that its replica of a group is; none before it has recovered.
+    /// Returns the latest report of the local replica of `group`; `None` until the node has
+    /// recovered.
     pub(in crate::grpc::service) fn group_report(&self, group: GroupId) -> Option<GroupReport> {
         self.0.status.get().groups.into_iter().find(|report| report.group == group.get())
     }
 }
 
 fn node_number(node_id: &str) -> Result<u64, Status> {
-    let why = || format!("node_id is {node_id:?}: a node id is a whole number from 1");
+    let why = || format!("node_id is {node_id:?}: a node id must be a whole number from 1");
     node_id.parse().map_err(|_| Status::invalid_argument(why()))
 }
 
-/// Waits for the last step. What is wrong with the request is for the answer to tell; what is wrong with the cluster is not.
+/// Waits for the last step. Returns a request error as text for the response, and a cluster error
+/// as a gRPC status.
 async fn refusal_of(steps: Result<Response<Steps>, Status>) -> Result<Option<String>, Status> {
     let failure = match steps {
         Ok(steps) => steps.into_inner().filter_map(Result::err).next().await,
@@ -144,5 +146,4 @@ impl TransactionService for Api {
     }
 }
 
-const NO_TRANSACTIONS: &str = "there are no transactions over partitions; a PublishBatch to one partition is accepted by one entry of its log, \
-     and what is published again under its message_id is accepted once";
+const NO_TRANSACTIONS: &str = "there are no transactions across partitions; use PublishBatch, which writes a partition's events as one log entry if they fit, and retry with the same message_id to avoid duplicates";

@@ -1,11 +1,14 @@
-//! `GroupService`: consumer groups, each over all partitions of its topic.
+//! `GroupService`, which administers a consumer group across all partitions of its topic.
 //!
-//! What is ordered is a command of each partition. An order that fails halfway is given again: each is done once, however often.
+//! Each operation is one command per partition. The commands are idempotent, so an operation that
+//! fails halfway can be repeated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronon_core::events::{EventsAnswer, EventsCommand, GroupChange, GroupOptions, GroupView, Start};
+use chronon_core::events::{
+    EventsAnswer, EventsCommand, EventsError, GroupChange, GroupOptions, GroupView, Start,
+};
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
@@ -14,6 +17,7 @@ use crate::grpc::service::groups::group_mode;
 use crate::grpc::service::{Api, status};
 use crate::grpc::timestamps::check_millis;
 use chronon_gateway::clock::now_ms;
+use chronon_gateway::error_text;
 use chronon_gateway::topics::{KnownTopic, Partition, Refused};
 use chronon_wire::proto::cronos_db::CreateConsumerGroupRequest;
 use chronon_wire::proto::ext::group_service_server::GroupService;
@@ -127,14 +131,14 @@ impl GroupService for Api {
 }
 
 impl Api {
-    /// A consumer group, partition by partition.
+    /// Describes a consumer group in each partition.
     async fn describe(&self, topic: &str, group: &str) -> Result<GroupInfo, Refused> {
         let known = self.0.topics.existing(topic).await?;
         let info = self.infos(&known).await?.remove(group);
         info.ok_or_else(|| unknown(topic, group))
     }
 
-    /// The consumer groups of a topic, by name.
+    /// Returns the consumer groups of a topic, by name.
     async fn infos(&self, topic: &Arc<KnownTopic>) -> Result<BTreeMap<String, GroupInfo>, Refused> {
         let mut infos: BTreeMap<String, GroupInfo> = BTreeMap::new();
         for partition in self.0.topics.partitions(topic) {
@@ -148,8 +152,8 @@ impl Api {
         Ok(infos)
     }
 
-    /// The partitions of a topic, each of which has the group: it is made where nobody has subscribed yet, so that what is ordered
-    /// holds there as well.
+    /// Returns a topic's partitions after creating the group in those that lack it, so that an
+    /// operation applies to all of them.
     async fn everywhere(&self, topic: &Arc<KnownTopic>, group: &str) -> Result<Vec<Partition>, Refused> {
         let (found, lacking) = self.split(topic, group).await?;
         let (_, first) = found.first().ok_or_else(|| unknown(&topic.name, group))?;
@@ -164,7 +168,7 @@ impl Api {
         Ok(self.0.topics.partitions(topic))
     }
 
-    /// The partitions that have a group, and those that have not.
+    /// Splits a topic's partitions into those that have the group and those that do not.
     async fn split(
         &self,
         topic: &Arc<KnownTopic>,
@@ -209,7 +213,7 @@ impl Api {
                     closed: signed(closed),
                 }),
                 (_, other) => {
-                    return Err(Refused::Unavailable(format!("a seek was answered with {other:?}")));
+                    return Err(Refused::Unavailable(format!("unexpected answer to a seek: {other:?}")));
                 }
             }
         }
@@ -226,10 +230,9 @@ impl Api {
         }
         let members = found.iter().map(|(_, group)| group.members).max().unwrap_or_default();
         if members > 0 && !force {
-            // Before any partition has deleted it.
-            return Err(Refused::Invalid(format!(
-                "consumer group {group} has {members} members: they go first, or the deletion is forced"
-            )));
+            // Check this before any partition deletes the group.
+            let error = EventsError::HasMembers { group: group.clone(), members };
+            return Err(Refused::Invalid(error_text::of_events(&error)));
         }
         let mut gone = DeleteGroupResponse::default();
         for (partition, _) in found {
@@ -240,9 +243,9 @@ impl Api {
                     (gone.closed, gone.dead) = (gone.closed + signed(closed), gone.dead + signed(dead));
                 }
                 Ok((_, other)) => {
-                    return Err(Refused::Unavailable(format!("a deletion was answered with {other:?}")));
+                    return Err(Refused::Unavailable(format!("unexpected answer to a deletion: {other:?}")));
                 }
-                // Somebody else was quicker.
+                // A concurrent request deleted it first.
                 Err(Refused::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -251,11 +254,11 @@ impl Api {
     }
 }
 
-/// The group of an endpoint follows from that.
+/// Rejects changes to an endpoint's consumer group, whose settings come from the endpoint.
 fn check_no_endpoint(topic: &KnownTopic, group: &str) -> Result<(), Refused> {
     match topic.topic.endpoints.iter().find(|endpoint| endpoint.group() == group) {
         Some(endpoint) => Err(Refused::Invalid(format!(
-            "consumer group {group} is endpoint {} of the topic, and is changed or removed with it",
+            "consumer group {group} belongs to the topic's endpoint {}; change or remove the endpoint instead",
             endpoint.name
         ))),
         None => Ok(()),
@@ -272,7 +275,7 @@ fn place(to: Option<To>) -> Result<Start, Refused> {
         }
         Some(To::ReadySeq(seq)) if seq >= 0 => Ok(Start::At(u64::try_from(seq).unwrap_or_default())),
         _ => Err(Refused::Invalid(
-            "a seek is to the beginning, to the end, or to a ready_ts or ready_seq that is not negative"
+            "a seek needs a target: beginning, end, or a ready_ts or ready_seq that is not negative"
                 .to_owned(),
         )),
     }

@@ -1,4 +1,4 @@
-//! `PartitionService`.
+//! ChronosDB's `PartitionService`: partition, scheduler and WAL status, and retention.
 
 use std::time::SystemTime;
 
@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use crate::grpc::service::convert::signed;
 use crate::grpc::service::{Api, status};
-use chronon_gateway::numbering::Selected;
+use chronon_gateway::selection::Selected;
 use chronon_gateway::topics::{Partition, Refused};
 use chronon_server::disk::usage::JournalUsage;
 use chronon_wire::proto::cronos_db::partition_service_server::PartitionService;
@@ -23,7 +23,7 @@ use chronon_wire::proto::cronos_db::{
 struct Totals {
     scheduled: u64,
     ready: u64,
-    /// The highest of them: each topic counts its own offsets.
+    /// The maximum over the partitions, since each topic has its own offsets.
     next_offset: u64,
 }
 
@@ -103,8 +103,7 @@ impl PartitionService for Api {
     async fn compact(&self, request: Request<CompactRequest>) -> Result<Response<CompactResponse>, Status> {
         let found = self.0.topics.select(request.into_inner().partition_id).await;
         found.map_err(|error| status(&error))?;
-        let error = "a node frees the segments of its journal by itself, once snapshots and archives cover what is in them; \
-                     RunRetention lets go of events";
+        let error = "manual compaction is not supported: a node frees journal segments by itself once snapshots and archives cover them; use RunRetention to delete events";
         Ok(Response::new(CompactResponse { error: error.to_owned(), ..CompactResponse::default() }))
     }
 
@@ -136,7 +135,10 @@ impl PartitionService for Api {
             let selected = self.0.topics.select(request.into_inner().source_partition_id).await?;
             let error = match selected.partitions.as_slice() {
                 [Partition { topic: of, .. }] => {
-                    format!("topic {} has {} partitions, for good", of.name, of.topic.partitions)
+                    format!(
+                        "topic {} has {} partitions, and that number cannot be changed",
+                        of.name, of.topic.partitions
+                    )
                 }
                 _ => "the number of partitions is fixed when the data directory is formatted".to_owned(),
             };
@@ -153,7 +155,7 @@ impl PartitionService for Api {
 
 type RetentionBounds = (Option<Nanos>, Option<u64>, Option<u64>);
 
-/// What the request names, and something it must.
+/// Reads the retention bounds of a request. At least one is required.
 fn retention_bounds(wanted: &RetentionRequest) -> Result<RetentionBounds, Refused> {
     let bound = |what: &str, value: i64| match u64::try_from(value) {
         Ok(0) => Ok(None),
@@ -170,7 +172,7 @@ fn retention_bounds(wanted: &RetentionRequest) -> Result<RetentionBounds, Refuse
 }
 
 impl Api {
-    /// What is seen of a partition; nothing of one that nobody has used.
+    /// Returns the state of a partition, or `None` if it has never been used.
     pub(in crate::grpc::service) async fn partition_view(
         &self,
         partition: &Partition,
@@ -225,12 +227,12 @@ impl Api {
             let (events, freed) = match self.0.topics.command(partition, &retain).await? {
                 (_, EventsAnswer::Retained { events, bytes }) => (events, bytes),
                 (_, other) => {
-                    return Err(Refused::Unavailable(format!("retention was answered with {other:?}")));
+                    return Err(Refused::Unavailable(format!("unexpected answer to retention: {other:?}")));
                 }
             };
             response.events_deleted += signed(events);
             response.bytes_freed += signed(freed);
-            // One command lets go of so many at most.
+            // One command deletes at most `BATCH_MAX` events.
             if events < BATCH_MAX {
                 return Ok(());
             }

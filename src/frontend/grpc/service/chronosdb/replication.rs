@@ -1,4 +1,5 @@
-//! `ReplicationService`: what earlier clients take a follower for.
+//! ChronosDB's `ReplicationService`. `Sync` streams a partition's retained events, and `Append` is
+//! rejected.
 
 use std::pin::Pin;
 
@@ -25,7 +26,7 @@ impl ReplicationService for Api {
         &self,
         _request: Request<pb::ReplicationAppendRequest>,
     ) -> Result<Response<pb::ReplicationAppendResponse>, Status> {
-        let error = "replicas follow the log of their group, and nobody else appends to it; publish instead";
+        let error = "Append is not supported: only a group's primary writes to its log; publish instead";
         Ok(Response::new(pb::ReplicationAppendResponse {
             error: error.to_owned(),
             ..pb::ReplicationAppendResponse::default()
@@ -58,7 +59,8 @@ impl ReplicationService for Api {
 }
 
 impl Api {
-    /// Sends what is ready and kept from `from` on, page by page, until there is no more or `room` bytes of payloads were sent.
+    /// Sends pages of retained ready events from position `from`, until there are no more or `room`
+    /// payload bytes have been sent.
     async fn send_ready(
         &self,
         partition: &Partition,
@@ -71,7 +73,7 @@ impl Api {
             let question = EventsQuery::Kept { topic, group, from: KeptFrom::Seq(from) };
             let rows = match self.0.topics.view(partition, question).await? {
                 EventsView::Kept { rows, .. } => rows,
-                // Nobody has used the partition yet.
+                // The partition has never been used.
                 _ => Vec::new(),
             };
             let (mut events, mut bytes, mut budget) = (Vec::new(), 0, PageBudget::default());
@@ -105,7 +107,7 @@ impl Api {
     }
 }
 
-/// Pages that wait to be sent.
+/// Capacity of the queue of pages.
 const PAGES_AHEAD: usize = 2;
-/// Payloads of a page, unless one event alone is longer.
+/// Maximum payload bytes in a page. A single event may be larger.
 const PAGE_BYTES: usize = 1 << 20;
