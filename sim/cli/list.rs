@@ -64,7 +64,9 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
     println!("workloads: {}", kinds.join(", "));
     println!("faults:");
     for (word, meaning) in FaultKind::WORDS {
-        println!("  {word:<18}{meaning}");
+        let key = scenario::aliases::current_name(word);
+        let alias = if key == word { String::new() } else { format!(" (`{word}` in results)") };
+        println!("  {key:<21}{meaning}{alias}");
     }
     println!("messages: {}", MessageKind::WORDS.map(|(_, word)| word).join(", "));
     println!("oracles: {}", oracles.iter().chain(&beside).copied().collect::<Vec<_>>().join(", "));

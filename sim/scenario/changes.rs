@@ -1,30 +1,31 @@
-//! Who joins and leaves in a scenario.
+//! The `[[change]]` tables of a scenario: membership changes and leadership transfers.
 
 use chronon_core::types::{GroupId, GroupInit, MembershipChange};
 use toml::Spanned;
 
 use super::error::Located;
-use super::extent::Extent;
+use super::fault_scope::FaultScope;
 use super::value::Ns;
 use super::within;
 use crate::config::GROUPS_MAX;
 use crate::faults::changes::{Change, Wanted};
 
-/// What the operator wants of a group.
+/// A change that the simulated operator requests for a group.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
 pub(super) enum ChangeShape {
-    /// A node is to learn.
+    /// Adds the node as a learner.
     Add(MemberShape),
-    /// A learner is to vote.
+    /// Promotes a learner to voter.
     Promote(MemberShape),
-    /// A member is to leave.
+    /// Removes a member.
     Remove(MemberShape),
-    /// A voter is to leave, and a learner to vote in its place.
+    /// Removes a voter and promotes a learner in the same change.
     Replace(MemberShape),
-    /// Of two voters this one is lost, and the other one is to go on alone.
-    Outlive(MemberShape),
-    /// A voter is to lead.
+    /// Forced reconfiguration: declares one of two voters lost, so the other continues alone.
+    #[serde(alias = "outlive")]
+    ForceRemove(MemberShape),
+    /// Transfers leadership to a voter.
     Lead(MemberShape),
 }
 
@@ -33,16 +34,16 @@ pub(super) enum ChangeShape {
 pub(super) struct MemberShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
-    /// Who votes in its place.
+    /// The learner that replaces `node`.
     pub(super) by: Option<Spanned<i64>>,
-    /// The first group when it is not given.
+    /// Defaults to the first group.
     pub(super) group: Option<Spanned<i64>>,
 }
 
-/// What the operator wants of whom, in the order of the file.
+/// Validates the changes and returns them in file order, which must also be time order.
 pub(super) fn changes(
     shapes: &[Spanned<ChangeShape>],
-    extent: &Extent,
+    scope: &FaultScope,
     groups: &[GroupInit],
 ) -> Result<Vec<Change>, Located> {
     let mut changes: Vec<Change> = Vec::new();
@@ -51,24 +52,27 @@ pub(super) fn changes(
         | ChangeShape::Promote(of)
         | ChangeShape::Remove(of)
         | ChangeShape::Replace(of)
-        | ChangeShape::Outlive(of)
+        | ChangeShape::ForceRemove(of)
         | ChangeShape::Lead(of)) = shape.get_ref();
-        let node = extent.node(&of.node)?;
-        let by = of.by.as_ref().map(|by| extent.node(by)).transpose()?;
+        let node = scope.node(&of.node)?;
+        let by = of.by.as_ref().map(|by| scope.node(by)).transpose()?;
         let what = match (shape.get_ref(), by) {
             (ChangeShape::Replace(_), Some(by)) => Wanted::Members(MembershipChange::Replace { node, by }),
             (ChangeShape::Replace(_), None) => {
-                return Err(Located::at(shape.span(), "`by` says who votes in its place".to_owned()));
+                return Err(Located::at(
+                    shape.span(),
+                    "`replace` needs `by`, the learner that becomes a voter".to_owned(),
+                ));
             }
             (_, Some(_)) => {
-                return Err(Located::at(shape.span(), "`by` belongs to `replace` alone".to_owned()));
+                return Err(Located::at(shape.span(), "`by` is only allowed in `replace`".to_owned()));
             }
             (ChangeShape::Add(_), None) => {
                 Wanted::Members(MembershipChange::AddLearner { node, address: String::new() })
             }
             (ChangeShape::Promote(_), None) => Wanted::Members(MembershipChange::Promote { node }),
             (ChangeShape::Remove(_), None) => Wanted::Members(MembershipChange::Remove { node }),
-            (ChangeShape::Outlive(_), None) => Wanted::Members(MembershipChange::Outlive { node }),
+            (ChangeShape::ForceRemove(_), None) => Wanted::Members(MembershipChange::Outlive { node }),
             (ChangeShape::Lead(_), None) => Wanted::Lead(node),
         };
         let group = match &of.group {
@@ -76,11 +80,17 @@ pub(super) fn changes(
             None => groups[0].group,
         };
         if !groups.iter().any(|init| init.group == group) {
-            return Err(Located::at(shape.span(), format!("there is no group {group}")));
+            return Err(Located::at(
+                shape.span(),
+                format!("there is no group {group}; use the id of a [[group]]"),
+            ));
         }
-        let at = extent.moment(&of.at)?;
+        let at = scope.moment(&of.at)?;
         if changes.last().is_some_and(|last| last.at > at) {
-            return Err(Located::at(of.at.span(), "changes stand in the order of their moments".to_owned()));
+            return Err(Located::at(
+                of.at.span(),
+                "this change is earlier than the previous one; list changes in time order".to_owned(),
+            ));
         }
         changes.push(Change { at, group, what });
     }

@@ -1,8 +1,8 @@
-//! Mistakes in a file, with their place.
+//! Errors in scenario and mutant files, reported with line and column.
 
 use std::ops::Range;
 
-/// A mistake, and where it stands.
+/// An error message and the byte range of the file that it refers to, if any.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Located {
     span: Option<Range<usize>>,
@@ -18,23 +18,24 @@ impl Located {
         Self { span: None, what }
     }
 
-    /// A mistake of the syntax or of the shape, with a hint when an unknown word is close to a known one.
+    /// Converts a TOML syntax or schema error. Adds a hint if an unknown key resembles a known one.
     pub(crate) fn of_toml(error: &toml::de::Error, text: &str) -> Self {
         let message = error.message();
-        if let Some(what) = kinds_at_once(message, text) {
+        if let Some(what) = wrong_kind_count(message, text) {
             return Self { span: error.span(), what };
         }
         let what = match near_miss(message) {
             Some(known) => format!("{message}; did you mean `{known}`?"),
             None if message == "invalid type: map, expected a sequence" => {
-                "there may be several of these: each begins with its name in double brackets, such as [[fault]]".to_owned()
+                "expected an array of tables; write the heading in double brackets, such as [[fault]]"
+                    .to_owned()
             }
             None => message.to_owned(),
         };
         Self { span: error.span(), what }
     }
 
-    /// `FILE:LINE:COLUMN: what`, then the line and a caret.
+    /// Formats the error as `FILE:LINE:COLUMN: message`, followed by the source line and a caret.
     pub(crate) fn show(&self, file: &str, text: &str) -> String {
         let Some(span) = &self.span else { return format!("{file}: {}", self.what) };
         let start = span.start.min(text.len());
@@ -47,21 +48,20 @@ impl Located {
     }
 }
 
-/// What is said where the first fault or change that is not of one kind stands, from the message that says so without its name.
-fn kinds_at_once(message: &str, text: &str) -> Option<String> {
+/// Describes the first `[[fault]]` or `[[change]]` that does not have exactly one kind. The
+/// parser's own message names neither the table nor the kinds.
+fn wrong_kind_count(message: &str, text: &str) -> Option<String> {
     let file: toml::Table = message.starts_with("wanted exactly 1 element").then(|| text.parse().ok())??;
     ["fault", "change"].into_iter().find_map(|table| {
         let mut all = file.get(table)?.as_array()?.iter().filter_map(toml::Value::as_table);
         let wrong = all.find(|one| one.len() != 1)?;
         let kinds: Vec<String> = wrong.keys().map(|kind| format!("`{kind}`")).collect();
         let found = if kinds.is_empty() { "no kind".to_owned() } else { kinds.join(" and ") };
-        Some(format!(
-            "a [[{table}]] of {found}: one kind is allowed in each; `chronon-sim list --keys` names them"
-        ))
+        Some(format!("a [[{table}]] has {found}, but needs exactly one kind; see `chronon-sim list --keys`"))
     })
 }
 
-/// The known word closest to an unknown one, from the message that lists them.
+/// Returns the known key closest to the unknown one. Both are taken from serde's message.
 fn near_miss(message: &str) -> Option<String> {
     let rest = message.strip_prefix("unknown field ").or_else(|| message.strip_prefix("unknown variant "))?;
     let mut words = rest.split('`').skip(1).step_by(2);
@@ -73,7 +73,7 @@ fn near_miss(message: &str) -> Option<String> {
         .map(|(_, known)| known.to_owned())
 }
 
-/// How many letters must be put, dropped or changed (Levenshtein 1966).
+/// Returns the edit distance between two strings (Levenshtein 1966).
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -94,7 +94,7 @@ mod tests {
     use super::{distance, near_miss};
 
     #[test]
-    fn letters_are_counted() {
+    fn distance_counts_edits() {
         assert_eq!(distance("nods", "nodes"), 1);
         assert_eq!(distance("kitten", "sitting"), 3);
         assert_eq!(distance("", "ab"), 2);

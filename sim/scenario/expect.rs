@@ -1,4 +1,5 @@
-//! What a run must have had, beside breaking no invariant.
+//! The `[expect]` table of a scenario: conditions that a run must meet in addition to the
+//! invariants.
 
 use std::fmt;
 
@@ -11,7 +12,7 @@ use crate::env::sink::Verdict;
 use crate::oracle::EventFate;
 use crate::run::{Report, Unmet};
 
-/// What a scenario expects.
+/// The validated expectations of a scenario.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Expect {
     committed_min: u64,
@@ -19,36 +20,36 @@ pub(super) struct Expect {
     view_changes_max: u64,
     crashes_min: u64,
     repeated_min: u64,
-    rotted_min: u64,
+    corruptions_min: u64,
     halts_min: u64,
-    /// No data directory may ever be longer.
+    /// Upper bound on the size of each data directory throughout the run.
     disk_bytes_max: u64,
-    /// Some entry held so many commands.
+    /// At least one entry must hold this many commands.
     entry_commands_min: u64,
-    /// Whether it ends in a stall, beyond the fault budget.
+    /// True if the run must end in a stall, which requires `beyond_budget`.
     stall: bool,
-    /// Paths that a node must have taken.
+    /// Coverage marks that some node must reach.
     marks: Vec<&'static str>,
-    /// Paths that no node may take.
+    /// Coverage marks that no node may reach.
     never: Vec<&'static str>,
-    /// Attempts at side effects, by what became of them.
+    /// Minimum number of side-effect attempts, by outcome.
     attempts_min: Vec<(Verdict, u64)>,
-    /// What became of events.
+    /// Minimum number of events and deliveries, by fate.
     fates_min: Vec<(EventFate, u64)>,
 }
 
 impl Expect {
-    /// Reads it against the run, which may stall only beyond its fault budget.
+    /// Validates the table. A stall may be expected only if the run exceeds its fault budget.
     pub(super) fn read(shape: ExpectShape, beyond_budget: bool) -> Result<Self, Located> {
         if let Some(stall) = shape.stall.as_ref().filter(|stall| *stall.get_ref() && !beyond_budget) {
-            let what = "stall = true: false is allowed, unless the file says `beyond_budget = true`; within its \
-                        fault budget a cluster that stalls has failed";
+            let what = "stall = true requires `beyond_budget = true`; within the fault budget a stall is \
+                        always a failure";
             return Err(Located::at(stall.span(), what.to_owned()));
         }
         let least = shape.view_changes_min.unwrap_or(0);
         if let Some(most) = shape.view_changes_max.as_ref().filter(|most| *most.get_ref() < least) {
             let what = format!(
-                "view_changes_max {}: {least} or more is allowed, as view_changes_min says",
+                "view_changes_max is {}, but must be at least view_changes_min, which is {least}",
                 most.get_ref()
             );
             return Err(Located::at(most.span(), what));
@@ -59,7 +60,7 @@ impl Expect {
             view_changes_max: shape.view_changes_max.map_or(u64::MAX, Spanned::into_inner),
             crashes_min: shape.crashes_min.unwrap_or(0),
             repeated_min: shape.repeated_min.unwrap_or(0),
-            rotted_min: shape.rotted_min.unwrap_or(0),
+            corruptions_min: shape.corruptions_min.unwrap_or(0),
             halts_min: shape.halts_min.unwrap_or(0),
             disk_bytes_max: shape.disk_bytes_max.unwrap_or(u64::MAX),
             entry_commands_min: shape.entry_commands_min.unwrap_or(0),
@@ -71,7 +72,10 @@ impl Expect {
         })
     }
 
-    /// Everything that the run lacks, each under the key that asks for it.
+    /// Returns every unmet expectation with its key.
+    ///
+    /// The keys become the failure's `site`, which lists of known failures match on. So
+    /// `corruptions_min` is reported under its former name.
     pub(super) fn unmet(&self, report: &Report) -> Vec<Unmet> {
         let (tally, mut unmet) = (&report.tally, Vec::new());
         let mut note = |key: &str, what: String| unmet.push(Unmet { key: key.to_owned(), what });
@@ -80,8 +84,8 @@ impl Expect {
             ("view_changes_min", "view changes", tally.view_changes, self.view_changes_min),
             ("crashes_min", "crashes", tally.crashes, self.crashes_min),
             ("repeated_min", "repeated operations", tally.repeated, self.repeated_min),
-            ("rotted_min", "rotten flushes", tally.rotted, self.rotted_min),
-            ("halts_min", "nodes that stop over what their disk lost", tally.halts, self.halts_min),
+            ("rotted_min", "disk corruptions", tally.rotted, self.corruptions_min),
+            ("halts_min", "halts after data loss", tally.halts, self.halts_min),
             (
                 "entry_commands_min",
                 "commands in the longest entry",
@@ -120,16 +124,16 @@ impl Expect {
         }
         let is_reached = |text: &&&str| report.marks.reached().any(|(mark, _)| mark.text() == **text);
         for text in self.marks.iter().filter(|text| !is_reached(text)) {
-            note(text, format!("no node came by `{text}`, which the scenario expects"));
+            note(text, format!("no node reached the mark `{text}`, which the scenario expects"));
         }
         for text in self.never.iter().filter(|text| is_reached(text)) {
-            note(text, format!("a node came by `{text}`, which the scenario rules out"));
+            note(text, format!("a node reached the mark `{text}`, which the scenario rules out"));
         }
         unmet
     }
 }
 
-/// The table of a scenario file, which is read back as it was; nothing where no more is expected than of any run.
+/// Writes an `[expect]` table that parses to the same value, or nothing if all values are defaults.
 impl fmt::Display for Expect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut lines = Vec::new();
@@ -139,7 +143,7 @@ impl fmt::Display for Expect {
             ("view_changes_max", self.view_changes_max, u64::MAX),
             ("crashes_min", self.crashes_min, 0),
             ("repeated_min", self.repeated_min, 0),
-            ("rotted_min", self.rotted_min, 0),
+            ("corruptions_min", self.corruptions_min, 0),
             ("halts_min", self.halts_min, 0),
             ("disk_bytes_max", self.disk_bytes_max, u64::MAX),
             ("entry_commands_min", self.entry_commands_min, 0),
@@ -161,11 +165,11 @@ impl fmt::Display for Expect {
     }
 }
 
-/// The text of a mark, if there is one that has it.
+/// Looks up a coverage mark by its text.
 fn mark(text: &Spanned<String>) -> Result<&'static str, Located> {
     let known = Mark::ALL.iter().find(|mark| mark.text() == text.get_ref());
     known.map(|mark| mark.text()).ok_or_else(|| {
-        let what = format!("there is no mark `{}`; `chronon-sim list` names them", text.get_ref());
+        let what = format!("there is no mark `{}`; `chronon-sim list` shows all marks", text.get_ref());
         Located::at(text.span(), what)
     })
 }

@@ -1,4 +1,4 @@
-//! The shapes of the faults of a scenario file, as they are written.
+//! Serde types for the `[[fault]]` tables of a scenario file.
 
 use toml::Spanned;
 
@@ -8,7 +8,7 @@ use crate::env::net::MessageKind;
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::units::parse_span;
 
-/// One fault; the words are those of the plan.
+/// One fault. A variant's name in snake case is its key in the file.
 #[derive(Debug, serde::Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(super) enum FaultShape {
@@ -20,43 +20,49 @@ pub(super) enum FaultShape {
     Cut(CutShape),
     Lossy(LossyShape),
     Clog(CutShape),
-    Echo(CutShape),
+    #[serde(alias = "echo")]
+    MessageReplay(CutShape),
     Drop(DropShape),
     DiskStall(SpanOfNode),
     DiskError(CrashAtDiskOpShape),
-    Rot(RotShape),
+    #[serde(alias = "rot")]
+    Corruption(CorruptionShape),
     DiskFull(DiskFullShape),
     Misread(MisreadShape),
-    RotManifest(RotManifestShape),
-    RotSnapshot(RotShape),
-    RotArchive(RotShape),
+    #[serde(alias = "rot_manifest")]
+    ManifestCorruption(ManifestCorruptionShape),
+    #[serde(alias = "rot_snapshot")]
+    SnapshotCorruption(CorruptionShape),
+    #[serde(alias = "rot_archive")]
+    ArchiveCorruption(CorruptionShape),
     Wipe(CrashShape),
-    PutBack(PutBackShape),
+    #[serde(alias = "put_back")]
+    DiskRollback(DiskRollbackShape),
     ClockJump(ClockJumpShape),
     ClockFreeze(SpanOfNode),
 }
 
 impl FaultShape {
-    /// How far apart it happens again and again.
+    /// Returns the repeat interval, if the fault has one.
     pub(super) fn every(&self) -> Option<&Spanned<Ns>> {
         match self {
             Self::Crash(crash) | Self::Wipe(crash) => crash.every.as_ref(),
             Self::PowerLoss(loss) => loss.every.as_ref(),
             Self::Pause(span) | Self::DiskStall(span) | Self::ClockFreeze(span) => span.every.as_ref(),
-            Self::Cut(cut) | Self::Clog(cut) | Self::Echo(cut) => cut.every.as_ref(),
+            Self::Cut(cut) | Self::Clog(cut) | Self::MessageReplay(cut) => cut.every.as_ref(),
             Self::Lossy(lossy) => lossy.every.as_ref(),
             Self::ClockJump(jump) => jump.every.as_ref(),
             Self::CrashAtDiskOp(_)
             | Self::Drop(_)
             | Self::DiskError(_)
-            | Self::Rot(_)
+            | Self::Corruption(_)
             | Self::DiskFull(_)
             | Self::Misread(_)
-            | Self::RotManifest(_)
-            | Self::RotSnapshot(_)
-            | Self::RotArchive(_)
+            | Self::ManifestCorruption(_)
+            | Self::SnapshotCorruption(_)
+            | Self::ArchiveCorruption(_)
             | Self::Install(_)
-            | Self::PutBack(_) => None,
+            | Self::DiskRollback(_) => None,
         }
     }
 }
@@ -67,7 +73,7 @@ pub(super) struct CrashShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     pub(super) down: Ns,
-    /// Again and again, so far apart, until the end.
+    /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
 }
 
@@ -76,7 +82,7 @@ pub(super) struct CrashShape {
 pub(super) struct InstallShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
-    /// The latest version that the new build speaks.
+    /// The highest protocol version that the new build supports.
     pub(super) protocol: Protocol,
     pub(super) down: Ns,
 }
@@ -87,14 +93,14 @@ pub(super) struct CrashAtDiskOpShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     pub(super) nth: Spanned<i64>,
-    /// The file whose operations are counted; all of them when none is named.
+    /// Counts only operations on this kind of file. Defaults to all files.
     pub(super) file: Option<Word<Aim>>,
     pub(super) down: Ns,
 }
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PutBackShape {
+pub(super) struct DiskRollbackShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     #[serde(rename = "for")]
@@ -104,7 +110,7 @@ pub(super) struct PutBackShape {
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RotShape {
+pub(super) struct CorruptionShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     pub(super) how: Word<Damage>,
@@ -128,14 +134,14 @@ pub(super) struct MisreadShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     pub(super) nth: Spanned<i64>,
-    /// The file whose reads are counted; all of them when none is named.
+    /// Counts only reads of this kind of file. Defaults to all files.
     pub(super) file: Option<Word<Aim>>,
     pub(super) gives: Word<Misread>,
 }
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RotManifestShape {
+pub(super) struct ManifestCorruptionShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     pub(super) copy: Spanned<i64>,
@@ -148,7 +154,7 @@ pub(super) struct PowerLossShape {
     pub(super) at: Spanned<Ns>,
     pub(super) down: Ns,
     pub(super) apart: Option<Ns>,
-    /// Again and again, so far apart, until the end.
+    /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
 }
 
@@ -159,7 +165,7 @@ pub(super) struct SpanOfNode {
     pub(super) node: Spanned<i64>,
     #[serde(rename = "for")]
     pub(super) span: Lasting,
-    /// Again and again, so far apart, until the end.
+    /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
 }
 
@@ -174,7 +180,7 @@ pub(super) struct CutShape {
     links: Option<Vec<Spanned<LinkShape>>>,
     #[serde(default)]
     one_way: bool,
-    /// Again and again, so far apart, until the end.
+    /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
 }
 
@@ -190,7 +196,7 @@ pub(super) struct LossyShape {
     links: Option<Vec<Spanned<LinkShape>>>,
     #[serde(default)]
     one_way: bool,
-    /// Again and again, so far apart, until the end.
+    /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
 }
 
@@ -214,11 +220,11 @@ pub(super) struct ClockJumpShape {
     pub(super) at: Spanned<Ns>,
     pub(super) node: Spanned<i64>,
     by: Spanned<SpanText>,
-    /// Again and again, so far apart, until the end.
+    /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
 }
 
-/// Which links: from one side to the other, or one by one.
+/// The links of a network fault: either two sides (`from`, `to`) or an explicit list.
 pub(super) struct LinksShape<'a> {
     pub(super) from: Option<&'a [Spanned<EndpointShape>]>,
     pub(super) to: Option<&'a [Spanned<EndpointShape>]>,
@@ -249,7 +255,7 @@ impl LossyShape {
 }
 
 impl ClockJumpShape {
-    /// How far; a leading minus is back.
+    /// Returns the jump in nanoseconds. A leading minus sign means backward.
     pub(super) fn by(&self) -> Result<i64, Located> {
         let SpanText(text) = self.by.get_ref();
         let (sign, span) = match text.strip_prefix('-') {
@@ -257,8 +263,12 @@ impl ClockJumpShape {
             None => (1, text.as_str()),
         };
         let ns = parse_span(span).map_err(|error| Located::at(self.by.span(), error))?;
-        let ns = i64::try_from(ns)
-            .map_err(|_| Located::at(self.by.span(), format!("`{text}` is further than a clock can jump")))?;
+        let ns = i64::try_from(ns).map_err(|_| {
+            Located::at(
+                self.by.span(),
+                format!("`{text}` is too large; a clock jump must be under 292 years"),
+            )
+        })?;
         Ok(sign * ns)
     }
 }

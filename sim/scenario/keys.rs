@@ -1,40 +1,43 @@
-//! Every key of a scenario file, as the shapes themselves have them: each is asked for a key that it does not know, and refuses that
-//! with those that it does.
+//! Lists every key of a scenario file, for `chronon-sim list --keys`.
+//!
+//! The keys come from the serde types, so the list cannot go stale: each type is given an unknown
+//! key, and its error message names the keys that it accepts. Aliases are left out.
 
 use serde::de::DeserializeOwned;
 
+use super::aliases::current_name;
 use super::changes::ChangeShape;
+use super::descriptions::description_of;
 use super::fault_shape::FaultShape;
 use super::shape::{
     ArchiveShape, AsksShape, ClientsShape, ClusterShape, EventsShape, ExpectShape, File, ForkShape,
     GroupShape, OperatorShape, SinksShape,
 };
-use super::words::words_for;
 use crate::faults::plan::FaultKind;
 
-/// A table of a file, as it is written there.
+/// A table of a scenario file.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Table {
-    /// What it is called.
+    /// The table's heading as written in a file, such as `[cluster]`.
     pub table: String,
-    /// What may stand in it.
+    /// The keys that the table accepts.
     pub keys: Vec<Key>,
 }
 
-/// A key of a table.
+/// One key of a table, with its documentation.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Key {
-    /// The key.
+    /// The key's name.
     pub key: String,
-    /// What its value is.
+    /// The type of its value, or an example.
     pub value: &'static str,
-    /// What holds where it is not given; empty where it must be.
+    /// The default value. Empty if the key is required.
     pub usual: &'static str,
-    /// What it is for.
+    /// A one-line description.
     pub meaning: &'static str,
 }
 
-/// Each table of a file, and its keys.
+/// Returns every table of a scenario file with its keys.
 pub fn keys() -> Vec<Table> {
     let mut tables = vec![
         table("the file", of::<File>("")),
@@ -60,31 +63,32 @@ fn inner<T: DeserializeOwned>(word: &str) -> Table {
     table(&format!("{word} = {{ }}"), of::<T>(word))
 }
 
-/// The table with what is said of its keys.
+/// Builds a table by attaching a description to each key.
 fn table(name: &str, keys: Vec<String>) -> Table {
-    let with_words = |key: String| {
+    let describe = |key: String| {
         let fault = FaultKind::WORDS.iter().find(|(word, _)| name == "[[fault]]" && *word == key);
         let fault = fault.map(|(word, meaning)| (*word, "{ at, ... }", "(one of these)", *meaning));
-        let (_, value, usual, meaning) = fault.or_else(|| words_for(name, &key)).unwrap_or_default();
+        let (_, value, usual, meaning) = description_of(name, &key).or(fault).unwrap_or_default();
         Key { key, value, usual, meaning }
     };
-    Table { table: name.to_owned(), keys: keys.into_iter().map(with_words).collect() }
+    Table { table: name.to_owned(), keys: keys.into_iter().map(describe).collect() }
 }
 
-/// The keys of the table `word` in `T`, or of `T` itself.
+/// Returns the keys of the inline table `word` in `T`, or of `T` itself if `word` is empty.
 fn of<T: DeserializeOwned>(word: &str) -> Vec<String> {
     let text = if word.is_empty() { "\"?\" = 0".to_owned() } else { format!("{word} = {{ \"?\" = 0 }}") };
     let Err(error) = toml::from_str::<T>(&text) else { return Vec::new() };
-    // Such as: unknown field `?`, expected one of `at`, `node`
-    error.message().split('`').skip(1).step_by(2).skip(1).map(str::to_owned).collect()
+    // Example message: unknown field `?`, expected one of `at`, `node`
+    let accepted = error.message().split('`').skip(1).step_by(2).skip(1);
+    accepted.filter(|key| current_name(key) == *key).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use chronon_core::builtin::KINDS;
 
-    use super::super::words::TABLES;
-    use super::{Table, keys};
+    use super::super::descriptions::TABLES;
+    use super::{Table, current_name, keys};
     use crate::faults::plan::FaultKind;
     use crate::scenario::Scenario;
 
@@ -98,18 +102,18 @@ mod tests {
         assert!(of("the file").starts_with(&["name", "seed", "length"]));
         assert!(of("[cluster]").contains(&"heartbeat"));
         assert_eq!(of("crash = { }"), ["at", "node", "down", "every"]);
-        assert_eq!(of("[[fault]]"), FaultKind::WORDS.map(|(word, _)| word));
+        assert_eq!(of("[[fault]]"), FaultKind::WORDS.map(|(word, _)| current_name(word)));
         assert!(keys.iter().all(|table| !table.keys.is_empty()), "{keys:?}");
     }
 
     #[test]
-    fn every_key_has_words_and_all_words_are_of_a_key() {
+    fn every_key_has_a_description_and_every_description_a_key() {
         let keys = keys();
         for Table { table, keys } in &keys {
             for key in keys {
                 assert!(
                     !key.value.is_empty() && !key.meaning.is_empty(),
-                    "{table}: `{}` has no words",
+                    "{table}: `{}` has no description",
                     key.key
                 );
             }
@@ -123,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_called_usual_is_what_holds_where_a_key_is_not_given() {
+    fn documented_defaults_are_the_real_defaults() {
         let of = |table: &str, line: &str| {
             let first = if table == "the file" { line } else { "" };
             let cluster = if table == "[cluster]" { line } else { "" };

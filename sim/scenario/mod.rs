@@ -1,7 +1,8 @@
-//! Scenario files: a cluster, a workload, faults at given times, and what is expected, in TOML.
+//! Scenario files: TOML descriptions of a simulated run, with its cluster, workload, timed faults
+//! and expectations.
 //!
 //! ```toml
-//! name = "the primary dies twice"
+//! name = "the primary crashes"
 //! seed = 7
 //! length = "20s"
 //!
@@ -18,31 +19,31 @@
 //! committed_min = 100
 //! ```
 //!
-//! What clients of a group of kind `events` do is said in `[events]`: which shares of their requests publish (`publish`), take events
-//! back or put them off (`change`), leave (`leave`), and pause, seek, alter or delete consumer groups (`administer`); how many events a publish has at most (`batch`), within which time they are
-//! due (`delay`) or at which multiples of a time all together (`together`), which share of them has an earlier one's name (`again`), is over already (`past`), or is never done by anybody
-//! (`poison`), or is of no use some time after it is due (`expires`); how many requests a session makes before it consumes (`attach_after`),
-//! and before it has any credits (`credits_after`); and when a delivery has failed that is not
-//! settled (`ack_timeout`). What must have become of events is said in `[expect]`, such as `fates_min = { duplicate = 100 }`.
+//! `[events]` configures the clients of groups of kind `events`: the mix of their requests, when
+//! events are due, and when consumers start. `[expect]` can require event outcomes, as in
+//! `fates_min = { duplicate = 100 }`.
 //!
-//! `[[fork]]` with `at` and `branch` says that all draws after a moment are those of another branch of the seed: so a future of a run is
-//! written down.
+//! `[[fork]]` takes all random draws after `at` from another `branch` of the seed. A forked run is
+//! saved that way.
 //!
-//! A mistake is refused with the file, line and column, what was found and what is allowed.
+//! [`keys()`] and `chronon-sim list --keys` describe every key; see also `docs/scenarios.md`.
+//! Errors give the file, line and column, the offending value and the allowed values.
 
+pub(crate) mod aliases;
 mod changes;
+mod descriptions;
 pub(crate) mod error;
 mod expect;
-mod extent;
+mod fault_scope;
 mod fault_shape;
+pub(crate) mod files;
 mod keys;
 mod save;
 mod shape;
 mod value;
-mod words;
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId};
@@ -54,28 +55,34 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 use changes::changes;
 use error::Located;
 use expect::Expect;
-use extent::Extent;
+use fault_scope::FaultScope;
+pub use files::files_of;
 pub use keys::{Key, Table, keys};
 pub use save::text_of;
 use shape::{ClientsShape, File, ForkShape, GroupShape};
 use value::{Count, NodesShape};
 
-/// A scenario, read and checked.
+/// A parsed and validated scenario.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// What it is called.
+    /// The scenario's title. It does not affect the run.
     pub name: String,
-    /// The run.
+    /// The configuration of the run.
     pub config: WorldConfig,
     expect: Expect,
 }
 
 impl Scenario {
-    /// Reads a scenario file, whose groups may be of these kinds.
+    /// Reads a scenario file. `kinds` lists the group kinds that it may use.
+    ///
+    /// If `path` does not exist and its folder's `scenarios.index` records it as moved, reads the
+    /// moved file.
     ///
     /// # Errors
-    /// The file, the line and the column, what was found and what is allowed.
+    /// The file is unreadable or invalid. The message gives the line, the column, the offending
+    /// value and the allowed values.
     pub fn load(path: &Path, kinds: &[&str]) -> Result<Self, String> {
+        let path = &files::current_path(path)?;
         let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
         Self::parse(&text, kinds).map_err(|error| error.show(&path.display().to_string(), &text))
     }
@@ -93,24 +100,24 @@ impl Scenario {
         config.operations_min = file.operations_min.unwrap_or(config.operations_min);
         let cluster = file.cluster.id.map_or(config.groups[0].cluster, |id| ClusterId::new(u128::from(id)));
         config.groups = groups(&file.group, kinds, &nodes, cluster)?;
-        bounds_agree(&config)?;
+        check_limits(&config)?;
         file.clients.apply(&mut config.clients);
         if let Some(sinks) = &file.sinks {
-            is_of_use((sinks.span(), "sinks"), "post", kinds, &config.groups)?;
+            check_table_applies((sinks.span(), "sinks"), "post", kinds, &config.groups)?;
             sinks.get_ref().apply(&mut config.sinks);
         }
         file.operator.apply(&mut config.operator);
         if let Some(events) = &file.events {
-            is_of_use((events.span(), "events"), "events", kinds, &config.groups)?;
+            check_table_applies((events.span(), "events"), "events", kinds, &config.groups)?;
             events.get_ref().apply(&mut config.events);
         }
         config.asking = asking(&file.clients, &config.groups)?;
-        enough_is_asked(&config)?;
-        let extent = Extent { nodes, clients: config.client_ids(), length_ns: config.faults_ns };
-        let faults = file.fault.iter().map(|fault| extent.faults(fault));
+        check_requests_suffice(&config)?;
+        let scope = FaultScope { nodes, clients: config.client_ids(), length_ns: config.faults_ns };
+        let faults = file.fault.iter().map(|fault| scope.faults(fault));
         config.plan = faults.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
         config.plan.sort_by_key(|fault| fault.at);
-        config.changes = changes(&file.change, &extent, &config.groups)?;
+        config.changes = changes(&file.change, &scope, &config.groups)?;
         config.forks = forks(&file.fork)?;
         let checked = config.check_changes();
         checked.map_err(|(place, what)| Located::at(file.change[place].span(), what))?;
@@ -119,12 +126,12 @@ impl Scenario {
         Ok(Self { name: file.name, config, expect })
     }
 
-    /// What it expects, as its file says it: a table to stand behind [`text_of`] its run.
+    /// Returns the scenario's `[expect]` table as TOML, to append to the output of [`text_of`].
     pub fn expectations(&self) -> String {
         self.expect.to_string()
     }
 
-    /// The report, failed if the run lacks what the scenario expects.
+    /// Returns the report, marked as failed if the run misses an expectation.
     pub fn judge(&self, mut report: Report) -> Report {
         let unmet = self.expect.unmet(&report);
         if report.cause.is_none() && !unmet.is_empty() {
@@ -134,8 +141,9 @@ impl Scenario {
     }
 }
 
-/// Whether there is a group of the `kind` that a table is for. Of kinds that are not ours nobody knows what they use.
-fn is_of_use(
+/// Rejects a table that only applies to groups of `kind` if the scenario has no such group.
+/// Simulations without that kind skip the check, because their own kinds may use the table.
+fn check_table_applies(
     (span, table): (Range<usize>, &str),
     kind: &str,
     kinds: &[&str],
@@ -144,42 +152,44 @@ fn is_of_use(
     if !kinds.contains(&kind) || groups.iter().any(|init| init.kind == kind) {
         return Ok(());
     }
-    let what = format!("[{table}] does nothing here: it is for groups of kind `{kind}`, and there is none");
+    let what =
+        format!("[{table}] only applies to groups of kind `{kind}`; add such a group or remove the table");
     Err(Located::at(span, what))
 }
 
-/// Where the run goes on as another branch of the seed.
+/// Validates the `[[fork]]` tables, whose times must be strictly increasing.
 fn forks(shapes: &[ForkShape]) -> Result<Vec<Fork>, Located> {
     let mut forks: Vec<Fork> = Vec::new();
     for ForkShape { at, branch } in shapes {
         let fork = Fork { at: WorldTime::from_nanos(at.get_ref().0), branch: *branch };
         if forks.last().is_some_and(|last| last.at >= fork.at) {
-            return Err(Located::at(at.span(), "each fork is later than the one before it".to_owned()));
+            return Err(Located::at(at.span(), "each fork must be later than the previous one".to_owned()));
         }
         forks.push(fork);
     }
     Ok(forks)
 }
 
-/// Whether clients may ask as much as is waited for.
-fn enough_is_asked(config: &WorldConfig) -> Result<(), Located> {
+/// Checks that `requests_max` lets the clients reach `operations_min`.
+fn check_requests_suffice(config: &WorldConfig) -> Result<(), Located> {
     let most = config.clients.requests_max.saturating_mul(config.asking.len() as u64);
     if config.operations_min <= most {
         return Ok(());
     }
     Err(Located::nowhere(format!(
-        "operations_min is {}, and with requests_max {} clients ask {most} requests at most",
+        "operations_min is {}, but with requests_max {} the clients send at most {most} requests; lower the first or raise the second",
         config.operations_min, config.clients.requests_max
     )))
 }
 
-/// Whether the bounds of a node agree with each other.
-fn bounds_agree(config: &WorldConfig) -> Result<(), Located> {
+/// Checks that the node and storage limits are consistent with each other.
+fn check_limits(config: &WorldConfig) -> Result<(), Located> {
     config.node(config.nodes[0]).validate().map_err(|error| Located::nowhere(error.to_string()))?;
     config.engine.validate(config.groups.len()).map_err(|error| Located::nowhere(error.to_string()))
 }
 
-/// A cluster in which nothing goes wrong: what a scenario starts from. One group a kind, on all nodes.
+/// Returns the default configuration of a scenario: no faults, and one group per kind with all
+/// nodes as voters.
 pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
     let mut config = WorldConfig::of_seed(1, &["register"]);
     let cluster = ClusterId::new(1);
@@ -198,7 +208,7 @@ pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
         .collect();
     config.engine = chronon_core::engine::EngineConfig {
         segment_bytes: 1 << 20,
-        // Segments as short as these are full so soon that no hurry follows from it.
+        // Segments this small always fill quickly, so large-segment mode is turned off.
         segment_hurried_within: chronon_core::types::Nanos::default(),
         flush_bytes_max: 128 << 10,
         ..chronon_core::engine::EngineConfig::default()
@@ -223,7 +233,7 @@ pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
         repeat_ppm: 0,
         requests_max: u64::MAX,
     };
-    config.asking = Asks::everything(CLIENTS_USUAL, &config.groups);
+    config.asking = Asks::everything(CLIENTS_DEFAULT, &config.groups);
     config.bytes_on_the_wire = false;
     config.protocol = ProtocolVersion::LATEST;
     config.operations_min = 0;
@@ -235,36 +245,12 @@ pub fn quiet_config(nodes: &[NodeId], kinds: &[&str]) -> WorldConfig {
     config
 }
 
-/// The scenario files under `path`: itself, or every `.toml` file of the directory, in order.
-///
-/// # Errors
-/// When there is no such file, or no scenario in the directory.
-pub fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
-    let fail = |error: std::io::Error| format!("{}: {error}", path.display());
-    if !std::fs::metadata(path).map_err(fail)?.is_dir() {
-        return Ok(vec![path.to_owned()]);
-    }
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(path).map_err(fail)? {
-        let file = entry.map_err(fail)?.path();
-        if file.extension().is_some_and(|extension| extension == "toml") {
-            files.push(file);
-        }
-    }
-    files.sort();
-    if files.is_empty() {
-        Err(format!("{}: no scenario (*.toml) in this directory", path.display()))
-    } else {
-        Ok(files)
-    }
-}
-
-/// A scenario that takes more steps than this in a second of its world is a failure: something loops.
+/// Step budget per simulated second. A run that exceeds it is assumed to loop, and fails.
 const STEPS_A_SECOND_MAX: u64 = 1_000;
-/// Clients of a scenario that does not say how many.
-const CLIENTS_USUAL: u32 = 3;
+/// Default number of clients.
+const CLIENTS_DEFAULT: u32 = 3;
 
-/// Nodes 1 to N.
+/// Returns the node ids 1 to `count`.
 pub fn nodes_up_to(count: u32) -> Vec<NodeId> {
     (1..=u64::from(count)).map(NodeId::new).collect()
 }
@@ -283,14 +269,14 @@ fn nodes(shape: &Spanned<NodesShape>) -> Result<Vec<NodeId>, Located> {
     }
 }
 
-/// Every client asks every group, unless the file says who asks what.
+/// Returns the client-group pairs. By default every client uses every group.
 fn asking(shape: &ClientsShape, groups: &[GroupInit]) -> Result<Vec<Asks>, Located> {
     let Some(named) = &shape.asking else {
         let count = shape.count.as_ref().map(|count| within(count, 1, CLIENTS_MAX, "clients"));
-        return Ok(Asks::everything(count.transpose()?.unwrap_or(CLIENTS_USUAL), groups));
+        return Ok(Asks::everything(count.transpose()?.unwrap_or(CLIENTS_DEFAULT), groups));
     };
     if let Some(count) = &shape.count {
-        return Err(Located::at(count.span(), "either `count` or `asking` says which clients".to_owned()));
+        return Err(Located::at(count.span(), "set either `count` or `asking`, not both".to_owned()));
     }
     let mut asking = Vec::new();
     let mut clients = Vec::new();
@@ -306,7 +292,10 @@ fn asking(shape: &ClientsShape, groups: &[GroupInit]) -> Result<Vec<Asks>, Locat
         for group in asked {
             let found = within(group, 1, GROUPS_MAX, "group")?;
             if !groups.iter().any(|init| init.group.get() == found) {
-                return Err(Located::at(group.span(), format!("there is no group {found}")));
+                return Err(Located::at(
+                    group.span(),
+                    format!("there is no group {found}; use the id of a [[group]]"),
+                ));
             }
             own.push(found);
             ascending(&own, "groups", group.span())?;
@@ -320,7 +309,7 @@ fn ascending(ids: &[u32], what: &str, span: Range<usize>) -> Result<(), Located>
     if ids.is_sorted_by(|a, b| a < b) {
         return Ok(());
     }
-    Err(Located::at(span, format!("{what} {ids:?}: ascending, and each once, is allowed")))
+    Err(Located::at(span, format!("{what} {ids:?}: list them in ascending order, without duplicates")))
 }
 
 fn groups(
@@ -338,8 +327,8 @@ fn groups(
     for shape in shapes {
         let mut voters = nodes.to_vec();
         if let Some(named) = &shape.voters {
-            let extent = Extent { nodes: nodes.to_vec(), clients: Vec::new(), length_ns: 0 };
-            voters = named.iter().map(|voter| extent.node(voter)).collect::<Result<_, _>>()?;
+            let scope = FaultScope { nodes: nodes.to_vec(), clients: Vec::new(), length_ns: 0 };
+            voters = named.iter().map(|voter| scope.node(voter)).collect::<Result<_, _>>()?;
         }
         match &shape.id {
             Some(id) => ids.push(within(id, 1, GROUPS_MAX, "group")?),
@@ -349,7 +338,7 @@ fn groups(
         let kind = shape.kind.get_ref().clone();
         if !kinds.contains(&kind.as_str()) {
             let known = kinds.join(", ");
-            let what = format!("unknown kind `{kind}`; known are {known}");
+            let what = format!("unknown kind `{kind}`; the known kinds are {known}");
             return Err(Located::at(shape.kind.span(), what));
         }
         let group = GroupId::new(ids[ids.len() - 1]);
@@ -374,7 +363,7 @@ fn groups(
     Ok(groups)
 }
 
-/// The number if it is within its bounds.
+/// Returns the number if it is in `least..=most`, and an error that names `what` otherwise.
 fn within(number: &Spanned<i64>, least: u32, most: u32, what: &str) -> Result<u32, Located> {
     let found = *number.get_ref();
     match u32::try_from(found) {

@@ -1,11 +1,13 @@
-//! Writing a run down as a scenario file, to be read, edited and run again. What is as usual is left out.
+//! Writes a run's configuration as a scenario file that a user can edit and run again.
 //!
-//! The run of the file is the run that was written down: the same draws, the same trace.
+//! Default values are omitted. Loading the file reproduces the run: the same draws and the same
+//! trace.
 
 use std::fmt::{self, Write};
 
 use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
+use super::aliases::current_name;
 use super::quiet_config;
 use crate::config::{Asks, EventsModel, Fork, OperatorModel, WorldConfig};
 use crate::env::net::{DropRule, Endpoint};
@@ -14,21 +16,21 @@ use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::{Fault, FaultKind};
 use crate::units::show_span;
 
-/// The scenario file of a run.
+/// Returns the text of the scenario file that reproduces `config`.
 pub fn text_of(name: &str, config: &WorldConfig) -> String {
-    Written { name, config }.to_string()
+    ScenarioText { name, config }.to_string()
 }
 
-struct Written<'a> {
+struct ScenarioText<'a> {
     name: &'a str,
     config: &'a WorldConfig,
 }
 
-impl fmt::Display for Written<'_> {
+impl fmt::Display for ScenarioText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let config = self.config;
         let usual = quiet_config(&config.nodes, &[]);
-        // The formatter of TOML knows how a name is quoted.
+        // Let the TOML formatter quote and escape the name.
         writeln!(f, "name = {}", toml::Value::from(self.name))?;
         writeln!(f, "seed = \"{:#x}\"\nlength = {}", config.seed, span(config.faults_ns))?;
         put(f, "heal", config.heal_ns, usual.heal_ns, span)?;
@@ -49,7 +51,7 @@ impl fmt::Display for Written<'_> {
     }
 }
 
-/// One line, unless the value is the usual one.
+/// Writes `key = value` unless the value is the default.
 fn put<T: PartialEq>(
     f: &mut fmt::Formatter<'_>,
     key: &str,
@@ -77,7 +79,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &World
     put(f, "disk_write", disk.write_ns, u.write_ns, span)?;
     put(f, "disk_read", disk.read_ns, u.read_ns, span)?;
     put(f, "disk_barrier", disk.barrier_ns, u.barrier_ns, span)?;
-    // What is not said of it is said of barriers.
+    // `disk_allocate` defaults to `disk_barrier`.
     put(f, "disk_allocate", disk.allocate_ns, disk.barrier_ns, span)?;
     put(f, "delay", config.net.delay_ns, usual.net.delay_ns, span)?;
     put(f, "loss", config.net.loss_ppm, usual.net.loss_ppm, share)?;
@@ -87,18 +89,24 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &World
     write_node(f, config, usual)
 }
 
-/// Bounds and timers of every node.
+/// Writes the limits and timeouts, which all nodes share.
 fn write_node(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldConfig) -> fmt::Result {
     let (engine, u) = (&config.engine, &usual.engine);
     put(f, "segment_bytes", engine.segment_bytes, u.segment_bytes, plain)?;
     put(
         f,
-        "hurried_within",
+        "large_segments_within",
         engine.segment_hurried_within.as_nanos(),
         u.segment_hurried_within.as_nanos(),
         span,
     )?;
-    put(f, "calm_after", engine.segment_calm_after.as_nanos(), u.segment_calm_after.as_nanos(), span)?;
+    put(
+        f,
+        "normal_segments_after",
+        engine.segment_calm_after.as_nanos(),
+        u.segment_calm_after.as_nanos(),
+        span,
+    )?;
     put(f, "flush_bytes_max", engine.flush_bytes_max, u.flush_bytes_max, plain)?;
     put(f, "flushes_in_flight", engine.flushes_in_flight_max, u.flushes_in_flight_max, plain)?;
     put(f, "long_flush_bytes", engine.long_flush_bytes, u.long_flush_bytes, plain)?;
@@ -126,7 +134,7 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldCon
         ("view_change", timeouts.view_change, u.view_change),
         ("resend", timeouts.resend, u.resend),
         ("abdicate", timeouts.abdicate, u.abdicate),
-        ("disk_patience", timeouts.disk_patience, u.disk_patience),
+        ("disk_timeout", timeouts.disk_patience, u.disk_patience),
         ("clock_tolerance", timeouts.clock_tolerance, u.clock_tolerance),
         ("clock_leap", timeouts.clock_leap, u.clock_leap),
         ("attempt", timeouts.attempt, u.attempt),
@@ -227,7 +235,7 @@ fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &WorldConfi
         Wanted::Members(MembershipChange::Promote { node }) => ("promote", node, None),
         Wanted::Members(MembershipChange::Remove { node }) => ("remove", node, None),
         Wanted::Members(MembershipChange::Replace { node, by }) => ("replace", node, Some(by)),
-        Wanted::Members(MembershipChange::Outlive { node }) => ("outlive", node, None),
+        Wanted::Members(MembershipChange::Outlive { node }) => ("force_remove", node, None),
         Wanted::Lead(node) => ("lead", node, None),
     };
     write!(f, "\n[[change]]\n{word} = {{ at = {}, node = {node}", span(change.at.as_nanos()))?;
@@ -241,7 +249,7 @@ fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &WorldConfi
 }
 
 fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
-    write!(f, "\n[[fault]]\n{} = {{ at = {}", fault.what.word(), span(fault.at.as_nanos()))?;
+    write!(f, "\n[[fault]]\n{} = {{ at = {}", current_name(fault.what.word()), span(fault.at.as_nanos()))?;
     match &fault.what {
         FaultKind::Crash { node, down_ns } | FaultKind::Wipe { node, down_ns } => {
             write!(f, ", node = {node}, down = {}", span(*down_ns))?;
@@ -297,7 +305,8 @@ fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
     writeln!(f, " }}")
 }
 
-/// From one side to the other where that says it all, or else one by one.
+/// Formats links as `from` and `to` if that describes them exactly, and as a `links` list
+/// otherwise.
 fn links_of(links: &[(Endpoint, Endpoint)]) -> String {
     let mut from: Vec<Endpoint> = links.iter().map(|(from, _)| *from).collect();
     from.dedup();
@@ -310,7 +319,7 @@ fn links_of(links: &[(Endpoint, Endpoint)]) -> String {
     if !links.is_empty() && one_way(&from, &to) == links {
         return format!("{}, one_way = true", sides(&from, &to));
     }
-    // Both ways: who is not on the other side of the first one is on its own.
+    // Try both directions: `to` holds the first endpoint's peers, and all others are on its side.
     from.retain(|end| !to.contains(end));
     to.sort_unstable();
     let mut both = one_way(&from, &to);

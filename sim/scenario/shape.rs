@@ -1,4 +1,4 @@
-//! The shape of a scenario file, as it is written.
+//! Serde types for the tables of a scenario file. `descriptions.rs` documents each key.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::config::{ClientModel, EventsModel, OperatorModel, WorldConfig};
 use crate::env::sink::{SinkModel, Verdict};
 use crate::oracle::EventFate;
 
-/// A whole file.
+/// The top level of a file.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
@@ -48,7 +48,7 @@ pub(super) struct File {
     pub(super) expect: ExpectShape,
 }
 
-/// What comes after `at` is drawn as that of another branch.
+/// A fork: draws after `at` come from another branch of the seed.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ForkShape {
@@ -68,7 +68,7 @@ pub(super) struct ClusterShape {
     disk_write: Option<Ns>,
     disk_read: Option<Ns>,
     disk_barrier: Option<Ns>,
-    /// As long as a barrier when it is not given.
+    /// Defaults to `disk_barrier`.
     disk_allocate: Option<Ns>,
     delay: Option<Ns>,
     loss: Option<Share>,
@@ -76,8 +76,10 @@ pub(super) struct ClusterShape {
     drift_ppm: Option<Drift>,
     wall_offset: Option<Ns>,
     segment_bytes: Option<u64>,
-    hurried_within: Option<Ns>,
-    calm_after: Option<Ns>,
+    #[serde(alias = "hurried_within")]
+    large_segments_within: Option<Ns>,
+    #[serde(alias = "calm_after")]
+    normal_segments_after: Option<Ns>,
     flush_bytes_max: Option<u32>,
     flushes_in_flight: Option<Count>,
     long_flush_bytes: Option<u32>,
@@ -102,7 +104,8 @@ pub(super) struct ClusterShape {
     view_change: Option<Timer>,
     resend: Option<Timer>,
     abdicate: Option<Timer>,
-    disk_patience: Option<Ns>,
+    #[serde(alias = "disk_patience")]
+    disk_timeout: Option<Ns>,
     clock_tolerance: Option<Timer>,
     clock_leap: Option<Ns>,
     attempt: Option<Timer>,
@@ -137,7 +140,7 @@ pub(super) struct ClientsShape {
     repeat: Option<Share>,
 }
 
-/// How sinks of side effects behave while faults go on.
+/// Behaviour of side-effect sinks during the fault phase.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SinksShape {
@@ -149,7 +152,7 @@ pub(super) struct SinksShape {
     refuse: Option<Share>,
 }
 
-/// What an operator does about side effects that were given up.
+/// The simulated operator's handling of dead-lettered side effects.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OperatorShape {
@@ -158,7 +161,7 @@ pub(super) struct OperatorShape {
     discard: Option<Share>,
 }
 
-/// What clients of event partitions do.
+/// Behaviour of the clients of event partitions.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EventsShape {
@@ -179,7 +182,7 @@ pub(super) struct EventsShape {
     ack_timeout: Option<Ns>,
 }
 
-/// A client, and the groups it asks: all when none are named.
+/// A client and the groups that it uses. Defaults to all groups.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AsksShape {
@@ -195,7 +198,8 @@ pub(super) struct ExpectShape {
     pub(super) view_changes_max: Option<Spanned<u64>>,
     pub(super) crashes_min: Option<u64>,
     pub(super) repeated_min: Option<u64>,
-    pub(super) rotted_min: Option<u64>,
+    #[serde(alias = "rotted_min")]
+    pub(super) corruptions_min: Option<u64>,
     pub(super) halts_min: Option<u64>,
     pub(super) disk_bytes_max: Option<u64>,
     pub(super) entry_commands_min: Option<u64>,
@@ -211,7 +215,7 @@ pub(super) struct ExpectShape {
 }
 
 impl ClusterShape {
-    /// Puts what the file says over what is usual.
+    /// Overrides the defaults with the values in the file.
     pub(super) fn apply(&self, config: &mut WorldConfig) -> Result<(), Located> {
         if let Some(unit) = &self.atomic_unit {
             config.disk.atomic_unit = match unit.get_ref() {
@@ -237,8 +241,8 @@ impl ClusterShape {
         put(&mut config.clocks.drift_ppm, self.drift_ppm.map(Drift::get));
         put(&mut config.clocks.offset_ns, self.wall_offset.map(|ns| ns.0));
         put(&mut config.engine.segment_bytes, self.segment_bytes);
-        put(&mut config.engine.segment_hurried_within, self.hurried_within.map(Ns::nanos));
-        put(&mut config.engine.segment_calm_after, self.calm_after.map(Ns::nanos));
+        put(&mut config.engine.segment_hurried_within, self.large_segments_within.map(Ns::nanos));
+        put(&mut config.engine.segment_calm_after, self.normal_segments_after.map(Ns::nanos));
         put(&mut config.engine.long_flush_bytes, self.long_flush_bytes);
         put(&mut config.engine.flush_bytes_max, self.flush_bytes_max);
         put(&mut config.engine.flushes_in_flight_max, self.flushes_in_flight.map(Count::get));
@@ -251,7 +255,7 @@ impl ClusterShape {
         put(&mut config.limits.pipeline_entries_max, self.pipeline_entries.map(Count::get));
         put(&mut config.limits.batch_commands_max, self.batch_commands.map(Count::get));
         put(&mut config.limits.command_bytes_max, self.command_bytes.map(CommandBytes::get));
-        // No entry is longer than a batch, and a command is in one entry.
+        // A batch is one entry, and the largest command must fit in it.
         let least = config.limits.command_bytes_max.saturating_add(COMMAND_OVERHEAD_BYTES as u32);
         let batch = self.batch_bytes.as_ref().map(|bytes| within(bytes, least, u32::MAX, "batch_bytes"));
         put(&mut config.limits.batch_bytes_max, batch.transpose()?);
@@ -266,7 +270,7 @@ impl ClusterShape {
         put(&mut config.timeouts.view_change, self.view_change.map(Timer::nanos));
         put(&mut config.timeouts.resend, self.resend.map(Timer::nanos));
         put(&mut config.timeouts.abdicate, self.abdicate.map(Timer::nanos));
-        put(&mut config.timeouts.disk_patience, self.disk_patience.map(Ns::nanos));
+        put(&mut config.timeouts.disk_patience, self.disk_timeout.map(Ns::nanos));
         put(&mut config.timeouts.clock_tolerance, self.clock_tolerance.map(Timer::nanos));
         put(&mut config.timeouts.clock_leap, self.clock_leap.map(Ns::nanos));
         put(&mut config.timeouts.attempt, self.attempt.map(Timer::nanos));
@@ -275,7 +279,7 @@ impl ClusterShape {
 }
 
 impl SinksShape {
-    /// Puts what the file says over what is usual.
+    /// Overrides the defaults with the values in the file.
     pub(super) fn apply(&self, sinks: &mut SinkModel) {
         put(&mut sinks.delay_ns, self.delay.map(|ns| ns.0));
         put(&mut sinks.fail_ppm, self.fail.map(Share::ppm));
@@ -287,7 +291,7 @@ impl SinksShape {
 }
 
 impl OperatorShape {
-    /// Puts what the file says over what is usual.
+    /// Overrides the defaults with the values in the file.
     pub(super) fn apply(&self, operator: &mut OperatorModel) {
         put(&mut operator.every_ns, self.every.map(|ns| ns.0));
         put(&mut operator.redrive_ppm, self.redrive.map(Share::ppm));
@@ -296,7 +300,7 @@ impl OperatorShape {
 }
 
 impl EventsShape {
-    /// Puts what the file says over what is usual.
+    /// Overrides the defaults with the values in the file.
     pub(super) fn apply(&self, events: &mut EventsModel) {
         put(&mut events.publish_ppm, self.publish.map(Share::ppm));
         put(&mut events.batch, self.batch.map(EventsAtOnce::get));
@@ -317,7 +321,7 @@ impl EventsShape {
 }
 
 impl ClientsShape {
-    /// Puts what the file says over what is usual; who asks is checked by the caller.
+    /// Overrides the defaults with the values in the file. The caller handles `count` and `asking`.
     pub(super) fn apply(&self, clients: &mut ClientModel) {
         put(&mut clients.think_ns, self.think.map(|ns| ns.0));
         put(&mut clients.resend_ns, self.resend.map(|ns| ns.0));

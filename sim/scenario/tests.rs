@@ -1,3 +1,5 @@
+//! Tests of parsing, validating, saving and judging scenarios.
+
 use super::{Scenario, text_of};
 use crate::config::{Ahead, Fork, WorldConfig};
 use crate::env::net::{Endpoint, MessageKind};
@@ -33,7 +35,7 @@ fn a_scenario_becomes_the_run_it_describes() {
     assert_eq!((config.nodes.len(), config.client_ids(), config.disk.atomic_unit), (3, vec![1, 2], 512));
     assert_eq!(config.groups[0].voters, [NodeId::new(1), NodeId::new(3)]);
     assert_eq!(config.faults_ns, 20 * SECOND);
-    // In the order of time, not of the file.
+    // The plan is sorted by time, not by position in the file.
     assert_eq!(
         config.plan[0].what,
         FaultKind::ClockJump { node: NodeId::new(1), by_ns: -(3 * SECOND as i64) }
@@ -52,9 +54,9 @@ fn links_go_both_ways_unless_said_otherwise() {
     assert_eq!(both, [(node(1), node(3)), (node(3), node(1))]);
     let one_way = links("cut = { at = \"1s\", for = \"1s\", from = [1, \"c2\"], to = [3], one_way = true }");
     assert_eq!(one_way, [(node(1), node(3)), (Endpoint::Client(2), node(3))]);
-    // Two other nodes and three clients, both ways.
+    // Two other nodes and three clients, in both directions.
     assert_eq!(links("cut = { at = \"1s\", for = \"1s\", from = [2] }").len(), 10);
-    // One by one, in whatever order.
+    // An explicit list may be in any order.
     assert_eq!(links("cut = { at = \"1s\", for = \"1s\", links = [\"c2>3\", \"1>3\"] }"), one_way);
 }
 
@@ -111,14 +113,14 @@ fn a_scenario_that_is_saved_again_is_the_same_run() {
 }
 
 #[test]
-fn an_unknown_key_is_named_with_its_place_and_a_hint() {
+fn an_unknown_key_is_reported_with_its_position_and_a_hint() {
     let error = refuse("name = \"a\"\nlength = \"1s\"\n[cluster]\nnods = 3\n");
     assert!(error.starts_with("a.toml:4:1: unknown field `nods`"), "{error}");
     assert!(error.contains("did you mean `nodes`?") && error.contains("\n  nods = 3\n"), "{error}");
 }
 
 #[test]
-fn a_mark_that_no_node_came_by_fails_a_run_and_one_that_there_is_not_is_refused() {
+fn an_unreached_mark_fails_the_run_and_an_unknown_mark_is_refused() {
     let expecting = |mark: &str| format!("[[group]]\nkind = \"register\"\n[expect]\nmarks = [\"{mark}\"]\n");
     let run = |mark| {
         let scenario = parse(&expecting(mark));
@@ -127,13 +129,13 @@ fn a_mark_that_no_node_came_by_fails_a_run_and_one_that_there_is_not_is_refused(
     };
     assert_eq!(run("engine: idle journal notes its last barrier"), None);
     let missed = run("engine: no space is left").expect("the disk was never full");
-    assert!(missed.contains("no node came by `engine: no space is left`"), "{missed}");
+    assert!(missed.contains("no node reached the mark `engine: no space is left`"), "{missed}");
     let error = refuse(&format!("{HEAD}{}", expecting("engine: nonsense")));
     assert!(error.starts_with("a.toml:9:10: there is no mark `engine: nonsense`"), "{error}");
 }
 
 #[test]
-fn what_must_become_of_events_fails_a_run_in_which_it_did_not() {
+fn a_missing_event_fate_fails_the_run() {
     let expecting = |fates: &str| {
         let text = "[[group]]\nkind = \"events\"\n[events]\npublish = 1.0\nagain = 0.5\n";
         format!("{text}[expect]\nfates_min = {{ {fates} }}\n")
@@ -159,7 +161,10 @@ fn a_mark_that_a_scenario_rules_out_fails_a_run() {
     };
     assert_eq!(ruling_out("engine: no space is left"), None);
     let reached = ruling_out("engine: idle journal notes its last barrier").expect("every run comes by it");
-    assert!(reached.contains("a node came by `engine: idle journal notes its last barrier`"), "{reached}");
+    assert!(
+        reached.contains("a node reached the mark `engine: idle journal notes its last barrier`"),
+        "{reached}"
+    );
     let error = refuse(&format!("{HEAD}[expect]\nnever = [\"engine: nonsense\"]\n"));
     assert!(error.contains("there is no mark `engine: nonsense`"), "{error}");
 }
@@ -183,16 +188,16 @@ fn the_longest_entry_is_measured_in_commands() {
 }
 
 #[test]
-fn impossible_faults_are_refused_with_their_place() {
+fn impossible_faults_are_refused_with_their_position() {
     let cases = [
-        ("crash = { at = \"1s\", node = 4, down = \"1s\" }", "there is no node 4; there are 1, 2, 3"),
+        ("crash = { at = \"1s\", node = 4, down = \"1s\" }", "there is no node 4; the nodes are 1, 2, 3"),
         ("crash = { at = \"20s\", node = 1, down = \"1s\" }", "the scenario's length is 20"),
         ("crash = { at = \"1s\", node = 1, down = \"1 moon\" }", "`1 moon` is not a span"),
         ("crash = { at = \"1s\", node = 1 }", "missing field `down`"),
         ("crsh = { at = \"1s\", node = 1, down = \"1s\" }", "did you mean `crash`?"),
-        ("cut = { at = \"1s\", for = \"1s\", from = [1], to = [1] }", "stands on both sides"),
+        ("cut = { at = \"1s\", for = \"1s\", from = [1], to = [1] }", "is in both `from` and `to`"),
         ("cut = { at = \"1s\", for = \"1s\", from = [\"c9\"] }", "no client 9"),
-        ("cut = { at = \"1s\", for = \"1s\", from = [\"x\"] }", "a node's number"),
+        ("cut = { at = \"1s\", for = \"1s\", from = [\"x\"] }", "a node id"),
         ("lossy = { at = \"1s\", for = \"1s\", from = [1], share = 1.5 }", "0.0 to 1.0"),
         ("drop = { at = \"1s\", for = \"1s\", kind = \"prepares\" }", "did you mean `prepare`?"),
         ("crash_at_disk_op = { at = \"1s\", node = 1, nth = 0, down = \"1s\" }", "disk operation 0"),
@@ -205,9 +210,9 @@ fn impossible_faults_are_refused_with_their_place() {
         ("clog = { at = \"1s\", for = \"1s\" }", "or `links` alone"),
         (
             "crash = { at = 1, node = 1, down = \"1s\" }",
-            "expected a span in quotation marks: a number and ns, us",
+            "expected a duration in quotes: a number followed by ns, us",
         ),
-        ("clock_jump = { at = \"1s\", node = 1, by = 3 }", "expected a span in quotation marks"),
+        ("clock_jump = { at = \"1s\", node = 1, by = 3 }", "expected a duration in quotes"),
     ];
     for (fault, expected) in cases {
         let error = refuse(&format!("{HEAD}[[fault]]\n{fault}\n"));
@@ -220,9 +225,9 @@ fn impossible_faults_are_refused_with_their_place() {
 fn a_fault_of_several_kinds_or_of_none_is_refused_by_its_kinds() {
     let crash = "[[fault]]\ncrash = { at = \"1s\", node = 1, down = \"1s\" }\n";
     let error = refuse(&format!("{HEAD}{crash}wipe = {{ at = \"1s\", node = 1, down = \"1s\" }}\n"));
-    assert!(error.contains("a [[fault]] of `crash` and `wipe`: one kind is allowed in each"), "{error}");
+    assert!(error.contains("a [[fault]] has `crash` and `wipe`, but needs exactly one kind"), "{error}");
     let error = refuse(&format!("{HEAD}{crash}[[change]]\n"));
-    assert!(error.contains("a [[change]] of no kind: one kind is allowed in each"), "{error}");
+    assert!(error.contains("a [[change]] has no kind, but needs exactly one kind"), "{error}");
 }
 
 #[test]
@@ -230,8 +235,7 @@ fn tables_that_no_group_uses_are_refused() {
     for (table, kind) in [("sinks", "post"), ("events", "events")] {
         let text = format!("{HEAD}[{table}]\ndelay = \"2ms\"\n[[group]]\nkind = ");
         let error = refuse(&format!("{text}\"register\"\n"));
-        let expected =
-            format!("[{table}] does nothing here: it is for groups of kind `{kind}`, and there is none");
+        let expected = format!("[{table}] only applies to groups of kind `{kind}`; add such a group");
         assert!(error.starts_with("a.toml:6:") && error.contains(&expected), "{error}");
         Scenario::parse(&format!("{text}\"{kind}\"\n"), standard::simulation().kinds())
             .expect("a group that uses it");
@@ -239,7 +243,7 @@ fn tables_that_no_group_uses_are_refused() {
 }
 
 #[test]
-fn a_fault_happens_again_and_again_until_the_end() {
+fn a_fault_with_every_repeats_until_the_end() {
     let stall = "[[fault]]\ndisk_stall = { at = \"1s\", node = 2, for = \"100ms\", every = \"2s\" }\n";
     let crash = "[[fault]]\ncrash = { at = \"4s\", node = 1, down = \"100ms\" }\n";
     let scenario = parse(&format!("[[group]]\nkind = \"bank\"\n{stall}{crash}"));
@@ -251,7 +255,7 @@ fn a_fault_happens_again_and_again_until_the_end() {
 }
 
 #[test]
-fn broken_syntax_and_clusters_that_cannot_be_are_refused() {
+fn invalid_syntax_and_impossible_clusters_are_refused() {
     let cases = [
         ("name = ", "a.toml:1:8"),
         ("name = \"a\"\nlength = \"1s\"\n[cluster]\nnodes = 8\n", "nodes 8: 1 to 7 are allowed"),
@@ -276,7 +280,7 @@ fn broken_syntax_and_clusters_that_cannot_be_are_refused() {
         (
             "name = \"a\"\nlength = \"9s\"\n[cluster]\nnodes = 3\n[[fork]]\nat = \"2s\"\nbranch = 1\n\
              [[fork]]\nat = \"2s\"\nbranch = 2\n",
-            "a.toml:9:6: each fork is later than the one before it",
+            "a.toml:9:6: each fork must be later than the previous one",
         ),
         ("name = \"a\"\nseed = \"0xzz\"\nlength = \"1s\"\n[cluster]\nnodes = 3\n", "`0xzz` is not a seed"),
     ];
@@ -290,18 +294,17 @@ fn broken_syntax_and_clusters_that_cannot_be_are_refused() {
 fn every_scenario_of_the_repository_can_be_read() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let files = super::files_of(&dir).unwrap_or_else(|error| panic!("{error}"));
+    let mut names = std::collections::BTreeSet::new();
     for file in &files {
         let scenario =
             Scenario::load(file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
-        let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        let number = stem.split('-').next().unwrap_or_default();
-        assert!(scenario.name.starts_with(number), "{stem} is called {:?}", scenario.name);
+        assert!(names.insert(scenario.name), "{} has the name of another scenario", file.display());
     }
-    assert!(files.len() >= 12, "{} scenarios", files.len());
+    assert!(files.len() >= 131, "{} scenarios", files.len());
 }
 
 #[test]
-fn every_failure_once_found_says_what_broke_and_why() {
+fn every_saved_seed_documents_its_failure_cause_and_fix() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../seeds");
     for file in super::files_of(&dir).unwrap_or_else(|error| panic!("{error}")) {
         Scenario::load(&file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
@@ -315,7 +318,7 @@ fn every_failure_once_found_says_what_broke_and_why() {
 }
 
 #[test]
-fn a_fault_that_is_not_carried_out_is_told_with_the_reason_and_counted_apart() {
+fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
     let run = |faults: &[&str]| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}\n")).collect();
         let report = standard::simulation().run(parse(&faults.concat()).config, None);
@@ -329,13 +332,21 @@ fn a_fault_that_is_not_carried_out_is_told_with_the_reason_and_counted_apart() {
     assert_eq!(told, "wipe node 2, down 1s: spared, 1 disk was lost already and disks_lost_max is 1");
     assert_eq!(counts, [1, 1]);
     for (fault, why, counts) in [
-        ("put_back = { at = \"5s\", node = 1, for = \"1m\", down = \"1s\" }", "the run ended before", [0, 1]),
+        (
+            "disk_rollback = { at = \"5s\", node = 1, for = \"1m\", down = \"1s\" }",
+            "the run ended before",
+            [0, 1],
+        ),
         (
             "crash_at_disk_op = { at = \"5s\", node = 1, nth = 999999, down = \"1s\" }",
             "no such disk operation came in time",
             [0, 1],
         ),
-        ("rot = { at = \"5s\", node = 1, how = \"lost\", nth = 9999 }", "the oldest of them, did", [1, 0]),
+        (
+            "corruption = { at = \"5s\", node = 1, how = \"lost\", nth = 9999 }",
+            "the oldest of them, did",
+            [1, 0],
+        ),
         ("crash_at_disk_op = { at = \"5s\", node = 1, nth = 9, down = \"1s\" }", "", [1, 0]),
         (
             "pause = { at = \"5s\", node = 1, for = \"1m\" }",
@@ -355,9 +366,9 @@ fn run(text: &str) -> crate::run::Report {
 }
 
 #[test]
-fn rot_that_the_budget_aims_at_another_flush_says_which_and_why() {
+fn redirected_corruption_is_reported_with_the_flush_and_the_reason() {
     let text = "name = \"a\"\nlength = \"10s\"\n[cluster]\nnodes = 1\n[clients]\ncount = 1\n[[group]]\nkind = \"register\"\n\
-                [[fault]]\nrot = { at = \"5s\", node = 1, how = \"block\", nth = 1 }\n";
+                [[fault]]\ncorruption = { at = \"5s\", node = 1, how = \"block\", nth = 1 }\n";
     let report = run(text);
     let [rot] = report.deviations.as_slice() else { panic!("{:?}", report.deviations) };
     let told = "the fault budget spares flush 38, for too few other voters are sure to keep its entries; flush 36 rotted in \
@@ -378,7 +389,7 @@ fn disks_of_a_majority_are_lost_only_beyond_the_budget() {
 }
 
 #[test]
-fn who_joins_changes_no_view() {
+fn a_membership_change_is_not_a_view_change() {
     let add = "[[group]]\nkind = \"register\"\nvoters = [1, 2]\n[[change]]\nadd = { at = \"5s\", node = 3 }\n\
                [[change]]\npromote = { at = \"6s\", node = 3 }\n";
     let report = run(&format!("{HEAD}{add}"));
@@ -386,21 +397,21 @@ fn who_joins_changes_no_view() {
 }
 
 #[test]
-fn a_change_that_nobody_had_to_be_asked_for_is_told() {
+fn a_change_that_needed_no_request_is_reported() {
     let pause = "[[fault]]\npause = { at = \"4s\", node = 2, for = \"9s\" }\n";
     let lead = |node| format!("[[change]]\nlead = {{ at = \"5s\", node = {node} }}\n");
     let idle = |text: &str| {
         let idle = run(&format!("{HEAD}[[group]]\nkind = \"register\"\n{text}")).idle_changes;
         idle.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
-    // The others have left its view, of which it does not know.
+    // The other nodes have left node 2's view, and node 2 does not know that yet.
     let told = "change lead{node=2} of group 1 at 5.000000000s: not asked for, node 2 took itself for the primary at 5.000000000s";
     assert_eq!(idle(&format!("{pause}{}", lead(2))), [told]);
     assert!(idle(&lead(1)).is_empty());
 }
 
 #[test]
-fn settings_with_which_nothing_can_work_are_refused_with_their_place() {
+fn unusable_settings_are_refused_with_their_position() {
     for (rest, expected) in [
         ("batch_bytes = 1", "a.toml:6:15: batch_bytes 1: 8228 to 4294967295 are allowed"),
         ("command_bytes = 1", "a.toml:6:17: 1: 512 to 4294967295 are allowed"),
@@ -410,12 +421,12 @@ fn settings_with_which_nothing_can_work_are_refused_with_their_place() {
         ("[clients]\nresend = \"0s\"", "a.toml:7:10: 0s: 1ms to 8760h are allowed"),
         ("[events]\nbatch = 4294967295", "a.toml:7:9: 4294967295: 1 to 65536 are allowed"),
         ("[[fault]]\ncut = { at = \"1s\", for = \"0s\", from = [1] }", "0s: 1ns to 8760h are allowed"),
-        ("[[fault]]\ncut = { at = \"1s\", for = \"1s\", from = [] }", "a.toml:7:14: `from` names nobody"),
+        ("[[fault]]\ncut = { at = \"1s\", for = \"1s\", from = [] }", "a.toml:7:14: `from` is empty"),
         (
             "[expect]\nview_changes_min = 2\nview_changes_max = 1",
-            "a.toml:8:20: view_changes_max 1: 2 or more is allowed",
+            "a.toml:8:20: view_changes_max is 1, but must be at least view_changes_min, which is 2",
         ),
-        ("[expect]\nstall = true", "a.toml:7:9: stall = true: false is allowed, unless the file says"),
+        ("[expect]\nstall = true", "a.toml:7:9: stall = true requires `beyond_budget = true`"),
     ] {
         let error = refuse(&format!("{HEAD}{rest}\n"));
         assert!(error.contains(expected), "{rest}\ngives {error}");
@@ -423,7 +434,7 @@ fn settings_with_which_nothing_can_work_are_refused_with_their_place() {
 }
 
 #[test]
-fn a_cluster_that_stands_still_beyond_its_budget_holds_and_says_what_does() {
+fn a_stall_beyond_the_budget_passes_and_names_its_cause() {
     let wipe = |at, node| format!("[[fault]]\nwipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}\n");
     let text = format!("beyond_budget = true\ndisks_lost_max = 2\n{HEAD}{}{}", wipe(5, 1), wipe(6, 2));
     let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
@@ -434,7 +445,7 @@ fn a_cluster_that_stands_still_beyond_its_budget_holds_and_says_what_does() {
 }
 
 #[test]
-fn every_expectation_that_is_not_met_is_told_and_each_is_explained_for_itself() {
+fn every_unmet_expectation_is_reported_and_explained_separately() {
     let scenario = parse(
         "[[fault]]\ncrash = { at = \"5s\", node = 2, down = \"1s\" }\n\
          [expect]\nview_changes_max = 0\ncommitted_min = 1000000\n",
@@ -454,7 +465,7 @@ fn every_expectation_that_is_not_met_is_told_and_each_is_explained_for_itself() 
 }
 
 #[test]
-fn more_operations_than_there_is_time_for_are_no_standstill() {
+fn running_out_of_time_for_operations_is_not_a_stall() {
     let text = format!("operations_min = 100000\nheal = \"5s\"\n{HEAD}[clients]\nthink = \"50ms\"\n");
     let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").config;
     let report = standard::simulation().run(config, None);

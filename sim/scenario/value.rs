@@ -1,4 +1,4 @@
-//! The values of a scenario file, as they are written.
+//! Value types of a scenario file, such as durations and fractions, validated while parsing.
 
 use std::fmt;
 
@@ -13,15 +13,15 @@ use crate::oracle::EventFate;
 use crate::time::{MILLISECOND, SECOND};
 use crate::units::{parse_span, show_span};
 
-/// A span such as `"10s"`, which is not shorter than so many nanoseconds.
+/// A duration such as `"10s"`, of at least `LEAST_NS` nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span<const LEAST_NS: u64>(pub(super) u64);
 
-/// Any span.
+/// A duration that may be zero.
 pub(super) type Ns = Span<0>;
-/// Of what does nothing unless it lasts.
+/// A non-zero duration, for faults that would otherwise have no effect.
 pub(super) type Lasting = Span<1>;
-/// Between things that happen again and again: of a shorter one a run would never come to an end.
+/// The period of a timer. With less than a millisecond a run would practically never end.
 pub(super) type Timer = Span<MILLISECOND>;
 
 impl<const LEAST_NS: u64> Span<LEAST_NS> {
@@ -42,42 +42,42 @@ impl<'de, const LEAST_NS: u64> Deserialize<'de> for Span<LEAST_NS> {
     }
 }
 
-/// A span as it is written, which is text: a number alone does not say of what.
+/// An unparsed duration. It must be a string, because a bare number has no unit.
 #[derive(Clone, Debug)]
 pub(super) struct SpanText(pub(super) String);
 
 impl<'de> Deserialize<'de> for SpanText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reads;
-        impl Visitor<'_> for Reads {
+        struct ValueVisitor;
+        impl Visitor<'_> for ValueVisitor {
             type Value = SpanText;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(
-                    "a span in quotation marks: a number and ns, us, ms, s, m or h, such as \"250ms\"",
+                    "a duration in quotes: a number followed by ns, us, ms, s, m or h, such as \"250ms\"",
                 )
             }
             fn visit_str<E: de::Error>(self, text: &str) -> Result<SpanText, E> {
                 Ok(SpanText(text.to_owned()))
             }
         }
-        deserializer.deserialize_str(Reads)
+        deserializer.deserialize_str(ValueVisitor)
     }
 }
 
-/// A year: sums of a few of them stay far from the end of time.
+/// One year, so that sums of a few durations cannot overflow.
 const SPAN_MAX_NS: u64 = 8760 * 3600 * SECOND;
 
-/// A whole number within its bounds.
+/// An integer in `LEAST..=MOST`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Number<const LEAST: u32, const MOST: u32>(u32);
 
-/// A bound that must allow at least one of its things.
+/// A limit of at least one.
 pub(super) type Count = Number<1, { u32::MAX }>;
-/// How much a clock gains or loses at most, in parts per million: up to a tenth, for worse oscillators are broken ones.
+/// Maximum clock drift in parts per million. An oscillator beyond 10% counts as broken.
 pub(super) type Drift = Number<0, 100_000>;
-/// Bytes of the longest command: what clients of the workloads ask must fit.
+/// Size limit of a command. The built-in workloads' commands must fit.
 pub(super) type CommandBytes = Number<512, { u32::MAX }>;
-/// Events of one publish: a client makes them all at once.
+/// Events per publish. Bounded because a client builds them all at once.
 pub(super) type EventsAtOnce = Number<1, 65_536>;
 
 impl<const LEAST: u32, const MOST: u32> Number<LEAST, MOST> {
@@ -96,12 +96,12 @@ impl<'de, const LEAST: u32, const MOST: u32> Deserialize<'de> for Number<LEAST, 
     }
 }
 
-/// A share from 0 to 1.
+/// A fraction from 0 to 1.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Share(f64);
 
 impl Share {
-    /// In parts per million.
+    /// Returns the fraction in parts per million.
     pub(super) fn ppm(self) -> u32 {
         (self.0 * 1e6).round() as u32
     }
@@ -113,15 +113,15 @@ impl<'de> Deserialize<'de> for Share {
         if (0.0..=1.0).contains(&share) {
             return Ok(Self(share));
         }
-        Err(de::Error::custom(format!("{share} is not a share: 0.0 to 1.0 are allowed")))
+        Err(de::Error::custom(format!("{share} is not a fraction: 0.0 to 1.0 are allowed")))
     }
 }
 
-/// A word of a fixed set.
+/// An enum value, written as one of a fixed set of keywords.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) struct Word<T>(pub(super) T);
 
-/// A protocol version, by its number.
+/// A protocol version, written as its number.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Protocol(pub(super) ProtocolVersion);
 
@@ -134,9 +134,9 @@ impl<'de> Deserialize<'de> for Protocol {
     }
 }
 
-/// What a word can stand for.
+/// An enum whose values have keywords.
 pub(super) trait Words: Copy + 'static {
-    /// Each with its word.
+    /// Every value with its keyword.
     const WORDS: &'static [(Self, &'static str)];
 }
 
@@ -175,7 +175,7 @@ impl<'de, T: Words> Deserialize<'de> for Word<T> {
     }
 }
 
-/// Nodes: how many, or which.
+/// The cluster's nodes: a count, or a list of ids.
 #[derive(Clone, Debug)]
 pub(super) enum NodesShape {
     Count(i64),
@@ -184,11 +184,11 @@ pub(super) enum NodesShape {
 
 impl<'de> Deserialize<'de> for NodesShape {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reads;
-        impl<'de> Visitor<'de> for Reads {
+        struct ValueVisitor;
+        impl<'de> Visitor<'de> for ValueVisitor {
             type Value = NodesShape;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("how many nodes, or their numbers such as [1, 2, 4]")
+                f.write_str("a node count, or a list of node ids such as [1, 2, 4]")
             }
             fn visit_i64<E: de::Error>(self, count: i64) -> Result<NodesShape, E> {
                 Ok(NodesShape::Count(count))
@@ -201,11 +201,11 @@ impl<'de> Deserialize<'de> for NodesShape {
                 Ok(NodesShape::Ids(ids))
             }
         }
-        deserializer.deserialize_any(Reads)
+        deserializer.deserialize_any(ValueVisitor)
     }
 }
 
-/// A node by its number, a client as `"c2"`, or all of them as `"clients"`.
+/// A network endpoint: a node id, a client such as `"c2"`, or `"clients"` for all clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EndpointShape {
     Node(i64),
@@ -215,11 +215,11 @@ pub(super) enum EndpointShape {
 
 impl<'de> Deserialize<'de> for EndpointShape {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Reads;
-        impl Visitor<'_> for Reads {
+        struct ValueVisitor;
+        impl Visitor<'_> for ValueVisitor {
             type Value = EndpointShape;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a node's number, a client such as \"c2\", or \"clients\"")
+                f.write_str("a node id, a client such as \"c2\", or \"clients\"")
             }
             fn visit_i64<E: de::Error>(self, node: i64) -> Result<EndpointShape, E> {
                 Ok(EndpointShape::Node(node))
@@ -234,11 +234,11 @@ impl<'de> Deserialize<'de> for EndpointShape {
                     .ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
             }
         }
-        deserializer.deserialize_any(Reads)
+        deserializer.deserialize_any(ValueVisitor)
     }
 }
 
-/// One link, such as `"1>c2"`.
+/// A directed link, such as `"1>c2"`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LinkShape {
     pub(super) from: EndpointShape,
@@ -256,16 +256,16 @@ impl<'de> Deserialize<'de> for LinkShape {
         let text = String::deserialize(deserializer)?;
         let ends = text.split_once('>').and_then(|(from, to)| Some((end(from)?, end(to)?)));
         let (from, to) = ends.ok_or_else(|| {
-            de::Error::custom(format!("`{text}` is not a link, such as \"1>2\" or \"c3>1\""))
+            de::Error::custom(format!("`{text}` is not a link; write one such as \"1>2\" or \"c3>1\""))
         })?;
         Ok(Self { from, to })
     }
 }
 
-/// A seed as a number, or as a string in hex.
+/// Parses a seed written as a number or as a hexadecimal string.
 pub(super) fn seed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    struct Reads;
-    impl Visitor<'_> for Reads {
+    struct ValueVisitor;
+    impl Visitor<'_> for ValueVisitor {
         type Value = Option<u64>;
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str("a seed: a number, or a string such as \"0x1f\"")
@@ -279,5 +279,5 @@ pub(super) fn seed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<
             crate::units::parse_seed(text).map(Some).map_err(E::custom)
         }
     }
-    deserializer.deserialize_any(Reads)
+    deserializer.deserialize_any(ValueVisitor)
 }

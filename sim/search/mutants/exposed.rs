@@ -1,4 +1,5 @@
-//! Whether the fault that a mutant names is what exposes it: a run that found it, once more without that fault.
+//! Checks that a mutant's declared fault is what exposes it, by repeating a failing run without
+//! that fault.
 
 use std::fs::{self, File};
 use std::process::Stdio;
@@ -7,7 +8,7 @@ use std::time::Instant;
 use super::faults::{faults, is_named};
 use super::process::{Ended, Running};
 use super::programs::Program;
-use super::trial::{Hunt, Trial, record_of};
+use super::trial::{SearchResult, Trial, record_of};
 use super::verdict::{Exposed, Finding};
 use crate::config::WorldConfig;
 use crate::run::{ALL_HELD, NOTHING_COMPARED};
@@ -15,7 +16,8 @@ use crate::scenario::{self, Scenario};
 use crate::standard;
 
 impl Trial<'_> {
-    /// Looks for a run that finds the bug and does not without the fault: the first that found it, then some more.
+    /// Looks for a seed that fails with the fault and passes without it. Starts with the seed of
+    /// `finding`, and tries at most `PROOFS_MAX` failing seeds.
     pub(super) fn exposed(
         &self,
         program: &Program,
@@ -24,15 +26,15 @@ impl Trial<'_> {
         last: u64,
         until: Instant,
     ) -> Result<Exposed, Ended> {
-        if !can_be_taken_out(fault) {
+        if !is_removable(fault) {
             return Ok(Exposed::NotAsked);
         }
         let mut finding = finding.clone();
         let mut tried = 0;
         loop {
             let config = standard::simulation().config_of_seed(finding.seed);
-            // A run that ends without a verdict shows nothing.
-            match self.holds_without(program, fault, &config, until) {
+            // A run that ends without a result proves nothing.
+            match self.passes_without(program, fault, &config, until) {
                 Ok(true) => return Ok(Exposed::Shown(finding.seed)),
                 Ok(false) | Err(Ended::Failed(_)) => tried += 1,
                 Err(Ended::OutOfTime) => return Ok(Exposed::NotShown(tried)),
@@ -42,14 +44,15 @@ impl Trial<'_> {
                 return Ok(Exposed::NotShown(tried));
             }
             match self.hunt(program, (finding.seed + 1, last), until, &|_| {}) {
-                Ok(Hunt { finding: Some(next), .. }) => finding = next,
+                Ok(SearchResult { finding: Some(next), .. }) => finding = next,
                 Ok(_) | Err(Ended::Failed(_) | Ended::OutOfTime) => return Ok(Exposed::NotShown(tried)),
                 Err(Ended::Stopped) => return Err(Ended::Stopped),
             }
         }
     }
 
-    /// The same of the scenario that found it. What that merely expects is not to be expected without its faults.
+    /// Does the same for the scenario that found the mutant. Skips unmet `[expect]` conditions,
+    /// because removing the fault would break those anyway.
     pub(super) fn exposed_in(
         &self,
         program: &Program,
@@ -58,20 +61,20 @@ impl Trial<'_> {
         file: &str,
         until: Instant,
     ) -> Result<Exposed, Ended> {
-        if !can_be_taken_out(fault) || finding.exit == NOTHING_COMPARED {
+        if !is_removable(fault) || finding.exit == NOTHING_COMPARED {
             return Ok(Exposed::NotAsked);
         }
         let scenario = Scenario::load(&self.tree.copied().join(file), standard::simulation().kinds())
             .map_err(Ended::Failed)?;
-        match self.holds_without(program, fault, &scenario.config, until) {
+        match self.passes_without(program, fault, &scenario.config, until) {
             Ok(true) => Ok(Exposed::Shown(finding.seed)),
             Ok(false) | Err(Ended::Failed(_) | Ended::OutOfTime) => Ok(Exposed::NotShown(1)),
             Err(Ended::Stopped) => Err(Ended::Stopped),
         }
     }
 
-    /// Whether a run holds when `fault` is taken out of it.
-    fn holds_without(
+    /// Returns true if the run has `fault` and passes without it.
+    fn passes_without(
         &self,
         program: &Program,
         fault: &str,
@@ -95,15 +98,15 @@ impl Trial<'_> {
     }
 }
 
-fn can_be_taken_out(fault: &str) -> bool {
+fn is_removable(fault: &str) -> bool {
     fault == DUPLICATES || faults().any(|known| known == fault)
 }
 
-/// The run without a kind of fault; none when it has no such fault.
+/// Removes one kind of fault from a run. Returns `None` if the run has no such fault.
 fn without(config: &WorldConfig, fault: &str) -> Option<WorldConfig> {
     let mut less = config.with_faults(|place| !is_named(&config.plan[place].what, fault));
     match fault {
-        // What links lose and double all the time is of the same kind.
+        // Constant background loss and duplication count as the same kind of fault.
         "lossy" => less.net.loss_ppm = 0,
         DUPLICATES => less.net.duplicate_ppm = 0,
         _ => {}
@@ -111,9 +114,9 @@ fn without(config: &WorldConfig, fault: &str) -> Option<WorldConfig> {
     (less != *config).then_some(less)
 }
 
-/// Messages that arrive twice: a condition of the network, not a fault of the plan.
+/// Message duplication, which is a network setting and not a planned fault.
 const DUPLICATES: &str = "duplicates";
-/// Runs that find a bug, each run once more without the fault.
+/// Maximum number of failing runs to repeat without the fault.
 const PROOFS_MAX: u64 = 5;
 
 #[cfg(test)]

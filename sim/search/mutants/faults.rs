@@ -1,8 +1,27 @@
-//! How a mutant names a fault of the plan: by its kind, as `rot`, or by one manner of that, as `rot lost`.
+//! The values of a mutant's `fault` key: a fault kind such as `corruption`, optionally with its
+//! variant, as in `corruption lost`.
+//!
+//! A file may use the scenario key or the name in results (`rot`). Loading converts to the latter.
 
 use crate::faults::plan::{Damage, FaultKind, Misread};
+use crate::scenario::aliases::{current_name, former_name};
 
-/// All names that there are.
+/// Converts a fault name to its spelling in results.
+pub(super) fn result_name(fault: &str) -> String {
+    map_kind(fault, former_name)
+}
+
+/// Converts a fault name to its spelling in scenario files.
+pub(super) fn scenario_name(fault: &str) -> String {
+    map_kind(fault, current_name)
+}
+
+fn map_kind(fault: &str, rename: fn(&str) -> &str) -> String {
+    let (kind, variant) = fault.split_at(fault.find(' ').unwrap_or(fault.len()));
+    format!("{}{variant}", rename(kind))
+}
+
+/// Returns every fault name, spelled as in results.
 pub(super) fn faults() -> impl Iterator<Item = String> {
     let kinds = FaultKind::WORDS.map(|(word, _)| word.to_owned());
     let rot = Damage::WORDS.map(|(_, how)| format!("rot {how}"));

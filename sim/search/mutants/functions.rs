@@ -1,13 +1,13 @@
-//! The functions of a source file, and what stands between them.
+//! Splits a Rust source file into function bodies and the remaining tokens.
 
 use std::ops::Range;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-/// A source file, cut at the bodies of its outermost functions.
+/// A source file, split at the bodies of its outermost functions.
 #[derive(Debug, Default)]
 pub(super) struct Functions {
-    /// In the order of the file.
+    /// The bodies, in file order.
     pub bodies: Vec<Body>,
     /// All other tokens.
     pub between: Vec<String>,
@@ -16,26 +16,26 @@ pub(super) struct Functions {
 /// The body of a function.
 #[derive(Debug)]
 pub(super) struct Body {
-    /// Its bytes in the file, braces included.
+    /// Byte range in the file, including the braces.
     pub place: Range<usize>,
-    /// The same without comments, on one line.
+    /// The body on one line, without comments.
     pub text: String,
     pub kind: Kind,
 }
 
-/// What another body of the same function has in common with it.
+/// A function's return type, which decides if its body can be selected at run time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Kind {
-    /// The type that it returns.
+    /// A concrete type, which all alternative bodies share.
     Typed,
-    /// That it returns some iterator.
+    /// `impl Iterator`. Alternative bodies must be boxed.
     Iterator,
-    /// Too little to choose between them while the program runs: it is `const`, or returns another `impl`.
+    /// A `const fn`, or a signature with another `impl`. The body cannot be selected at run time.
     Fixed,
 }
 
 impl Functions {
-    /// `None` when the text is not made of Rust's tokens.
+    /// Splits `source`. Returns `None` if it does not tokenize as Rust.
     pub(super) fn of(source: &str) -> Option<Self> {
         let mut functions = Self::default();
         functions.read(source.parse().ok()?);
@@ -66,7 +66,7 @@ impl Functions {
     }
 }
 
-/// Of the function whose signature these tokens are, if they are one.
+/// Classifies a function signature. Returns `None` if the tokens are not one.
 fn kind_of(signature: &[String]) -> Option<Kind> {
     let has = |words: &[&str]| signature.windows(words.len()).any(|window| window == words);
     // `fn(..)` is a type.

@@ -1,7 +1,8 @@
-//! Planted bugs: does the swarm find each, and let alone what is no bug?
+//! Mutation testing: checks that the simulator finds known bugs and does not flag harmless changes.
 //!
-//! A mutant is a file beside this module that edits the product's text. They are planted in a copy of the tree and built,
-//! and each is swarmed until an oracle finds it or its budget is used up. Nothing of this is in what is shipped.
+//! A mutant is a file under `sim/mutants/` that describes text edits to the source. The edits are
+//! applied to a copy of the source tree, which is then built. A swarm runs each mutant until an
+//! oracle fails or the budget is spent. No mutant is ever part of a shipped binary.
 
 mod directed;
 mod exposed;

@@ -1,4 +1,4 @@
-//! Commands that end with whoever started them.
+//! Child processes that are killed, with their descendants, when their handle is dropped.
 
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus};
@@ -8,32 +8,32 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-/// Why there is no answer from a command.
+/// The reason that a command produced no result.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Ended {
-    /// Somebody asked to stop.
+    /// The stop flag was set.
     Stopped,
-    /// Its time was used up.
+    /// The deadline passed.
     OutOfTime,
-    /// It could not be started or waited for.
+    /// The command could not be run, or failed. Holds the error message.
     Failed(String),
 }
 
-/// A command that runs, with all that it starts. It is killed when this is dropped.
+/// A running command. Dropping it kills the command's process group.
 pub(super) struct Running {
     pub(super) child: Child,
 }
 
 impl Running {
-    /// Starts it.
+    /// Spawns the command.
     pub(super) fn start(command: &mut Command) -> Result<Self, Ended> {
-        // A group of its own: Cargo's compilers end with Cargo.
+        // Use a new process group, so that killing Cargo also kills its compilers.
         let child = command.process_group(0).spawn();
         let failed = |error| Ended::Failed(format!("{}: {error}", command.get_program().display()));
         Ok(Self { child: child.map_err(failed)? })
     }
 
-    /// Waits for its end.
+    /// Waits for the command to exit, until `stop` is set or the deadline passes.
     pub(super) fn wait(mut self, stop: &AtomicBool, until: Option<Instant>) -> Result<ExitStatus, Ended> {
         loop {
             match self.child.try_wait() {
@@ -41,32 +41,32 @@ impl Running {
                 Ok(None) => {}
                 Err(error) => return Err(Ended::Failed(error.to_string())),
             }
-            go_on(stop, until)?;
-            thread::sleep(BETWEEN_LOOKS);
+            check_stop(stop, until)?;
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // A group whose leader was waited for may be another's by now.
+        // Once the leader has been reaped, its id may belong to another process group.
         if let Ok(None) = self.child.try_wait() {
-            // It ends between the two at worst, and then there is nothing to kill.
+            // The kill fails only if the process has just exited, which is harmless.
             let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
             drop(self.child.wait());
         }
     }
 }
 
-/// Whether there is a reason to end.
-pub(super) fn go_on(stop: &AtomicBool, until: Option<Instant>) -> Result<(), Ended> {
+/// Returns an error if `stop` is set or the deadline has passed.
+pub(super) fn check_stop(stop: &AtomicBool, until: Option<Instant>) -> Result<(), Ended> {
     if stop.load(Ordering::Relaxed) {
         return Err(Ended::Stopped);
     }
     if until.is_some_and(|until| Instant::now() >= until) { Err(Ended::OutOfTime) } else { Ok(()) }
 }
 
-pub(super) const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_command_started_ends_with_it() {
+    fn dropping_a_command_kills_its_descendants() {
         let mut running = shell("sleep 60 & echo up; wait");
         let mut output = BufReader::new(running.child.stdout.take().expect("a pipe"));
         let mut text = String::new();
         output.read_line(&mut text).expect("a line");
         let began = Instant::now();
         drop(running);
-        // The pipe ends when the last one that holds it does, and the sleeper holds it too.
+        // The pipe closes only when every holder has exited, including `sleep`.
         output.read_to_string(&mut text).expect("an end");
         assert_eq!(text, "up\n");
         assert!(began.elapsed() < Duration::from_secs(30));

@@ -1,4 +1,4 @@
-//! Simulators with a bug in them: one for most mutants, and one each for the rest.
+//! Builds mutated simulator binaries: a shared one for most mutants, and one each for the rest.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,34 +7,34 @@ use std::sync::atomic::AtomicBool;
 
 use super::mutant::Mutant;
 use super::process::Ended;
-use super::schemata::{CHOSEN, Schemata, Texts};
+use super::schemata::{MUTANT_VARIABLE, Schemata, Texts};
 use super::tree::Tree;
 
-/// Where the program of each mutant comes from.
+/// The source of each mutant's simulator binary.
 pub struct Programs<'a> {
     tree: &'a Tree,
     schemata: Schemata,
-    /// What the compiler says when mutants do not build together; then each is built by itself.
+    /// The compiler error, if the mutants failed to build together. Each is then built separately.
     pub apart: Option<String>,
 }
 
-/// A simulator that has one bug.
+/// A simulator binary with one active mutant.
 pub(super) struct Program {
     pub path: PathBuf,
-    /// Which, where it could have many.
+    /// The mutant to activate, if the binary contains several.
     pub chosen: Option<String>,
 }
 
 impl<'a> Programs<'a> {
-    /// Builds the program that most of `mutants` share.
+    /// Builds the binary that most of `mutants` share.
     ///
     /// # Errors
-    /// [`Ended`], when the tree does not build without them too.
+    /// [`Ended`] if the build is stopped, or if the tree does not build even without mutants.
     pub fn build(tree: &'a Tree, mutants: &[Mutant], stop: &AtomicBool) -> Result<Self, Ended> {
         let schemata = Schemata::of(&tree.copied(), mutants).map_err(Ended::Failed)?;
         let shared = tree.work().join(SHARED);
         let failed = |error| Ended::Failed(format!("{}: {error}", shared.display()));
-        // That of an earlier tree would pass for this one's.
+        // A binary from an earlier tree must not be mistaken for this one.
         if shared.exists() {
             fs::remove_file(&shared).map_err(failed)?;
         }
@@ -46,24 +46,24 @@ impl<'a> Programs<'a> {
             Err(together) => match tree.build(&Texts::new(), stop)? {
                 Ok(_) => Ok(Self { tree, schemata: Schemata::default(), apart: Some(together) }),
                 Err(what) => {
-                    Err(Ended::Failed(format!("the tree does not build, without any mutant: {what}")))
+                    Err(Ended::Failed(format!("the tree does not build even without mutants: {what}")))
                 }
             },
         }
     }
 
-    /// Has the compiler look at the core of every program, and build none.
+    /// Runs `cargo check` on the core with every mutant, without building binaries.
     ///
     /// # Errors
-    /// What it says, or why it cannot be asked.
+    /// The compiler's output, or the reason that Cargo could not run.
     pub fn check(tree: &Tree, mutants: &[Mutant]) -> Result<(), String> {
         let schemata = Schemata::of(&tree.copied(), mutants)?;
         tree.check(&schemata.texts)?;
         let mut alone = mutants.iter().filter(|mutant| !schemata.has(mutant));
-        alone.try_for_each(|mutant| tree.check(&schemata.beside(&tree.copied(), mutant)?))
+        alone.try_for_each(|mutant| tree.check(&schemata.standalone_texts(&tree.copied(), mutant)?))
     }
 
-    /// The program of a mutant, until the next one is asked for; or what the compiler says.
+    /// Returns a mutant's binary, or the compiler error. The next call may overwrite the binary.
     pub(super) fn of(&self, mutant: &Mutant, stop: &AtomicBool) -> Result<Result<Program, String>, Ended> {
         if self.schemata.has(mutant) {
             return Ok(Ok(Program {
@@ -71,19 +71,19 @@ impl<'a> Programs<'a> {
                 chosen: Some(mutant.name.clone()),
             }));
         }
-        let texts = self.schemata.beside(&self.tree.copied(), mutant).map_err(Ended::Failed)?;
+        let texts = self.schemata.standalone_texts(&self.tree.copied(), mutant).map_err(Ended::Failed)?;
         Ok(self.tree.build(&texts, stop)?.map(|path| Program { path, chosen: None }))
     }
 }
 
 impl Program {
-    /// Without arguments yet.
+    /// Returns a command that runs this binary with its mutant active, and no arguments.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
-        command.env_remove(CHOSEN).envs(self.chosen.iter().map(|name| (CHOSEN, name)));
+        command.env_remove(MUTANT_VARIABLE).envs(self.chosen.iter().map(|name| (MUTANT_VARIABLE, name)));
         command
     }
 }
 
-/// The shared program, beside the copy of the tree.
+/// File name of the shared binary in the work folder.
 const SHARED: &str = "chronon-sim";

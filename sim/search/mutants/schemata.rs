@@ -1,11 +1,13 @@
-//! Many mutants in one build, of which a variable of the environment chooses one: mutant schemata (Untch, Offutt and Harrold,
-//! ISSTA 1993). To build the simulator takes far longer than to find most bugs.
+//! Compiles many mutants into one binary, where an environment variable selects one at run time.
+//!
+//! The technique is mutant schemata (Untch, Offutt and Harrold, ISSTA 1993). It pays off because
+//! building the simulator takes far longer than finding most bugs.
 //!
 //! ```text
 //! fn quorum(n: u32) -> u32 { match crate::planted() { 7 => { n / 2 } _ => { n / 2 + 1 } } }
 //! ```
 //!
-//! A mutant that changes anything but the bodies of the core's functions is built by itself.
+//! A mutant that changes anything other than function bodies in the core is built separately.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,36 +17,38 @@ use super::functions::{Body, Functions, Kind};
 use super::mutant::Mutant;
 use crate::run::WRONG_USAGE;
 
-/// The variable that names the mutant.
-pub(super) const CHOSEN: &str = "CHRONON_MUTANT";
+/// The environment variable that selects a mutant by name.
+pub(super) const MUTANT_VARIABLE: &str = "CHRONON_MUTANT";
 
-/// Texts of files, by their path in the tree.
+/// File contents by path in the source tree.
 pub(super) type Texts = BTreeMap<String, String>;
 
-/// The core with mutants in it.
+/// The core's source with several mutants compiled in.
 #[derive(Debug, Default)]
 pub(super) struct Schemata {
-    /// The mutants; each is chosen by its place here.
+    /// The included mutants. A mutant's index is its `match` arm.
     names: Vec<String>,
-    /// The files that differ from the tree's.
+    /// The files that differ from the source tree.
     pub texts: Texts,
 }
 
-/// A body that a mutant gives a function.
+/// A mutant's version of one function body.
 struct Variant {
     mutant: usize,
-    /// Which function of its file.
+    /// Index of the function in its file.
     function: usize,
     text: String,
 }
 
 impl Schemata {
-    /// Of the tree at `root`, with those of `mutants` that can be chosen while the program runs.
+    /// Combines the tree at `root` with those `mutants` that can be selected at run time.
     pub(super) fn of(root: &Path, mutants: &[Mutant]) -> Result<Self, String> {
         let mut schemata = Self::default();
         let mut files = BTreeMap::<String, Vec<Variant>>::new();
+        let mut numbers = Vec::new();
         for mutant in mutants {
             let Some(changed) = variants(root, mutant, schemata.names.len()) else { continue };
+            numbers.extend(mutant.names().map(|name| (name.as_str(), schemata.names.len())));
             schemata.names.push(mutant.name.clone());
             for (file, variant) in changed {
                 files.entry(file).or_default().push(variant);
@@ -56,9 +60,10 @@ impl Schemata {
         files.entry(CRATE_ROOT.to_owned()).or_default();
         for (file, variants) in files {
             let source = fs::read_to_string(root.join(&file)).map_err(|error| format!("{file}: {error}"))?;
-            let mut text = woven(&source, &variants).ok_or_else(|| format!("{file} is no Rust"))?;
+            let mut text =
+                with_variants(&source, &variants).ok_or_else(|| format!("{file} is not valid Rust"))?;
             if file == CRATE_ROOT {
-                text.push_str(&chooser(&schemata.names));
+                text.push_str(&chooser(&numbers));
             }
             schemata.texts.insert(file, text);
         }
@@ -69,9 +74,9 @@ impl Schemata {
         self.names.contains(&mutant.name)
     }
 
-    /// The files for a mutant that is built by itself. Those that it leaves alone stay as they are here, and so does what was
-    /// built of them.
-    pub(super) fn beside(&self, root: &Path, mutant: &Mutant) -> Result<Texts, String> {
+    /// Returns the files for a mutant that is built separately. Files that it does not edit keep
+    /// their combined text, so their build output can be reused.
+    pub(super) fn standalone_texts(&self, root: &Path, mutant: &Mutant) -> Result<Texts, String> {
         let own = mutant.planted(root)?;
         let keeps_chooser = own.iter().all(|(file, _)| file != CRATE_ROOT);
         let mut texts = if keeps_chooser { self.texts.clone() } else { Texts::new() };
@@ -80,7 +85,8 @@ impl Schemata {
     }
 }
 
-/// The bodies that a mutant changes, each with its file; `None` when it changes more than that, or cannot be planted.
+/// Returns the function bodies that a mutant changes, each with its file. Returns `None` if it
+/// changes anything else or does not apply.
 fn variants(root: &Path, mutant: &Mutant, number: usize) -> Option<Vec<(String, Variant)>> {
     let mut variants = Vec::new();
     for (file, planted) in mutant.planted(root).ok()? {
@@ -100,8 +106,9 @@ fn variants(root: &Path, mutant: &Mutant, number: usize) -> Option<Vec<(String, 
     Some(variants)
 }
 
-/// A file whose functions choose between their own bodies and these. Its lines keep their numbers, which failures tell.
-fn woven(source: &str, variants: &[Variant]) -> Option<String> {
+/// Rewrites a file so that each mutated function selects its body at run time. Line numbers are
+/// preserved, because failures report them.
+fn with_variants(source: &str, variants: &[Variant]) -> Option<String> {
     let mut text = source.to_owned();
     for (function, Body { place, kind, .. }) in Functions::of(source)?.bodies.into_iter().enumerate().rev() {
         let arm = |pattern: &str, body: &str| match kind {
@@ -118,8 +125,9 @@ fn woven(source: &str, variants: &[Variant]) -> Option<String> {
     Some(text)
 }
 
-/// What woven files call.
-fn chooser(names: &[String]) -> String {
+/// Returns the helper functions that the rewritten files call. `numbers` maps names to `match`
+/// arms.
+fn chooser(numbers: &[(&str, usize)]) -> String {
     format!(
         r#"
 extern crate std;
@@ -127,10 +135,10 @@ extern crate std;
 #[inline]
 fn planted() -> usize {{
     static PLANTED: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {{
-        let Ok(chosen) = std::env::var("{CHOSEN}") else {{ return usize::MAX }};
-        let number = {names:?}.iter().position(|name| *name == chosen);
+        let Ok(chosen) = std::env::var("{MUTANT_VARIABLE}") else {{ return usize::MAX }};
+        let number = {numbers:?}.iter().find(|(name, _)| *name == chosen).map(|(_, number)| *number);
         number.unwrap_or_else(|| {{
-            std::eprintln!("{CHOSEN}: there is no mutant `{{chosen}}` in this build");
+            std::eprintln!("{MUTANT_VARIABLE}: there is no mutant `{{chosen}}` in this build");
             std::process::exit({WRONG_USAGE})
         }})
     }});
@@ -152,7 +160,7 @@ mod tests {
     use std::fs;
     use std::process::Command;
 
-    use super::{CHOSEN, CORE, CRATE_ROOT, Mutant, Schemata};
+    use super::{CORE, CRATE_ROOT, MUTANT_VARIABLE, Mutant, Schemata};
 
     const PROGRAM: &str = r#"
 const BASE: u32 = 10;
@@ -187,13 +195,13 @@ fn main() {
         let mutants = edits.map(|(name, find, replace)| {
             let file = root.join(format!("{name}.toml"));
             let edit = format!("{{ file = '{CRATE_ROOT}', find = '{find}', replace = '{replace}' }}");
-            let text = format!("name = '{name}'\nseen = 's'\nfault = 'none'\nwhat = 'w'\nedit = [{edit}]");
+            let text = format!("name = '{name}'\nformerly = ['old-{name}']\nseen = 's'\nfault = 'none'\nwhat = 'w'\nedit = [{edit}]");
             fs::write(&file, text).expect("a file");
             Mutant::load(&file).expect("a mutant")
         });
         let schemata = Schemata::of(root, &mutants).expect("schemata");
         assert_eq!(schemata.names, ["short", "all", "first"]);
-        let alone = schemata.beside(root, &mutants[1]).expect("texts");
+        let alone = schemata.standalone_texts(root, &mutants[1]).expect("texts");
         assert_eq!(alone[CRATE_ROOT], PROGRAM.replace("= 10", "= 11"));
 
         fs::write(&source, &schemata.texts[CRATE_ROOT]).expect("a file");
@@ -202,12 +210,16 @@ fn main() {
         let built = built.expect("a compiler");
         assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
         let run = |chosen: Option<&str>| {
-            let run = Command::new(&program).envs(chosen.map(|name| (CHOSEN, name))).output().expect("a run");
+            let run = Command::new(&program)
+                .envs(chosen.map(|name| (MUTANT_VARIABLE, name)))
+                .output()
+                .expect("a run");
             (run.status.code(), String::from_utf8(run.stdout).expect("text"))
         };
         assert_eq!(run(None), (Some(0), "3 4 20 15".to_owned()));
         assert_eq!(run(Some("short")).1, "2 4 20 15");
         assert_eq!(run(Some("all")).1, "5 4 20 15");
+        assert_eq!(run(Some("old-all")).1, "5 4 20 15");
         assert_eq!(run(Some("first")).1, "3 1 20 15");
         assert_eq!(run(Some("constant")), (Some(2), String::new()));
     }

@@ -1,4 +1,4 @@
-//! The table of verdicts, and the score.
+//! Formats the table of mutant verdicts and computes the mutation score.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::verdict::{Exposed, Outcome, ShrunkRun, Smallest, Verdict};
 use crate::run::{ALL_HELD, INVARIANT_BROKE, NOTHING_COMPARED};
 
-/// Verdicts, counted.
+/// A collection of verdicts. `Display` prints the summary line.
 #[derive(Clone, Debug, Default)]
 pub struct Score {
     verdicts: Vec<Verdict>,
@@ -18,7 +18,8 @@ impl Score {
         self.verdicts.push(verdict);
     }
 
-    /// The exit status: all held when every bug was found and no equivalent was. Without any, nothing was compared.
+    /// Returns the exit status: success if every bug was found and no equivalent mutant was
+    /// flagged, and "nothing compared" if there are no verdicts.
     pub fn exit_code(&self) -> u8 {
         if self.verdicts.is_empty() {
             return NOTHING_COMPARED;
@@ -26,12 +27,12 @@ impl Score {
         if self.verdicts.iter().all(Verdict::is_right) { ALL_HELD } else { INVARIANT_BROKE }
     }
 
-    /// The head of the table.
+    /// Returns the table's header row.
     pub fn head() -> String {
         row(["mutant", "found by", "seeds", "build s", "swarm s", "fault", "it exposes", "exit", "shrunk"])
     }
 
-    /// A line of the table, and a second one where there is more to say.
+    /// Returns a verdict's table row, followed by a line of detail if needed.
     pub fn line(verdict: &Verdict) -> String {
         let (by, exit) = match &verdict.outcome {
             Outcome::Found(finding) => (finding.kind.as_str(), finding.exit.to_string()),
@@ -52,7 +53,7 @@ impl Score {
         let (build, swarm) = (seconds(*build_ms), seconds(*swarm_ms));
         let shrunk = match &verdict.smallest {
             Smallest::NotAsked => String::new(),
-            Smallest::Run(run) => told(run),
+            Smallest::Run(run) => describe(run),
             Smallest::Failed(what) => what.clone(),
         };
         let line = row([name, by, &seeds, &build, &swarm, fault, &exposes, &exit, &shrunk]);
@@ -66,7 +67,7 @@ impl Score {
         }
     }
 
-    /// As one JSON object.
+    /// Returns the summary as a JSON object.
     pub fn to_json(&self, wall: Duration) -> serde_json::Value {
         let Counts { bugs, found, equivalents, flagged, asked, shown, median, shrunk } = self.counts();
         serde_json::json!({
@@ -105,7 +106,7 @@ impl Score {
         }
     }
 
-    /// Of the runs that were shrunk to the same invariant.
+    /// Summarizes the shrunk runs that still break the original invariant.
     fn shrunk(&self) -> Shrunk {
         let run = |verdict: &Verdict| match (&verdict.outcome, &verdict.smallest) {
             (Outcome::Found(finding), Smallest::Run(run)) if run.kind == finding.kind => Some(run.clone()),
@@ -123,15 +124,15 @@ struct Counts {
     found: usize,
     equivalents: usize,
     flagged: usize,
-    /// Found bugs that name a fault that can be taken out.
+    /// Found bugs that were run again without their declared fault.
     asked: usize,
     shown: usize,
-    /// Of the seeds that the found ones took.
+    /// Median number of seeds needed to find a bug.
     median: Option<u64>,
     shrunk: Shrunk,
 }
 
-/// The runs that were shrunk, and the medians of what is left and of how long it took.
+/// The number of shrunk runs, with the median remaining faults and the median shrinking time.
 struct Shrunk {
     runs: usize,
     faults: Option<u64>,
@@ -143,8 +144,8 @@ fn median(mut numbers: Vec<u64>) -> Option<u64> {
     numbers.get(numbers.len() / 2).copied()
 }
 
-/// What is left of a run, in the table.
-fn told(run: &ShrunkRun) -> String {
+/// Formats the table's `shrunk` column.
+fn describe(run: &ShrunkRun) -> String {
     let ShrunkRun { faults, wall_secs, finished, .. } = run;
     let how = if *finished { "" } else { ", stopped" };
     format!("{} > {} in {wall_secs:.1} s{how}", faults.before, faults.after)
@@ -220,10 +221,10 @@ mod tests {
             (verdict(true, FOUND, 4, "\"not_asked\""), "FLAGGED, and it is no bug: seed 4: op 7"),
             (verdict(true, "\"out_of_time\"", 7, "\"not_asked\""), "OUT OF TIME"),
         ];
-        for (wrong, told) in wrong {
+        for (wrong, describe) in wrong {
             let line = Score::line(&wrong);
-            assert!(line.contains(told), "{line}");
-            assert_eq!(score(&[bug.clone(), equivalent.clone(), wrong]).1, 10, "{told}");
+            assert!(line.contains(describe), "{line}");
+            assert_eq!(score(&[bug.clone(), equivalent.clone(), wrong]).1, 10, "{describe}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! The failing run of a mutant, shrunk by the simulator that has the bug in it.
+//! Shrinks a mutant's failing run, using the mutated simulator.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -12,17 +12,17 @@ use super::tree::Tree;
 use super::verdict::{Finding, Smallest};
 use crate::search::results_file::read_json;
 
-/// How failing runs are shrunk.
+/// Options for shrinking failing runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Shrinking<'a> {
-    /// For how long, each.
+    /// Time limit per run.
     pub time: Duration,
-    /// Where the scenarios go, each under its mutant's name.
+    /// Folder for the shrunk scenarios, which are named after their mutants.
     pub dir: &'a Path,
 }
 
 impl Shrinking<'_> {
-    /// Shrinks the run of a finding of the mutant `name`, with the simulator that `tree` was built to.
+    /// Shrinks the run in which the mutant `name` was found.
     pub(super) fn smallest(
         &self,
         tree: &Tree,
@@ -40,6 +40,6 @@ impl Shrinking<'_> {
         let status = Running::start(&mut command)?.wait(stop, None)?;
         let said = fs::read(&out).map_err(failed)?;
         let shrunk = read_json(said.trim_ascii_end()).map(Smallest::Run);
-        Ok(shrunk.unwrap_or_else(|_| Smallest::Failed(format!("it ended with {status}"))))
+        Ok(shrunk.unwrap_or_else(|_| Smallest::Failed(format!("shrink ended with {status}"))))
     }
 }

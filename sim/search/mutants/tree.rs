@@ -1,6 +1,10 @@
-//! A copy of the tree in which mutants are planted and built.
+//! A working copy of the source tree, in which mutants are applied and built.
+//!
+//! The copy has no symbolic links, so an edit can never reach the original. A link that resolves
+//! inside the tree is copied as its target's content. Other links are skipped.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,48 +14,53 @@ use std::sync::atomic::AtomicBool;
 use super::process::{Ended, Running};
 use super::schemata::Texts;
 
-/// A copy, locked as long as this lives. It stays where it is: the next one there builds what has changed since.
+/// A copy of the source tree, locked until dropped. The files stay on disk, so that later builds
+/// are incremental.
 pub struct Tree {
     work: PathBuf,
     hash: String,
     _lock: File,
 }
 
-/// The product's files, by their path in the tree.
+/// File contents by path in the source tree.
 type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 impl Tree {
-    /// Makes the copy in `work` like the tree at `root`: all of its files but those below `target` and `.git`.
+    /// Synchronizes the copy in `work` with the tree at `root`, except for `target` and `.git`
+    /// folders.
     ///
     /// # Errors
-    /// What file refuses, and why; another process that works in `work`.
+    /// A file cannot be read or written, or another process is using `work`.
     pub fn copy(root: &Path, work: &Path) -> Result<Self, String> {
-        let told = |path: &Path| {
+        let describe = |path: &Path| {
             let path = path.display().to_string();
             move |error: io::Error| format!("{path}: {error}")
         };
         let copy = work.join(COPY);
-        fs::create_dir_all(&copy).map_err(told(&copy))?;
+        fs::create_dir_all(&copy).map_err(describe(&copy))?;
         let lock_path = work.join("lock");
-        let lock = File::create(&lock_path).map_err(told(&lock_path))?;
+        let lock = File::create(&lock_path).map_err(describe(&lock_path))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(format!("{}: another process plants bugs there", work.display()));
+                return Err(format!(
+                    "{}: another process is testing mutants in this folder; wait for it to finish",
+                    work.display()
+                ));
             }
-            Err(TryLockError::Error(error)) => return Err(told(&lock_path)(error)),
+            Err(TryLockError::Error(error)) => return Err(describe(&lock_path)(error)),
         }
         let (files, there) = (files_below(root)?, files_below(&copy)?);
         for path in there.keys().filter(|path| !files.contains_key(*path)) {
-            fs::remove_file(copy.join(path)).map_err(told(path))?;
+            fs::remove_file(copy.join(path)).map_err(describe(path))?;
         }
         let mut hasher = blake3::Hasher::new();
         for (path, content) in &files {
-            // What is as it was keeps its time, and is not built again.
+            // An unchanged file keeps its modification time, so Cargo does not rebuild it.
             if there.get(path) != Some(content) {
                 write(&copy, path, content)?;
             }
-            if bears_on_verdicts(path) {
+            if affects_verdicts(path) {
                 hasher.update(path.as_os_str().as_encoded_bytes()).update(blake3::hash(content).as_bytes());
             }
         }
@@ -59,27 +68,29 @@ impl Tree {
         Ok(Self { work: work.to_owned(), hash, _lock: lock })
     }
 
-    /// The hash of the tree: mutants judged in another one may be judged otherwise.
+    /// Returns the hash of the files that affect verdicts. Verdicts are comparable only if it is
+    /// equal.
     pub fn hash(&self) -> &str {
         &self.hash
     }
 
-    /// The copy.
+    /// Returns the root of the copy.
     pub fn copied(&self) -> PathBuf {
         self.work.join(COPY)
     }
 
-    /// A folder for what is written while a mutant is judged.
+    /// Returns the folder for logs and temporary files.
     pub(super) fn work(&self) -> &Path {
         &self.work
     }
 
-    /// Builds the simulator with these files; where the program lies, or what the compiler says.
+    /// Builds the simulator with these files replaced. Returns the binary's path or the compiler
+    /// error.
     pub(super) fn build(&self, texts: &Texts, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
         self.with(texts, || self.build_copy(stop)).map_err(Ended::Failed)?
     }
 
-    /// Has the compiler look at the core with these files; what it says against them.
+    /// Runs `cargo check` on the core with these files replaced. Fails with the compiler's output.
     pub(super) fn check(&self, texts: &Texts) -> Result<(), String> {
         let mut cargo = self.cargo("check", &self.work.join("checked"));
         cargo.args(["-p", "chronon-core", "--lib", "--message-format", "short"]);
@@ -91,7 +102,7 @@ impl Tree {
         }
     }
 
-    /// Does `work` while the copy has these files. After that it is as it was.
+    /// Replaces these files in the copy, runs `work`, and restores them.
     fn with<T>(&self, texts: &Texts, work: impl FnOnce() -> T) -> Result<T, String> {
         let copy = self.copied();
         let read = |file: &String| fs::read(copy.join(file)).map_err(|error| format!("{file}: {error}"));
@@ -105,7 +116,7 @@ impl Tree {
     fn cargo(&self, verb: &str, target: &Path) -> Command {
         let mut cargo = Command::new("cargo");
         cargo.args([verb, "--quiet", "--locked"]).current_dir(self.copied()).stdin(Stdio::null());
-        cargo.env("CARGO_TARGET_DIR", target).env("RUSTFLAGS", LINTS_ASIDE);
+        cargo.env("CARGO_TARGET_DIR", target).env("RUSTFLAGS", ALLOW_LINTS);
         cargo
     }
 
@@ -125,11 +136,11 @@ impl Tree {
         }
         let log = fs::read_to_string(&log).unwrap_or_else(|error| format!("{}: {error}", log.display()));
         let first = log.lines().find(|line| line.starts_with("error")).or(log.lines().next());
-        Ok(Err(first.unwrap_or("cargo says nothing").to_owned()))
+        Ok(Err(first.unwrap_or("cargo failed without output").to_owned()))
     }
 
-    /// Removes what a build left that was killed: objects of two trees may lie there side by side, and Cargo would link
-    /// them.
+    /// Removes the output of a killed build. It may mix objects of two trees, which Cargo would
+    /// link.
     fn drop_half_built(&self, target: &Path) -> Result<(), Ended> {
         let built = target.join(PROFILE);
         if self.work.join(HALF_BUILT).exists() && built.exists() {
@@ -144,8 +155,9 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> Ended {
     move |error| Ended::Failed(format!("{path}: {error}"))
 }
 
-/// Whether a file is part of the program, or a run that may judge it. Of the others, a mutant is judged by its own text whatever the rest say.
-fn bears_on_verdicts(path: &Path) -> bool {
+/// Returns true for source files, manifests, scenarios and seeds. Mutant files are excluded,
+/// because each verdict records the hash of its own mutant.
+fn affects_verdicts(path: &Path) -> bool {
     let is_source = path.extension().is_some_and(|extension| extension == "rs");
     let is_run = path.starts_with("scenarios") || path.starts_with("seeds");
     is_source || is_run || path.ends_with("Cargo.toml") || path.ends_with("Cargo.lock")
@@ -160,16 +172,22 @@ fn write(copy: &Path, path: &Path, content: &[u8]) -> Result<(), String> {
 
 fn files_below(root: &Path) -> Result<Files, String> {
     let mut files = Files::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
+    let real_root = root.canonicalize().map_err(|error| format!("{}: {error}", root.display()))?;
+    let mut folders = vec![(PathBuf::new(), false)];
+    while let Some((folder, is_linked)) = folders.pop() {
         let here = root.join(&folder);
         let refuse = |error: io::Error| format!("{}: {error}", here.display());
         for entry in fs::read_dir(&here).map_err(refuse)? {
             let entry = entry.map_err(refuse)?;
-            let (name, kind) = (entry.file_name(), entry.file_type().map_err(refuse)?);
+            let (name, mut kind) = (entry.file_name(), entry.file_type().map_err(refuse)?);
             let path = folder.join(&name);
-            if kind.is_dir() && !LEFT_OUT.iter().any(|left_out| name == *left_out) {
-                folders.push(path);
+            let is_link = kind.is_symlink();
+            // Links below a linked folder are not followed, which rules out cycles.
+            if is_link && !is_linked && resolves_inside(&entry.path(), &real_root) {
+                kind = fs::metadata(entry.path()).map_err(refuse)?.file_type();
+            }
+            if kind.is_dir() && !is_left_out(&name) {
+                folders.push((path, is_linked || is_link));
             } else if kind.is_file() {
                 let content = fs::read(root.join(&path));
                 files.insert(path, content.map_err(refuse)?);
@@ -179,14 +197,24 @@ fn files_below(root: &Path) -> Result<Files, String> {
     Ok(files)
 }
 
-/// The copy, in its folder.
+/// Returns true if the link's target exists and belongs to the copied part of the tree.
+fn resolves_inside(link: &Path, real_root: &Path) -> bool {
+    let Ok(target) = link.canonicalize() else { return false };
+    target.strip_prefix(real_root).is_ok_and(|inside| !inside.iter().any(is_left_out))
+}
+
+fn is_left_out(name: &OsStr) -> bool {
+    LEFT_OUT.iter().any(|left_out| name == *left_out)
+}
+
+/// Name of the copy in the work folder.
 const COPY: &str = "tree";
-/// A file that is there while Cargo builds.
+/// A marker file that exists while Cargo is building.
 const HALF_BUILT: &str = "half-built";
-/// Declared in the tree's Cargo.toml.
+/// The Cargo profile, declared in the workspace's Cargo.toml.
 const PROFILE: &str = "mutants";
-/// A bug may leave something unused.
-const LINTS_ASIDE: &str = "--cap-lints allow";
+/// A mutant may leave code unused, which must not fail the build.
+const ALLOW_LINTS: &str = "--cap-lints allow";
 const LEFT_OUT: [&str; 2] = ["target", ".git"];
 
 #[cfg(test)]
@@ -196,7 +224,33 @@ mod tests {
     use super::{HALF_BUILT, PROFILE, Tree};
 
     #[test]
-    fn what_a_killed_build_left_is_not_built_upon() {
+    fn links_inside_the_tree_are_copied_as_their_content_and_others_are_skipped() {
+        let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        for file in ["LICENSE", "proto/a.proto", "wire/lib.rs", "target/built"] {
+            super::write(root.path(), file.as_ref(), file.as_bytes()).expect("a file");
+        }
+        for (link, target) in [
+            ("wire/proto", "../proto"),
+            ("wire/LICENSE", "../LICENSE"),
+            ("proto/cycle", "."),
+            ("dangling", "absent"),
+            ("output", "target"),
+            ("outside", work.path().to_str().expect("UTF-8")),
+        ] {
+            std::os::unix::fs::symlink(target, root.path().join(link)).expect("a link");
+        }
+        let copy = Tree::copy(root.path(), work.path()).expect("a copy").copied();
+        for (file, text) in [("wire/proto/a.proto", "proto/a.proto"), ("wire/LICENSE", "LICENSE")] {
+            assert_eq!(fs::read_to_string(copy.join(file)).expect("a file"), text);
+        }
+        assert!(!copy.join("wire/proto").is_symlink() && !copy.join("wire/LICENSE").is_symlink());
+        for skipped in ["dangling", "output", "outside", "proto/cycle/cycle"] {
+            assert!(fs::symlink_metadata(copy.join(skipped)).is_err(), "{skipped}");
+        }
+    }
+
+    #[test]
+    fn the_output_of_a_killed_build_is_removed() {
         let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let tree = Tree::copy(root.path(), work.path()).expect("a copy");
         let target = work.path().join("target");

@@ -1,4 +1,5 @@
-//! The trial of one mutant: built, swarmed until found, and run again without the fault that it names.
+//! Tests one mutant: builds it, searches for a failing run, and repeats that run without the
+//! mutant's declared fault.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -9,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::mutant::Mutant;
-use super::process::{BETWEEN_LOOKS, Ended, Running, go_on};
+use super::process::{Ended, POLL_INTERVAL, Running, check_stop};
 use super::programs::{Program, Programs};
 use super::smallest::Shrinking;
 use super::tree::Tree;
@@ -17,52 +18,53 @@ use super::verdict::{Exposed, Finding, Outcome, Smallest, Verdict};
 use crate::run::{ALL_HELD, GAVE_UP, NOTHING_COMPARED, WRONG_USAGE};
 use crate::search::swarm::Record;
 
-/// How much is tried before a mutant counts as one that survives.
+/// Limits on the search for one mutant.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// Seeds, unless the mutant has its own number.
+    /// Number of seeds, unless the mutant sets its own.
     pub seeds: u64,
-    /// Time of the swarm.
+    /// Wall-clock limit of the search.
     pub time: Duration,
 }
 
-/// What gave the verdict.
-pub(super) enum Way<'m> {
+/// The search method that produced a verdict.
+pub(super) enum Method<'m> {
     Swarm,
     Scenario(&'m str),
     Exhaust,
 }
 
-/// What mutants are tried in.
+/// The settings with which mutants are tested.
 pub struct Trial<'a> {
-    /// The tree that they are planted in.
+    /// The working copy that mutants are applied to.
     pub tree: &'a Tree,
-    /// How much is tried.
+    /// The search limits per mutant.
     pub budget: Budget,
-    /// Those that say how are judged by every crash there can be, not by a swarm.
+    /// True to use the exhaustive crash search, instead of a swarm, for mutants with an `exhaust`
+    /// key.
     pub exhaust: bool,
-    /// How failing runs are shrunk; they are not when there is none.
+    /// Options for shrinking failing runs. `None` disables shrinking.
     pub shrink: Option<Shrinking<'a>>,
-    /// Ends it when set.
+    /// A flag that cancels the trial when set.
     pub stop: &'a AtomicBool,
 }
 
-/// What came of a span of seeds.
-pub(super) struct Hunt {
+/// The result of a search over a range of seeds.
+pub(super) struct SearchResult {
     pub(super) runs: u64,
-    /// The failure of the lowest seed.
+    /// The failure with the lowest seed.
     pub(super) finding: Option<Finding>,
     pub(super) out_of_time: bool,
-    /// How a run ended that says nothing, if one did: it compared nothing, or gave up.
+    /// Description of an inconclusive run, if any: one that checked nothing or gave up.
     pub(super) unjudged: Option<String>,
 }
 
-impl Hunt {
-    /// Takes note of how a run ended.
+impl SearchResult {
+    /// Records the result of one run.
     pub(super) fn note(&mut self, record: &Record) {
         match record.exit {
             ALL_HELD => {}
-            // What a scenario expects is a verdict as well.
+            // An unmet scenario expectation counts as finding the mutant.
             NOTHING_COMPARED | GAVE_UP | WRONG_USAGE if record.kind.as_deref() != Some("unexpected") => {
                 let how = record.cause.as_deref().unwrap_or_default();
                 self.unjudged = Some(format!("seed {}: {how}", record.seed));
@@ -73,10 +75,10 @@ impl Hunt {
 }
 
 impl Trial<'_> {
-    /// Plants a mutant and tries to find it; `tell` hears how far it is.
+    /// Builds a mutant and tries to find it. `tell` receives progress messages.
     ///
     /// # Errors
-    /// [`Ended`] when there is no verdict.
+    /// [`Ended`] if the trial is stopped or fails before a verdict.
     pub fn judge(
         &self,
         programs: &Programs<'_>,
@@ -118,11 +120,11 @@ impl Trial<'_> {
         tell(format!("{}: without {}", mutant.name, mutant.fault));
         let exposed = match way {
             _ if mutant.equivalent.is_some() => Exposed::NotAsked,
-            Way::Swarm => self.exposed(&program, &mutant.fault, &finding, seeds, until)?,
-            Way::Scenario(file) => self.exposed_in(&program, &mutant.fault, &finding, file, until)?,
-            Way::Exhaust => Exposed::NotAsked,
+            Method::Swarm => self.exposed(&program, &mutant.fault, &finding, seeds, until)?,
+            Method::Scenario(file) => self.exposed_in(&program, &mutant.fault, &finding, file, until)?,
+            Method::Exhaust => Exposed::NotAsked,
         };
-        if !matches!(way, Way::Swarm) {
+        if !matches!(way, Method::Swarm) {
             let mut verdict = verdict(Outcome::Found(finding), 0, times);
             verdict.exposed = exposed;
             return Ok(verdict);
@@ -140,14 +142,14 @@ impl Trial<'_> {
         Ok(verdict)
     }
 
-    /// Swarms over the seeds from the first to the last until one fails and all below it are known.
+    /// Runs a swarm over seeds `first..=last`, until one fails and all lower seeds have finished.
     pub(super) fn hunt(
         &self,
         program: &Program,
         (first, last): (u64, u64),
         until: Instant,
         tell: &dyn Fn(u64),
-    ) -> Result<Hunt, Ended> {
+    ) -> Result<SearchResult, Ended> {
         let (count, log) = (last - first + 1, self.tree.work().join("swarm.log"));
         let errors =
             File::create(&log).map_err(|error| Ended::Failed(format!("{}: {error}", log.display())))?;
@@ -156,10 +158,10 @@ impl Trial<'_> {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
         let mut running = Running::start(&mut command)?;
         let lines = lines_of(&mut running)?;
-        let mut hunt = Hunt { runs: 0, finding: None, out_of_time: false, unjudged: None };
+        let mut hunt = SearchResult { runs: 0, finding: None, out_of_time: false, unjudged: None };
         let mut below: Vec<u64> = Vec::new();
         loop {
-            match lines.recv_timeout(BETWEEN_LOOKS) {
+            match lines.recv_timeout(POLL_INTERVAL) {
                 Ok(line) => {
                     let Some(record) = record_of(&line)? else { continue };
                     hunt.runs += 1;
@@ -176,16 +178,16 @@ impl Trial<'_> {
                     return Ok(hunt);
                 }
             }
-            match go_on(self.stop, Some(until)) {
+            match check_stop(self.stop, Some(until)) {
                 Ok(()) => {}
-                Err(Ended::OutOfTime) => return Ok(Hunt { out_of_time: true, ..hunt }),
+                Err(Ended::OutOfTime) => return Ok(SearchResult { out_of_time: true, ..hunt }),
                 Err(ended) => return Err(ended),
             }
         }
         let status = running.wait(self.stop, None)?;
         if hunt.finding.is_none() && hunt.runs < count {
             let log = fs::read_to_string(&log).unwrap_or_default();
-            let said = log.lines().last().unwrap_or("it says nothing");
+            let said = log.lines().last().unwrap_or("no error output");
             return Err(Ended::Failed(format!(
                 "the swarm ended with {status} after {} seeds: {said}",
                 hunt.runs
@@ -195,13 +197,13 @@ impl Trial<'_> {
     }
 }
 
-/// What the process prints, line by line, without waiting for it.
+/// Returns a channel with the lines of the process's standard output.
 fn lines_of(running: &mut Running) -> Result<mpsc::Receiver<Vec<u8>>, Ended> {
     let output = running.child.stdout.take();
-    let output = output.ok_or_else(|| Ended::Failed("a swarm without output".to_owned()))?;
-    // Bounded: the swarm waits for its reader, not the memory.
+    let output = output.ok_or_else(|| Ended::Failed("cannot read the output of the swarm".to_owned()))?;
+    // A bounded channel blocks the swarm instead of buffering without limit.
     let (sender, lines) = mpsc::sync_channel(LINES_WAITING_MAX);
-    // Ends with the pipe, or with whoever takes the lines.
+    // The thread ends when the pipe closes or the receiver is dropped.
     thread::spawn(move || {
         let read = BufReader::new(output).split(b'\n').map_while(Result::ok);
         for line in read {
@@ -213,9 +215,13 @@ fn lines_of(running: &mut Running) -> Result<mpsc::Receiver<Vec<u8>>, Ended> {
     Ok(lines)
 }
 
-/// The run that a line tells of; none when it tells of something else.
+/// Parses a JSON line. Returns `None` if it is not the result of a run.
 pub(super) fn record_of(line: &[u8]) -> Result<Option<Record>, Ended> {
-    let failed = |what: String| Ended::Failed(format!("a line of another version's simulator: {what}"));
+    let failed = |what: String| {
+        Ended::Failed(format!(
+            "cannot parse the output of the mutated simulator, which may be of another version: {what}"
+        ))
+    };
     let value: serde_json::Value = serde_json::from_slice(line).map_err(|error| failed(error.to_string()))?;
     if value["type"] != "run" {
         return Ok(None);
@@ -223,7 +229,7 @@ pub(super) fn record_of(line: &[u8]) -> Result<Option<Record>, Ended> {
     Record::read(line).map(Some).map_err(|(column, what)| failed(format!("column {column}: {what}")))
 }
 
-/// The finding of the lower seed.
+/// Returns the finding with the lower seed.
 fn lower(found: Option<Finding>, record: &Record) -> Option<Finding> {
     if found.as_ref().is_some_and(|found| found.seed < record.seed) {
         return found;
@@ -247,10 +253,10 @@ mod tests {
     use std::sync::atomic::AtomicBool;
     use std::time::{Duration, Instant};
 
-    use super::{Budget, Ended, Hunt, Program, Trial};
+    use super::{Budget, Ended, Program, SearchResult, Trial};
     use crate::search::mutants::Tree;
 
-    /// A command that prints the line of a run.
+    /// Returns a shell command that prints a run's result line.
     fn run(seed: u64, exit: u8) -> String {
         let rest = match exit {
             0 => r#""kind":null,"site":null,"cause":null"#,
@@ -264,8 +270,8 @@ mod tests {
         )
     }
 
-    /// What a hunt over `seeds` makes of a program that does what the shell script says.
-    fn hunt(script: &str, seeds: (u64, u64), time: Duration) -> Result<Hunt, Ended> {
+    /// Searches `seeds` with a shell script standing in for the simulator.
+    fn hunt(script: &str, seeds: (u64, u64), time: Duration) -> Result<SearchResult, Ended> {
         let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let tree = Tree::copy(root.path(), work.path()).unwrap_or_else(|error| panic!("{error}"));
         let program: PathBuf = root.path().join("program");
@@ -283,7 +289,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(50);
 
     #[test]
-    fn a_hunt_ends_with_the_lowest_seed_that_fails_once_all_below_are_known() {
+    fn a_search_ends_at_the_lowest_failing_seed_once_lower_seeds_have_finished() {
         let began = Instant::now();
         let script = [run(12, 0), run(13, 10), run(11, 10), run(14, 10), "sleep 60".to_owned()].concat();
         let hunt = hunt(&script, (11, 20), LONG).unwrap_or_else(|ended| panic!("{ended:?}"));
@@ -292,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hunt_that_finds_nothing_ran_all_its_seeds_or_says_why_not() {
+    fn a_search_without_a_finding_ran_all_seeds_or_reports_why_not() {
         let both = [run(2, 0), run(1, 0), "echo '{\"type\":\"summary\"}'".to_owned()].concat();
         let held = hunt(&both, (1, 2), LONG).unwrap_or_else(|ended| panic!("{ended:?}"));
         assert_eq!((held.runs, held.finding, held.out_of_time), (2, None, false));

@@ -1,25 +1,25 @@
-//! What came of a mutant: one line of JSON.
+//! Results of mutation testing, stored as JSON Lines: a header, then one verdict per mutant.
 
 use serde::{Deserialize, Serialize};
 
 use super::mutant::Mutant;
 use crate::search::results_file::{LineError, read_json};
 
-/// What mutants were judged by: verdicts that differ in it do not belong together.
+/// The first line of a results file. Verdicts are comparable only if their headers are equal.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MutantsHeader {
     #[serde(rename = "type")]
     line: LineOfMutants,
-    /// The hash of the tree.
+    /// The hash of the source tree.
     pub tree: String,
-    /// Seeds for each, at most.
+    /// Seed budget per mutant.
     pub seeds: u64,
-    /// Time for the swarm of each, at most.
+    /// Search time limit per mutant.
     pub time_ns: u64,
-    /// Time for the shrinking of each, at most; none when they are not shrunk.
+    /// Shrinking time limit per mutant. `None` if shrinking is off.
     pub shrink_ns: Option<u64>,
-    /// They were judged by every crash there can be.
+    /// True if the exhaustive crash search was used.
     #[serde(default)]
     pub exhaust: bool,
 }
@@ -31,45 +31,45 @@ enum LineOfMutants {
 }
 
 impl MutantsHeader {
-    /// Of a tree, and a budget.
+    /// Creates the header for a tree hash and a budget.
     pub fn new(tree: &str, seeds: u64, time_ns: u64, shrink_ns: Option<u64>, exhaust: bool) -> Self {
         Self { line: LineOfMutants::Mutants, tree: tree.to_owned(), seeds, time_ns, shrink_ns, exhaust }
     }
 
-    /// Reads the first line of a file.
+    /// Parses the first line of a results file.
     ///
     /// # Errors
-    /// [`LineError`] when it is no such line.
+    /// [`LineError`] if the line is not a header.
     pub fn read(line: &[u8]) -> Result<Self, LineError> {
         read_json(line)
     }
 }
 
-/// What came of a mutant.
+/// The result of testing one mutant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Verdict {
     #[serde(rename = "type")]
     line: LineOfMutant,
-    /// Its name.
+    /// The mutant's name.
     pub name: String,
-    /// The hash of its file.
+    /// The hash of the mutant's file.
     pub digest: String,
-    /// It is no bug, and must not be found.
+    /// True if the mutant is harmless and must not be flagged.
     pub equivalent: bool,
-    /// What must expose it.
+    /// The fault or condition that should expose it.
     pub fault: String,
-    /// How it ended.
+    /// The outcome of the search.
     pub outcome: Outcome,
-    /// Seeds tried: up to the lowest that finds it, or all; 0 when a scenario or `exhaust` judged it.
+    /// Seeds tried: up to the lowest failing one, or all. Zero if a scenario or `exhaust` found it.
     pub seeds: u64,
-    /// How long the build took.
+    /// Build time in milliseconds.
     pub build_ms: u64,
-    /// How long the swarm took until the bug was found, or in all.
+    /// Search time in milliseconds, until the bug was found or the search ended.
     pub swarm_ms: u64,
-    /// Whether the fault that it names is what exposes it.
+    /// The result of repeating the failing run without the declared fault.
     pub exposed: Exposed,
-    /// What is left of the failing run when it is shrunk.
+    /// The result of shrinking the failing run.
     pub smallest: Smallest,
 }
 
@@ -79,86 +79,87 @@ enum LineOfMutant {
     Mutant,
 }
 
-/// How a mutant ended.
+/// The outcome of the search for a mutant.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// A run failed.
     Found(Finding),
-    /// All seeds of the budget held.
+    /// All seeds in the budget passed.
     Survived,
-    /// The time of the budget was over before its seeds were.
+    /// The time limit expired before all seeds had run.
     OutOfTime,
-    /// It does not build: what the compiler says first.
+    /// The mutant does not compile. Holds the first compiler error.
     DoesNotBuild(String),
-    /// The swarm ended without a summary, or a run without a verdict: how.
+    /// The search was inconclusive: the swarm ended early, or a run gave no result. Holds the
+    /// reason.
     Broke(String),
 }
 
-/// The failure of the lowest seed.
+/// The failing run with the lowest seed.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
     /// The seed.
     pub seed: u64,
-    /// The exit status of the command.
+    /// The run's exit status.
     pub exit: u8,
-    /// The invariant that broke, or a word.
+    /// The violated invariant, or the kind of failure.
     pub kind: String,
-    /// Where it was noticed.
+    /// The location at which the failure was detected.
     pub site: String,
-    /// What failed, in words.
+    /// A description of the failure.
     pub cause: String,
 }
 
-/// Whether a bug is found because of the fault that it names: the same run without that fault holds.
+/// Evidence that the declared fault exposes the bug: the same run passes without that fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Exposed {
-    /// It names no fault of the plan, or was not found.
+    /// Not checked, for example because the mutant names no removable fault or was not found.
     NotAsked,
-    /// It is, in the run of this seed.
+    /// The run with this seed passes without the fault.
     Shown(u64),
-    /// It is not in so many runs that found it: something else exposes it there too.
+    /// This many failing runs were tried, and none passed without the fault.
     NotShown(u64),
 }
 
-/// The failing run, shrunk.
+/// The result of shrinking a failing run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Smallest {
-    /// Nobody asked for it, or nothing failed.
+    /// Shrinking was not requested, or no run failed.
     NotAsked,
-    /// What is left.
+    /// The shrunk run.
     Run(ShrunkRun),
-    /// The command that shrinks failed: how.
+    /// The `shrink` command failed. Holds the reason.
     Failed(String),
 }
 
-/// What `shrink` says of a run.
+/// The result line of the `shrink` command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ShrunkRun {
-    /// The invariant that breaks, or a word.
+    /// The violated invariant, or the kind of failure.
     pub kind: String,
-    /// Faults of the plan.
+    /// Number of planned faults.
     pub faults: BeforeAfter,
-    /// How long it took.
+    /// Shrinking time in seconds.
     pub wall_secs: f64,
-    /// Nothing that could be left out was left in.
+    /// True if shrinking ran until nothing more could be removed.
     pub finished: bool,
 }
 
-/// A number before and after.
+/// A count before and after shrinking.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct BeforeAfter {
-    /// Before.
+    /// The count in the original run.
     pub before: u64,
-    /// After.
+    /// The count in the shrunk run.
     pub after: u64,
 }
 
 impl Verdict {
-    /// The verdict on a mutant; nothing was asked beyond its outcome.
+    /// Creates a verdict with `exposed` and `smallest` set to `NotAsked`.
     pub fn new(mutant: &Mutant, outcome: Outcome, seeds: u64, [build_ms, swarm_ms]: [u64; 2]) -> Self {
         Self {
             line: LineOfMutant::Mutant,
@@ -175,7 +176,7 @@ impl Verdict {
         }
     }
 
-    /// Whether it is as it must be: a bug is found, an equivalent is not.
+    /// Returns true if a bug was found, or an equivalent mutant survived.
     pub fn is_right(&self) -> bool {
         match self.outcome {
             Outcome::Found(_) => !self.equivalent,
@@ -184,10 +185,10 @@ impl Verdict {
         }
     }
 
-    /// Reads a line.
+    /// Parses one verdict line.
     ///
     /// # Errors
-    /// [`LineError`] when it is no such line.
+    /// [`LineError`] if the line is not a verdict.
     pub fn read(line: &[u8]) -> Result<Self, LineError> {
         read_json(line)
     }

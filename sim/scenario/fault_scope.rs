@@ -1,4 +1,4 @@
-//! The faults of a scenario, read against the cluster that they are to befall.
+//! Validates a scenario's faults against its nodes, clients and length, and builds the fault plan.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -14,22 +14,22 @@ use crate::env::net::{DropRule, Endpoint};
 use crate::faults::plan::{Aim, Fault, FaultKind};
 use crate::time::WorldTime;
 
-/// What the faults of a scenario may refer to.
+/// The nodes, clients and time range that a scenario's faults may refer to.
 #[derive(Clone, Debug)]
-pub(super) struct Extent {
+pub(super) struct FaultScope {
     pub(super) nodes: Vec<NodeId>,
     pub(super) clients: Vec<u32>,
     pub(super) length_ns: u64,
 }
 
-impl Extent {
-    /// What a file says once may happen again and again.
+impl FaultScope {
+    /// Expands one `[[fault]]` table into its occurrences: one, or several if it has `every`.
     pub(super) fn faults(&self, shape: &Spanned<FaultShape>) -> Result<Vec<Fault>, Located> {
         let first = self.fault(shape)?;
         let Some(every) = shape.get_ref().every() else { return Ok(vec![first]) };
         let (from, apart) = (first.at.as_nanos(), every.get_ref().0);
         if apart == 0 || (self.length_ns - from) / apart >= REPETITIONS_MAX {
-            let what = format!("so short a span repeats it more than {REPETITIONS_MAX} times until the end");
+            let what = format!("the fault would repeat more than {REPETITIONS_MAX} times; increase `every`");
             return Err(Located::at(every.span(), what));
         }
         let moments = (from..self.length_ns).step_by(usize::try_from(apart).unwrap_or(usize::MAX));
@@ -67,7 +67,7 @@ impl Extent {
                 &clog.at,
                 FaultKind::Clog { links: self.links(&clog.at, &clog.links())?, for_ns: clog.span.0 },
             ),
-            FaultShape::Echo(echo) => (
+            FaultShape::MessageReplay(echo) => (
                 &echo.at,
                 FaultKind::Echo { links: self.links(&echo.at, &echo.links())?, for_ns: echo.span.0 },
             ),
@@ -91,9 +91,9 @@ impl Extent {
                 let (node, nth, aim, down_ns) = self.disk_op(error)?;
                 (&error.at, FaultKind::DiskError { node, nth, aim, down_ns })
             }
-            FaultShape::Rot(rot) => {
-                let nth = u64::from(within(&rot.nth, 1, u32::MAX, "flush")?);
-                (&rot.at, FaultKind::Rot { node: self.node(&rot.node)?, how: rot.how.0, nth })
+            FaultShape::Corruption(fault) => {
+                let nth = u64::from(within(&fault.nth, 1, u32::MAX, "flush")?);
+                (&fault.at, FaultKind::Rot { node: self.node(&fault.node)?, how: fault.how.0, nth })
             }
             FaultShape::DiskFull(full) => {
                 let (node, room, for_ns) = (self.node(&full.node)?, full.room, full.span.0);
@@ -105,22 +105,22 @@ impl Extent {
                 let aim = misread.file.map_or(Aim::Any, |file| file.0);
                 (&misread.at, FaultKind::Misread { node, nth, aim, gives })
             }
-            FaultShape::RotManifest(rot) => {
-                let copy = u64::from(within(&rot.copy, 1, 8, "copy")?);
-                (&rot.at, FaultKind::RotManifest { node: self.node(&rot.node)?, copy, how: rot.how.0 })
+            FaultShape::ManifestCorruption(fault) => {
+                let copy = u64::from(within(&fault.copy, 1, 8, "copy")?);
+                (&fault.at, FaultKind::RotManifest { node: self.node(&fault.node)?, copy, how: fault.how.0 })
             }
-            FaultShape::RotSnapshot(rot) => {
-                let nth = u64::from(within(&rot.nth, 1, u32::MAX, "snapshot")?);
-                (&rot.at, FaultKind::RotSnapshot { node: self.node(&rot.node)?, how: rot.how.0, nth })
+            FaultShape::SnapshotCorruption(fault) => {
+                let nth = u64::from(within(&fault.nth, 1, u32::MAX, "snapshot")?);
+                (&fault.at, FaultKind::RotSnapshot { node: self.node(&fault.node)?, how: fault.how.0, nth })
             }
-            FaultShape::RotArchive(rot) => {
-                let nth = u64::from(within(&rot.nth, 1, u32::MAX, "chunk")?);
-                (&rot.at, FaultKind::RotArchive { node: self.node(&rot.node)?, how: rot.how.0, nth })
+            FaultShape::ArchiveCorruption(fault) => {
+                let nth = u64::from(within(&fault.nth, 1, u32::MAX, "chunk")?);
+                (&fault.at, FaultKind::RotArchive { node: self.node(&fault.node)?, how: fault.how.0, nth })
             }
             FaultShape::Wipe(wipe) => {
                 (&wipe.at, FaultKind::Wipe { node: self.node(&wipe.node)?, down_ns: wipe.down.0 })
             }
-            FaultShape::PutBack(back) => {
+            FaultShape::DiskRollback(back) => {
                 let (node, for_ns, down_ns) = (self.node(&back.node)?, back.span.0, back.down.0);
                 (&back.at, FaultKind::PutBack { node, for_ns, down_ns })
             }
@@ -134,7 +134,7 @@ impl Extent {
         Ok(Fault { at: self.moment(at)?, what })
     }
 
-    /// Whose disk operation is meant, which, of which kind, and how long its node is away.
+    /// Returns the node, the operation's ordinal, the file filter and the downtime.
     fn disk_op(&self, crash: &CrashAtDiskOpShape) -> Result<(NodeId, u64, Aim, u64), Located> {
         let (node, down_ns) = (self.node(&crash.node)?, crash.down.0);
         let nth = u64::from(within(&crash.nth, 1, u32::MAX, "disk operation")?);
@@ -148,8 +148,10 @@ impl Extent {
             return Ok(WorldTime::from_nanos(ns));
         }
         let length = WorldTime::from_nanos(self.length_ns);
-        let what =
-            format!("it begins at {}, and the scenario's length is {length}", WorldTime::from_nanos(ns));
+        let what = format!(
+            "`at` is {}, but the scenario's length is {length}; use an earlier time or a greater length",
+            WorldTime::from_nanos(ns)
+        );
         Err(Located::at(at.span(), what))
     }
 
@@ -165,7 +167,7 @@ impl Extent {
         let ends = self.endpoints(end)?;
         match ends.as_slice() {
             [one] => Ok(*one),
-            _ => Err(Located::at(end.span(), "one node or one client is asked for".to_owned())),
+            _ => Err(Located::at(end.span(), "expected a single node or client".to_owned())),
         }
     }
 
@@ -178,7 +180,7 @@ impl Extent {
             EndpointShape::Node(node) => vec![Endpoint::Node(self.node(&Spanned::new(span, *node))?)],
             EndpointShape::Client(client) if self.clients.contains(client) => vec![Endpoint::Client(*client)],
             EndpointShape::Client(client) => {
-                let what = format!("there is no client {client}; there are {}", listed(&self.clients));
+                let what = format!("there is no client {client}; the clients are {}", listed(&self.clients));
                 return Err(Located::at(span, what));
             }
             EndpointShape::Clients => self.clients.iter().copied().map(Endpoint::Client).collect(),
@@ -186,13 +188,18 @@ impl Extent {
     }
 
     fn no_node(&self, found: i64, span: Range<usize>) -> Located {
-        Located::at(span, format!("there is no node {found}; there are {}", listed(&self.nodes)))
+        Located::at(span, format!("there is no node {found}; the nodes are {}", listed(&self.nodes)))
     }
 
-    /// The links of the fault that begins `at`, in order.
+    /// Returns the sorted links of a network fault. `at` only locates errors in the file.
     fn links(&self, at: &Spanned<Ns>, shape: &LinksShape<'_>) -> Result<Vec<(Endpoint, Endpoint)>, Located> {
         let mut links = match (shape.from, shape.links) {
-            (Some([]), None) => return Err(Located::at(at.span(), "`from` names nobody".to_owned())),
+            (Some([]), None) => {
+                return Err(Located::at(
+                    at.span(),
+                    "`from` is empty; name at least one node or client".to_owned(),
+                ));
+            }
             (Some(from), None) => self.links_between(from, shape)?,
             (None, Some(named)) if shape.to.is_none() && !shape.one_way => {
                 let mut links = Vec::new();
@@ -200,14 +207,17 @@ impl Extent {
                     let end = |end| self.ends(end, link.span());
                     let (from, to) = (end(&link.get_ref().from)?, end(&link.get_ref().to)?);
                     if from == to {
-                        return Err(Located::at(link.span(), "nobody has a link to itself".to_owned()));
+                        return Err(Located::at(
+                            link.span(),
+                            "a link needs two different endpoints".to_owned(),
+                        ));
                     }
                     links.extend(from.into_iter().zip(to));
                 }
                 links
             }
             _ => {
-                let what = "either `from`, with `to` and `one_way`, or `links` alone says which links";
+                let what = "set either `from` (optionally with `to` and `one_way`) or `links` alone";
                 return Err(Located::at(at.span(), what.to_owned()));
             }
         };
@@ -231,7 +241,10 @@ impl Extent {
                 for end in ends {
                     let here = self.endpoints(end)?;
                     if here.iter().any(|end| from.contains(end)) {
-                        return Err(Located::at(end.span(), "stands on both sides".to_owned()));
+                        return Err(Located::at(
+                            end.span(),
+                            "this endpoint is in both `from` and `to`; remove it from one".to_owned(),
+                        ));
                     }
                     to.extend(here);
                 }
@@ -255,11 +268,11 @@ impl Extent {
     }
 }
 
-/// Such as `1, 2, 4`.
+/// Formats ids as `1, 2, 4`.
 fn listed(ids: &[impl Display]) -> String {
     let shown: Vec<String> = ids.iter().map(ToString::to_string).collect();
     shown.join(", ")
 }
 
-/// A fault that is said once happens at most so often.
+/// Maximum number of occurrences of one fault with `every`.
 const REPETITIONS_MAX: u64 = 20_000;
