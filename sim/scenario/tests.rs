@@ -344,7 +344,7 @@ fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
         ),
         (
             "corruption = { at = \"5s\", node = 1, how = \"lost\", nth = 9999 }",
-            "the oldest of them, did",
+            "the oldest of those, flush 2, was corrupted instead",
             [1, 0],
         ),
         ("crash_at_disk_op = { at = \"5s\", node = 1, nth = 9, down = \"1s\" }", "", [1, 0]),
@@ -371,8 +371,8 @@ fn redirected_corruption_is_reported_with_the_flush_and_the_reason() {
                 [[fault]]\ncorruption = { at = \"5s\", node = 1, how = \"block\", nth = 1 }\n";
     let report = run(text);
     let [rot] = report.deviations.as_slice() else { panic!("{:?}", report.deviations) };
-    let told = "the fault budget spares flush 38, for too few other voters are sure to keep its entries; flush 36 rotted in \
-                its place";
+    let told = "the fault budget protects flush 38 because too few other voters are sure to keep its \
+                entries; flush 36 was corrupted instead";
     assert!(!rot.is_spared && rot.why == told, "{rot}");
     let beyond = run(&format!("beyond_budget = true\n{text}"));
     assert!(beyond.deviations.is_empty(), "{:?}", beyond.deviations);
@@ -470,6 +470,7 @@ fn running_out_of_time_for_operations_is_not_a_stall() {
     let config = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario").config;
     let report = standard::simulation().run(config, None);
     let cause = report.cause.expect("clients take their time").to_string();
-    let expected = "Heals: too few operations 5 s after all faults and changes ended, and more go on: ";
+    let expected = "Heals: too few operations 5 s after all faults and changes ended, although the cluster \
+                    still makes progress: ";
     assert!(cause.starts_with(expected) && cause.ends_with("and operations_min is 100000"), "{cause}");
 }
