@@ -1,4 +1,7 @@
-//! `chronon cluster`.
+//! `chronon cluster`: shows and changes the cluster's membership, and transfers leadership.
+//!
+//! A membership command derives its steps from the current membership of each group, so it can be
+//! repeated after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,26 +24,34 @@ use chronon_server::members;
 use chronon_server::net::peer_resolver::Place;
 use chronon_wire::status::{GroupReport, MemberReport, StatusReport};
 
-/// See and change who the members of the cluster are. What was done already is left as it is: a verb that was interrupted is
-/// given again.
+/// Add, remove and replace nodes; back up and restore topics.
+///
+/// Membership commands skip the steps that are already done. If one is interrupted, run it again.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterVerb {
-    /// Who the members of each group are, and how far they have come.
+    /// Show the cluster's health, and each group's members and their replication progress.
     Status(StatusArgs),
-    /// Add a node, which was formatted with `--join` and runs: it learns the log of each group, and then votes.
+    /// Add a node to every consensus group.
+    ///
+    /// First format the node with `chronon format --join` and start it. It copies the log of each
+    /// group as a learner, and then becomes a voter.
     #[command(visible_alias = "add-node")]
     Add(AddArgs),
-    /// Have a node leave.
+    /// Remove a node from every consensus group.
     #[command(visible_alias = "remove-node")]
     Remove(RemoveArgs),
-    /// Put a new node in the place of one that is dead, or whose disk was lost. The new one has another id.
+    /// Replace a node that is dead or has lost its disk with a new node.
+    ///
+    /// The new node needs a new id. First format it with `chronon format --join` and start it.
     Replace(ReplaceArgs),
-    /// Have a voter lead a group, once it holds all of the group's log.
+    /// Make a voter the primary of a consensus group, once it has caught up.
     Transfer(TransferArgs),
-    /// Write topics into a file: limits, consumer groups, endpoints, recurring schedules, and events with what became of them. The cluster
-    /// goes on meanwhile.
+    /// Back up topics to a file while the cluster keeps running.
+    ///
+    /// The backup holds limits, consumer groups, endpoints, recurring schedules, and events with
+    /// their delivery state.
     Backup(BackupArgs),
-    /// Make the topics of such a file, in a cluster that has none of their names.
+    /// Restore a backup into a cluster that has none of its topics.
     Restore(RestoreArgs),
 }
 
@@ -52,13 +63,13 @@ pub(super) struct StatusArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct AddArgs {
-    /// The node.
+    /// The id of the new node.
     #[arg(value_parser = node)]
     node: NodeId,
-    /// Where it listens for other nodes.
+    /// The address on which the new node listens for peers (its --peers-listen).
     #[arg(long)]
     address: Place,
-    /// Let it learn, and not vote.
+    /// Add the node as a learner, which replicates the log but does not vote.
     #[arg(long)]
     learner: bool,
     #[command(flatten)]
@@ -69,10 +80,11 @@ pub(super) struct AddArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct RemoveArgs {
-    /// The node.
+    /// The id of the node to remove.
     #[arg(value_parser = node)]
     node: NodeId,
-    /// It is one of two voters, and is lost for good: the other one goes on alone. Never say it of both.
+    /// Force the removal of one of two voters that is permanently lost; the other continues alone.
+    /// Never use this for both nodes: the cluster would split in two.
     #[arg(long)]
     lost: bool,
     #[command(flatten)]
@@ -83,17 +95,17 @@ pub(super) struct RemoveArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct ReplaceArgs {
-    /// The node that is to leave.
+    /// The id of the node to remove.
     #[arg(value_parser = node)]
     node: NodeId,
-    /// The node that votes in its place.
+    /// The id of the new node.
     #[arg(long, value_parser = node)]
     by: NodeId,
-    /// Where that one listens for other nodes.
+    /// The address on which the new node listens for peers (its --peers-listen).
     #[arg(long)]
     address: Place,
-    /// The node that is to leave is one of two voters, and is lost for good: the other one admits the new one alone. Never say it
-    /// of both.
+    /// The old node is one of two voters and is permanently lost; the other adds the new node
+    /// alone. Never use this for both nodes: the cluster would split in two.
     #[arg(long)]
     lost: bool,
     #[command(flatten)]
@@ -104,17 +116,17 @@ pub(super) struct ReplaceArgs {
 
 #[derive(Args, Clone, Copy, Debug)]
 struct PatienceArgs {
-    /// The time that a node may take to learn the log of a group, as in 10m; a bare number is seconds.
+    /// Time that a node may take to catch up with the log of one group.
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     patience: u64,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct TransferArgs {
-    /// The group.
+    /// The number of the consensus group.
     #[arg(value_parser = parse_group)]
     group: GroupId,
-    /// Who is to lead it.
+    /// The id of the node that becomes the primary.
     #[arg(value_parser = node)]
     node: NodeId,
     #[command(flatten)]
@@ -199,7 +211,7 @@ fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
     Ok(answer(&format!("node {node} is a member of no group"), &done))
 }
 
-/// The nodes that answer, and where.
+/// Returns the id and address of each given node that answers.
 fn answering(nodes: &NodesArgs) -> BTreeMap<u64, SocketAddr> {
     let answers = |address: &SocketAddr| {
         let report = chronon_client::status(*address, nodes.timeout()).ok()?;
@@ -208,7 +220,7 @@ fn answering(nodes: &NodesArgs) -> BTreeMap<u64, SocketAddr> {
     nodes.nodes.iter().filter_map(answers).collect()
 }
 
-/// Of two voters one cannot be removed while it is away, for that takes both: says what can be done instead.
+/// Suggests `--lost` if the node is down and one of two voters: a normal removal needs both.
 fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
     if answering(nodes).contains_key(&node.get()) {
         return Ok(());
@@ -227,7 +239,7 @@ fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Has the only other voter of each group go on without a node that is lost.
+/// Forces a reconfiguration of each group, so that its only other voter continues without `lost`.
 fn outlive(nodes: &NodesArgs, patience: PatienceArgs, lost: NodeId) -> anyhow::Result<Vec<Changed>> {
     let answering = answering(nodes);
     if let Some(address) = answering.get(&lost.get()) {
@@ -280,7 +292,7 @@ fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     Ok(answer(&format!("node {new} votes where node {node} did"), &done))
 }
 
-/// Asks until the node leads: one that lags takes its time.
+/// Repeats the request until the node is the primary. A lagging node has to catch up first.
 fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
     let TransferArgs { group, node, patience, nodes } = args;
     let (start, patience) = (Instant::now(), Duration::from_secs(patience.patience));
@@ -302,19 +314,19 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
             &nodes.client(),
             AdminRequest { group: *group, deed: AdminOp::Lead(*node) },
         ) {
-            // Who leads declines to be handed what it has: the next look shows it.
+            // The node declines if it is the primary already. The next iteration reports that.
             Err(ClientError::Declined { .. }) if leads(nodes, *group, *node) => {}
             Err(ClientError::TimedOut { last, .. }) if start.elapsed() < patience => {
                 note(format_args!("group {group}: {last}"));
             }
             Err(error) => return Err(error.into()),
-            // No entry does it.
+            // A leadership transfer appends no log entry, so there is no op to report.
             Ok(_) => {}
         }
     }
 }
 
-/// Whether a node says that it leads a group.
+/// Returns true if the node reports that it is the primary of the group.
 fn leads(nodes: &NodesArgs, group: GroupId, node: NodeId) -> bool {
     let Ok(groups) = groups(nodes) else { return false };
     groups.iter().any(|(primary, known)| known.group == group.get() && *primary == Some(node.get()))
@@ -329,7 +341,7 @@ fn answer(what: &str, done: &[Changed]) -> Answer {
     Answer { text, json: json!({ "changes": done.iter().map(changed).collect::<Vec<_>>() }) }
 }
 
-/// A change that was committed.
+/// A committed membership change.
 #[derive(Debug)]
 struct Changed {
     group: GroupId,
@@ -337,7 +349,7 @@ struct Changed {
     op: u64,
 }
 
-/// Whom to ask for changes of one group.
+/// A client for the membership changes of one group.
 struct Changing<'a> {
     nodes: &'a NodesArgs,
     patience: PatienceArgs,
@@ -345,7 +357,7 @@ struct Changing<'a> {
 }
 
 impl Changing<'_> {
-    /// Asks for a change until it is done: a node that learns takes its time.
+    /// Repeats the request until the change commits. A learner has to catch up first.
     fn change(&self, change: MembershipChange) -> anyhow::Result<Changed> {
         let (start, patience) = (Instant::now(), Duration::from_secs(self.patience.patience));
         loop {
@@ -355,7 +367,7 @@ impl Changing<'_> {
                 Err(error @ (ClientError::Declined { .. } | ClientError::TimedOut { .. })) => error,
                 Err(error) => return Err(error.into()),
             };
-            // The entry may be committed, and the word of it lost.
+            // The change may have committed although its reply was lost.
             if self.is_done(&change) {
                 return Ok(Changed { group: self.group, change, op: 0 });
             }
@@ -377,7 +389,8 @@ impl Changing<'_> {
     }
 }
 
-/// Every group, as the node says that is farthest in it, of those given and those that they have links to; its primary first.
+/// Returns each group's primary, if it answers, and the newest report of the group. Queries the
+/// given nodes and the peers that they are connected to.
 fn groups(nodes: &NodesArgs) -> anyhow::Result<Vec<(Option<u64>, GroupReport)>> {
     let mut last = None;
     let mut reports: Vec<StatusReport> = Vec::new();

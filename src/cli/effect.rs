@@ -1,4 +1,7 @@
-//! `chronon effect`.
+//! `chronon effect`: commands for pull workers, and for the side effects of applications.
+//!
+//! The commands for a topic's events use gRPC and are implemented in `events::effect`. The commands
+//! for side effects use the requests port.
 
 use chronon_core::kernel::{Dead, DeadPage, DeadQuery, DeadRow, DeadView, SideEffectId};
 use chronon_core::node::{AdminOp, AdminRequest};
@@ -15,7 +18,10 @@ use super::work::{self, WorkArgs};
 use super::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
 use chronon_client;
 
-/// See to what is to be executed outside: events of topics, which endpoints and workers have, and side effects of applications.
+/// Process events as a pull worker; manage the side effects of applications.
+///
+/// Commands for a topic's events connect to --server. Commands for the side effects of an
+/// application, such as the `post` demo, connect to --nodes.
 #[derive(Args, Debug)]
 pub(super) struct EffectArgs {
     #[command(subcommand)]
@@ -24,52 +30,56 @@ pub(super) struct EffectArgs {
     server: ServerArgs,
     #[command(flatten)]
     nodes: NodesArgs,
-    /// Of an application: the group whose side effects they are.
+    /// The number of the consensus group that runs the application (side effects only).
     #[arg(long, global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum EffectVerb {
-    /// Take events of a topic, each to be completed, failed or renewed before its lease is over.
+    /// Lease events of a topic; complete, fail or renew each before its lease expires.
     Claim(effect::ClaimArgs),
-    /// Have the lease of what was claimed begin anew.
+    /// Restart the lease of a claimed event.
     Renew(effect::DeliveryArgs),
-    /// What was claimed is done.
+    /// Acknowledge a claimed event as processed.
     Complete(effect::DeliveryArgs),
-    /// What was claimed failed: it is tried again, or given up.
+    /// Report that a claimed event failed, so that it is retried or dead-lettered.
     Fail(effect::FailArgs),
-    /// Deliver dead letters of a consumer group again.
+    /// Deliver dead letters of a consumer group again; the older form of `dlq redrive`.
     Retry(effect::RetryArgs),
-    /// Forget dead letters of a consumer group.
+    /// Delete dead letters of a consumer group; the older form of `dlq discard`.
     Abandon(effect::AbandonArgs),
-    /// As `chronon endpoint`.
+    /// The older form of `chronon endpoint`.
     Endpoint(EndpointArgs),
-    /// What a consumer group of a topic has not ended: open, resting, dead. Without a topic: side effects of an application that were
-    /// given up, the first of them first.
+    /// List a consumer group's unfinished deliveries, or an application's dead side effects.
+    ///
+    /// With a topic and a consumer group, lists the deliveries that are open, in backoff or dead.
+    /// Without them, lists the side effects that were dead-lettered, oldest first.
     List {
         #[arg(requires = "consumer_group")]
         topic: Option<String>,
-        /// `endpoint:NAME` is that of an endpoint.
+        /// The consumer group; an endpoint's is `endpoint:NAME`.
         consumer_group: Option<String>,
         #[command(flatten)]
         freshness: FreshnessArgs,
     },
-    /// One of an application that was given up, whole.
+    /// Show a dead side effect in full.
     Show {
         #[arg(value_parser = parse_id)]
         id: SideEffectId,
         #[command(flatten)]
         freshness: FreshnessArgs,
     },
-    /// Have one of an application tried again, as often as at first and with the same Idempotency-Key. Its application is told how that ends, as it was
-    /// told that the side effect had been given up.
+    /// Retry a dead side effect (for a topic's dead letters, use `dlq redrive`).
+    ///
+    /// The side effect gets a full set of attempts and keeps its Idempotency-Key. Its application
+    /// is notified of the new outcome, as it was of the failure.
     Redrive {
         #[arg(value_parser = parse_id)]
         id: SideEffectId,
     },
     Work(WorkArgs),
-    /// Have one of an application forgotten; it cannot be tried again.
+    /// Delete a dead side effect for good (for a topic's dead letters, use `dlq discard`).
     Discard {
         #[arg(value_parser = parse_id)]
         id: SideEffectId,
@@ -196,5 +206,5 @@ fn parse_id(text: &str) -> Result<SideEffectId, String> {
     text.parse().map_err(|_| "the id of a side effect is 64 hex digits".to_owned())
 }
 
-/// Characters of what was said last that a list shows.
+/// The number of characters of the last error that a list shows.
 const WHY_SHOWN: usize = 60;

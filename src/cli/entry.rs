@@ -1,4 +1,4 @@
-//! `chronon log entry`.
+//! `chronon log entry`: fetches one committed log entry from a running node.
 
 use std::fmt::Write as _;
 
@@ -14,10 +14,10 @@ use super::{Answer, NodesArgs, parse_group};
 use chronon_client;
 use chronon_wire::protocol::LookUp;
 
-/// Show an entry of a group's log, as one of the nodes has committed and applied it.
+/// Show a committed log entry, fetched from a running node.
 #[derive(Args, Debug)]
 pub(super) struct EntryArgs {
-    /// The group.
+    /// The number of the consensus group.
     #[arg(long, value_parser = parse_group)]
     group: GroupId,
     #[command(flatten)]
@@ -31,10 +31,11 @@ pub(super) struct EntryArgs {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 struct AtArgs {
-    /// The entry of this op.
+    /// Select the entry by its op number (its position in the log).
     #[arg(long, value_name = "N")]
     op: Option<u64>,
-    /// The first entry of this consensus time or later, as in 2027-01-05 09:00; a bare number is nanoseconds since 1970.
+    /// Select the first entry at or after this consensus time, as in "2027-01-05 09:00"; a bare
+    /// number is nanoseconds since 1970.
     #[arg(long, value_name = "TIME|NANOSECONDS", value_parser = moment)]
     time: Option<Moment>,
 }
@@ -49,7 +50,7 @@ fn moment(text: &str) -> Result<Moment, chronon_text::Error> {
     text.trim().parse().map(Moment::Nanos).or_else(|_| text.parse().map(Moment::Time))
 }
 
-/// The first node that has it answers; what the last one said otherwise.
+/// Returns the entry from the first node that has it, or else the last node's error.
 pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
     let (nanos, time) = match &args.at.time {
         Some(Moment::Nanos(nanos)) => (*nanos, None),

@@ -1,4 +1,4 @@
-//! `chronon format`, also of programs with an application of their own.
+//! `chronon format`: creates a node's data directory. Custom applications reuse it.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -12,42 +12,48 @@ use chronon_server::bootstrap::{SESSIONS_MAX, identity};
 use chronon_server::config::{parse_cluster, parse_node};
 use chronon_server::disk::sync_disk;
 
-/// Make the first data directory of a node of a new cluster.
+/// Create a node's data directory, once, before its first start.
 #[derive(Args, Debug)]
 pub(super) struct FormatArgs {
-    /// The directory; it must be empty (`lost+found` does not count), or not exist yet.
+    /// The directory to create; it must not exist or be empty (`lost+found` is ignored).
     #[arg(long, env = "CHRONON_DATA_DIR")]
     data_dir: PathBuf,
-    /// The cluster: up to 32 hex digits, the same for all of its nodes.
+    /// The cluster's name or id, the same on all its nodes. Up to 32 hex digits are an id. Any
+    /// other name stands for the first 128 bits of its BLAKE3 hash.
     #[arg(long, env = "CHRONON_CLUSTER", value_parser = cluster)]
     cluster: ClusterId,
-    /// The node.
+    /// This node's id, a number from 1.
     #[arg(long, env = "CHRONON_NODE", value_parser = node)]
     node: NodeId,
-    /// The nodes that the cluster was founded with, this one among them unless it is to join.
+    /// The ids of the cluster's initial nodes, separated by commas. They include this node, unless
+    /// it has --join [default with --config: the nodes in `peers`].
     #[arg(long, value_delimiter = ',', required = true, value_parser = node)]
     voters: Vec<NodeId>,
-    /// The node is to join a cluster that is there: it waits to be added by `chronon cluster add`. Groups, sessions and archives are to
-    /// be as the cluster was founded with.
+    /// Prepare the node to join an existing cluster through `chronon cluster add`. Give the same
+    /// --voters, --consensus-group, --sessions-max and --archive as for the initial nodes.
     #[arg(long)]
     join: bool,
-    /// A group and its application, as in 0:bank; may be repeated. A topic has a partition in each group of events.
+    /// A consensus group and its application, as in 4:events; may be repeated. A topic has up to
+    /// one partition in each `events` group.
     #[arg(long = "group", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
     groups: Vec<(GroupId, String)>,
-    /// Sessions that a group keeps; beyond that the one that was silent for longest goes, and beyond 256 MiB of their last answers.
+    /// Keep at most this many client sessions per group. Beyond that, or beyond 256 MiB of cached
+    /// replies, the session that has been idle longest is evicted.
     #[arg(long, default_value_t = SESSIONS_MAX, value_parser = clap::value_parser!(u32).range(1..))]
     sessions_max: u32,
-    /// Keep the committed entries of each group in an archive, in chunks of so many bytes: as in 4194304:256 for the last 256
-    /// chunks of 4 MiB. Without it groups of events have one like that, and others keep their state, and what their journal still has.
+    /// Archive each group's committed entries; 4194304:256 keeps the last 256 chunks of 4 MiB. That
+    /// is the default for `events` groups. By default other groups keep only their state and the
+    /// entries still in the journal.
     #[arg(long, value_name = "CHUNK_BYTES:CHUNKS", value_parser = archive)]
     archive: Option<Archiving>,
 }
 
-/// The groups of a cluster unless said otherwise: one of events for each of three nodes, so that each may lead one.
+/// The default groups. There are three `events` groups, so that each of three nodes can lead one.
 const GROUPS: Groups =
     &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events"), (6, "events")];
 
-/// The same arguments, of a program with these groups: a cluster has them unless said otherwise, and none of another kind.
+/// Adds the arguments of `format` for a custom application. `groups` are the default groups, and
+/// their kinds are the only ones allowed.
 pub(super) fn command_of(command: Command, groups: Groups) -> Command {
     FormatArgs::augment_args(command)
         .mut_arg("groups", |argument| argument.default_values(texts(groups)).value_parser(parser(groups)))
@@ -97,12 +103,12 @@ fn archive(text: &str) -> Result<Archiving, String> {
     Ok(Archiving { chunk_bytes, chunks_max })
 }
 
-/// Groups as they are given, as in 0:bank.
+/// Formats groups as the command line spells them, as in `0:bank`.
 fn texts(groups: Groups) -> impl Iterator<Item = String> {
     groups.iter().map(|(group, kind)| format!("{group}:{kind}"))
 }
 
-/// Reads a group of one of the kinds of `groups`.
+/// Returns a parser for `NUMBER:KIND` that accepts only the kinds in `groups`.
 fn parser(groups: Groups) -> impl Fn(&str) -> Result<(GroupId, String), String> + Clone {
     move |text| {
         let allowed = || {

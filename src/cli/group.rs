@@ -1,4 +1,4 @@
-//! `chronon group`.
+//! `chronon group`: admin requests that unblock a halted consensus group or activate a schema.
 
 use chronon_core::kernel::{EventPlace, Schema};
 use chronon_core::node::{AdminOp, AdminRequest};
@@ -9,24 +9,26 @@ use serde_json::json;
 use super::{Answer, NodesArgs, parse_group};
 use chronon_client;
 
-/// See to a group.
+/// Unblock a halted consensus group, or upgrade its application schema.
+///
+/// For consumer groups, see `chronon consumers`.
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupVerb {
-    /// Have the event skipped at which a group stands still, for its application panics over it.
+    /// Skip the event that halted a consensus group because its application panicked.
     Skip(SkipArgs),
-    /// Have the application behave as a later schema says, which the builds of all members must know.
+    /// Activate a newer application schema; the build on every member must support it.
     Activate(ActivateArgs),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct SkipArgs {
-    /// The group.
+    /// The number of the consensus group.
     #[arg(long, value_parser = parse_group)]
     group: GroupId,
-    /// The entry at which it stands, as `chronon status` tells.
+    /// The op of the log entry at which the group halted, as `chronon status` shows it.
     #[arg(long, value_name = "N")]
     op: u64,
-    /// Which event of the entry, from 0, as `chronon status` tells.
+    /// The index of the event within that entry, from 0, as `chronon status` shows it.
     #[arg(long, value_name = "I")]
     event: u32,
     #[command(flatten)]
@@ -35,10 +37,10 @@ pub(super) struct SkipArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct ActivateArgs {
-    /// The group.
+    /// The number of the consensus group.
     #[arg(long, value_parser = parse_group)]
     group: GroupId,
-    /// The schema: a later one than is in force.
+    /// The schema version, which must be newer than the active one.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     schema: u32,
     #[command(flatten)]

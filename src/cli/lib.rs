@@ -1,4 +1,7 @@
-//! The command line: flags to verbs, verbs to answers in words or in JSON.
+//! The `chronon` command line: parses arguments, runs one command, and prints text or JSON.
+//!
+//! Each command's module holds its arguments, help and examples. `args` has the options that
+//! commands share, and `output` prints their answers.
 
 mod chronosdb;
 mod cluster;
@@ -35,11 +38,12 @@ use logging::start_logs;
 pub use output::print_error;
 use output::{exit_with_usage, print};
 
-/// Chronon: schedule it, and it happens once.
+/// Chronon is a replicated event database: schedule events and cron jobs, and have them delivered
+/// to consumers, workers and webhooks.
 #[derive(Debug, Parser)]
 #[command(name = "chronon", version, about, max_term_width = 110)]
 struct Cli {
-    /// How to answer.
+    /// The output format; json prints one value per line.
     #[arg(short, long, value_enum, default_value_t, global = true)]
     output: Format,
     #[command(subcommand)]
@@ -48,67 +52,44 @@ struct Cli {
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 enum Format {
-    /// In words.
     #[default]
     Text,
-    /// One JSON value a line.
     Json,
 }
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create the data directory of a node of a new cluster.
     Format(format::FormatArgs),
-    /// Run a node.
     Serve(serve::ServeArgs),
-    /// Publish an event: now, after a while, or at a time.
     Publish(events::PublishArgs),
-    /// Consume a topic as a member of a consumer group.
     Subscribe(events::SubscribeArgs),
-    /// Show events again as they were published; no consumer group is touched.
     Replay(events::ReplayArgs),
-    /// Make topics, change them, and look at them.
     Topic(events::TopicArgs),
-    /// See to consumer groups: pause them, set them to another place, change or delete them.
     Consumers(events::ConsumersArgs),
-    /// Ask for the fate of events.
     Event(events::EventArgs),
-    /// See to events that are not due yet.
     Schedule(events::ScheduleArgs),
-    /// Have events posted to a URL, or published to another topic.
     Endpoint(events::EndpointArgs),
-    /// See to deliveries that were given up.
     Dlq(events::DlqArgs),
-    /// Read and write registers.
     Kv(demos::kv::KvArgs),
-    /// Move money.
     Bank(demos::bank::BankArgs),
-    /// Post letters by HTTP.
     Post(demos::post::PostArgs),
-    /// Claim events as a worker, see to what was given up, and to side effects of applications.
     Effect(effect::EffectArgs),
-    /// Ask nodes how they are.
     Status(status::StatusArgs),
-    /// See to a group that stands still.
     #[command(subcommand)]
     Group(group::GroupVerb),
-    /// See and change who the members of the cluster are.
     #[command(subcommand)]
     Cluster(cluster::ClusterVerb),
-    /// Look at a data directory that no node uses.
     #[command(subcommand)]
     Log(log::LogVerb),
-    /// Kill a node in the middle of writes, and see what it recovers.
     #[command(subcommand)]
     #[cfg(feature = "lab")]
     CrashTest(chronon_lab::crash_test::CrashTestVerb),
-    /// Measure.
     #[command(subcommand)]
     #[cfg(feature = "lab")]
     Bench(chronon_lab::bench::BenchVerb),
-    /// What a shell is to know of these verbs, for it to complete them; `chronon completions bash > FILE` and the like.
+    /// Print a tab-completion script for a shell.
     Completions {
-        /// Which shell.
+        /// The shell.
         shell: Shell,
     },
 }
@@ -182,10 +163,13 @@ impl FreshnessArgs {
     }
 }
 
-/// Does what the arguments say.
+/// Runs the command that `arguments` name. The first argument is the program's name.
+///
+/// Wrong usage prints help and ends the process with status 2. `health` ends it with status 3 or 4
+/// unless the cluster is healthy.
 ///
 /// # Errors
-/// Whatever went wrong, in words for a person. Wrong usage prints help and ends the process with status 2.
+/// The reason why the command failed, worded for [`print_error`].
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
     let Some(arguments) = chronosdb::serve_if_meant(arguments)? else { return Ok(()) };
     let matches =
@@ -244,12 +228,15 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> 
 /// The groups of a program, each with its kind.
 type Groups = &'static [(u32, &'static str)];
 
-/// Makes the first data directory of a node that is to serve an application of one's own, for its `main` to call: `program` is how it
-/// is called on a command line, `arguments` are those of `chronon format`. The cluster has these groups, each with its kind, unless
-/// the arguments name others of these kinds.
+/// Runs `format` for a custom application. Call it from the application's `main`.
+///
+/// `program` is the command's name in help and errors, and `arguments` are those of
+/// `chronon format`. `groups` are the default groups, each with its kind. The arguments may name
+/// other groups, but only of these kinds.
 ///
 /// # Errors
-/// Why there is no such directory. Wrong usage prints help and ends the process with status 2.
+/// The data directory cannot be created. Wrong usage prints help and ends the process with status
+/// 2.
 pub fn format_own(
     program: &'static str,
     arguments: impl IntoIterator<Item = OsString>,
@@ -262,14 +249,17 @@ pub fn format_own(
     Ok(())
 }
 
-/// Serves an application of one's own, for its `main` to call: `program` is how it is called on a command line, `arguments` are
-/// those of `chronon serve`, and with `--dev` the node has these groups, each with its kind. A data directory with a group of another
-/// kind is refused.
+/// Runs `serve` for a custom application. Call it from the application's `main`.
 ///
-/// See `examples/seats.rs` for one.
+/// `program` is the command's name in help and errors, and `arguments` are those of
+/// `chronon serve`. `groups` are the groups of a `--dev` node, each with its kind. A data directory
+/// with a group of any other kind is refused.
+///
+/// See `examples/seats.rs` for an example.
 ///
 /// # Errors
-/// Why the node stopped, or could not begin. Wrong usage prints help and ends the process with status 2.
+/// The node cannot start, or has halted. Wrong usage prints help and ends the process with status
+/// 2.
 pub fn serve_own<A: ChrApplication>(
     program: &'static str,
     arguments: impl IntoIterator<Item = OsString>,

@@ -1,4 +1,4 @@
-//! `chronon log`: what a data directory holds, read while no node uses it, and changed in nothing.
+//! `chronon log`: verifies and dumps the data directory of a stopped node, without modifying it.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -14,12 +14,15 @@ use super::Answer;
 use super::entry::{self, EntryArgs};
 use chronon_server::disk::inspect;
 
-/// Look at what was committed: of running nodes, or in a data directory that no node uses.
+/// Verify or dump a stopped node's data directory; show a committed log entry.
 #[derive(Debug, Subcommand)]
 pub(super) enum LogVerb {
-    /// Read it as a start would, and say what is torn, rotten or missing.
+    /// Check a stopped node's data directory for torn, corrupt or missing data.
+    ///
+    /// Reads the directory as a restart would, and changes nothing. Exits with 1 if durable data is
+    /// lost.
     Verify(LogArgs),
-    /// List every flush and every record, and every chunk of archives.
+    /// List every journal flush, record and archive chunk in a stopped node's data directory.
     Dump(LogArgs),
     Entry(EntryArgs),
 }
@@ -31,7 +34,7 @@ pub(super) struct LogArgs {
     dir: PathBuf,
 }
 
-/// What was found, and whether everything that was durable can be read.
+/// Returns the answer, and false if `verify` found that durable data is lost.
 pub(super) fn run(verb: &LogVerb) -> anyhow::Result<(Answer, bool)> {
     match verb {
         LogVerb::Verify(args) => {
@@ -92,7 +95,7 @@ fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
     Answer { text, json }
 }
 
-/// Whether everything that was durable can be read.
+/// Returns true if all durable data is readable.
 fn is_sound(inspection: &Inspection) -> bool {
     let logs = inspection.logs.as_ref();
     logs.is_ok_and(|logs| logs.values().all(|log| faulty(log).is_empty()))
@@ -115,7 +118,7 @@ fn whose(inspection: &Inspection) -> String {
     )
 }
 
-/// The ops whose newest record cannot be read.
+/// Returns the ops whose newest record is corrupt.
 fn faulty(log: &RecoveredLog) -> Vec<u64> {
     let faulty = log.entries.iter().filter(|(_, (_, entry))| matches!(entry, RecoveredEntry::Faulty(_)));
     faulty.map(|(op, _)| op.get()).collect()

@@ -1,5 +1,4 @@
-//! The log of a node or a command, on standard error. Each record is one line, and users' text in
-//! it is escaped.
+//! Sets up logging to standard error. Each record is one line, and users' text in it is escaped.
 
 use std::fmt;
 use std::io::{self, IsTerminal as _};
@@ -27,7 +26,8 @@ pub(super) fn start_logs(default: LevelFilter) -> anyhow::Result<()> {
             anyhow::bail!("variable CHRONON_LOG_FORMAT: {other:?} is not allowed; it takes text or json")
         }
     };
-    // A second run in one process, as in tests, keeps the first one's logs.
+    // This fails only on a second call in one process, as in tests. The first subscriber then
+    // stays.
     let logs = tracing_subscriber::fmt().with_max_level(level);
     let _ = if is_json {
         logs.json().flatten_event(true).with_writer(|| EscapedJson(io::stderr())).try_init()
@@ -51,7 +51,7 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
     }
 }
 
-/// Escapes the control characters that JSON allows raw. The subscriber writes whole records.
+/// Escapes the control characters that JSON allows raw. Each write is one complete record.
 struct EscapedJson<W>(W);
 
 impl<W: io::Write> io::Write for EscapedJson<W> {

@@ -1,4 +1,4 @@
-//! Standard output and standard error.
+//! Prints answers, errors and progress, and formats tables and counts in one style.
 //!
 //! Commands escape each one-line field with `escape_line`, so that it cannot forge a row. The
 //! functions here are the last guard: no control character but newline and tab passes them.
@@ -43,12 +43,12 @@ pub(super) fn warn(line: fmt::Arguments<'_>) {
     note(format_args!("warning: {line}"));
 }
 
-/// Escapes a body that ends a row. Its further lines are indented, so that none looks like a row.
+/// Escapes a payload that ends a row. Indents its further lines, so that none looks like a row.
 pub(super) fn hanging(body: &str) -> String {
     escape_block(body).replace('\n', "\n    ")
 }
 
-/// Escapes each row and joins them, one a line.
+/// Escapes each row and joins the rows with newlines.
 pub(super) fn rows(rows: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     rows.into_iter().map(|row| escape_line(row.as_ref()).into_owned()).collect::<Vec<_>>().join("\n")
 }
@@ -75,7 +75,7 @@ pub(super) fn exit_with_usage(mut error: clap::Error) -> ! {
 }
 
 impl Answer {
-    /// An answer whose text is one line, whatever its fields hold.
+    /// Returns an answer whose text is escaped to a single line.
     pub(super) fn line(text: impl AsRef<str>, json: serde_json::Value) -> Self {
         Self { text: escape_line(text.as_ref()).into_owned(), json }
     }

@@ -13,7 +13,8 @@ use chronon_client::events::Due;
 /// The `--zone` flag.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ZoneArgs {
-    /// The time zone of times without an offset, and of calendar units, as in Europe/Berlin [default: UTC].
+    /// The time zone for times without an offset, and for days and longer units, as in
+    /// Europe/Berlin [default: UTC].
     #[arg(long, value_name = "ZONE")]
     pub(super) zone: Option<String>,
 }
@@ -75,10 +76,10 @@ impl ZoneArgs {
 /// The `--from` and `--to` of a backfill.
 #[derive(Args, Debug)]
 pub(super) struct WindowArgs {
-    /// The start, as in 2026-12-24T18:00:00Z or 2026-12-24.
+    /// The start of the period, as in 2026-12-24T18:00:00Z or 2026-12-24.
     #[arg(long, value_name = "TIME")]
     from: Time,
-    /// The end.
+    /// The end of the period.
     #[arg(long, value_name = "TIME")]
     to: Time,
     #[command(flatten)]
@@ -86,14 +87,14 @@ pub(super) struct WindowArgs {
 }
 
 impl WindowArgs {
-    /// Both ends, in milliseconds since 1970.
+    /// Returns the start and the end, in milliseconds since 1970.
     pub(super) fn millis(&self) -> anyhow::Result<(i64, i64)> {
         let [from, to] = self.zone.millis([Some(&self.from), Some(&self.to)])?;
         from.zip(to).context("--from and --to are required")
     }
 }
 
-/// The time since 1970, for a flag that cannot name an earlier one.
+/// Returns the time since 1970, and refuses an earlier time.
 pub(super) fn since_1970(at: SystemTime) -> anyhow::Result<Duration> {
     at.duration_since(SystemTime::UNIX_EPOCH).ok().with_context(|| {
         format!("{} is before 1970; the earliest time is 1970-01-01T00:00:00Z", format_time_seconds(at))
@@ -121,7 +122,8 @@ pub(super) fn fixed_span(text: &str) -> Result<Duration, chronon_text::Error> {
     text.parse().map(fixed_length)
 }
 
-/// The length of a span that has no start. Months and years count as their average, with a warning.
+/// Returns the length of a span that has no start date. Months and years count as their average
+/// length, with a warning.
 pub(super) fn fixed_length(span: Span) -> Duration {
     if span.fixed().is_none() {
         let length = format_span(span.average());
@@ -130,7 +132,7 @@ pub(super) fn fixed_length(span: Span) -> Duration {
     span.average()
 }
 
-/// Makes a parser for a span from `least` to an hour, where a bare number counts seconds.
+/// Returns a parser for a span between `least` and one hour. A bare number means seconds.
 pub(super) fn up_to_an_hour(least: Duration) -> impl Fn(&str) -> Result<Duration, String> + Clone {
     move |text| {
         let span = parse_span_or_number(text, Duration::from_secs(1)).map_err(|error| error.to_string())?;

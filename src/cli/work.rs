@@ -1,4 +1,4 @@
-//! `chronon effect work`.
+//! `chronon effect work`: a worker that claims side effects and runs a shell command for each.
 
 use std::io::{self, Read as _, Write as _};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -15,25 +15,28 @@ use super::times::up_to_an_hour;
 use super::{Answer, NodesArgs};
 use chronon_client::{ClientError, Worker};
 
-/// Execute the side effects of a queue, those whose target is `worker:QUEUE`, one after the other.
+/// Run a shell command for each side effect whose target is `worker:QUEUE`, one at a time.
 #[derive(Args, Debug)]
 pub(super) struct WorkArgs {
     queue: String,
-    /// What executes one: a line for `sh`. It gets the body on its standard input, and is told in CHRONON_IDEMPOTENCY_KEY,
-    /// CHRONON_FENCING_TOKEN, CHRONON_TARGET and CHRONON_ATTEMPT which it is. When it ends with 0 the side effect is done, with what
-    /// it printed as answer; with 65 it is given up; with anything else it is tried again. It is killed when its lease is lost.
+    /// The command, run by `sh` with the body on standard input.
+    ///
+    /// It also gets the variables CHRONON_IDEMPOTENCY_KEY, CHRONON_FENCING_TOKEN, CHRONON_TARGET
+    /// and CHRONON_ATTEMPT. Exit status 0 completes the side effect, with the standard output as
+    /// its result. Status 65 dead-letters it. Any other status causes a retry. The command is
+    /// killed if the lease is lost.
     #[arg(long)]
     exec: String,
-    /// Other workers may take unfinished work after this span, as in 30s; a bare number is seconds. The worker
-    /// renews the lease while it works.
+    /// Other workers may take unfinished work after this time. The worker renews the lease while
+    /// the command runs.
     #[arg(long, default_value = "30", value_parser = up_to_an_hour(Duration::from_secs(1)))]
     lease: Duration,
-    /// End after so many.
+    /// Exit after this many side effects.
     #[arg(long)]
     count: Option<u64>,
 }
 
-/// How many ended in which way.
+/// The number of attempts with each outcome.
 #[derive(Debug, Default)]
 struct Tally {
     done: u64,
@@ -49,7 +52,7 @@ pub(super) fn run(args: &WorkArgs, nodes: &NodesArgs, group: GroupId) -> anyhow:
     while !is_over(&tally) {
         let granted = match worker.claim(1) {
             Ok(granted) => granted,
-            // A worker outlives failovers, and nodes that are away.
+            // A worker keeps running through failovers and outages.
             Err(error @ ClientError::TimedOut { .. }) => {
                 tracing::warn!("{error}");
                 continue;
@@ -76,7 +79,7 @@ impl Tally {
     }
 }
 
-/// Executes one, and says how that ended.
+/// Executes one side effect, and reports the outcome to the cluster.
 fn work(
     worker: &mut Worker,
     attempt: &Attempt,
@@ -109,7 +112,7 @@ fn work(
     }
 }
 
-/// How the command ended, and what it printed; `None` when the lease was lost meanwhile.
+/// Runs the command, and returns its exit status and output; `None` if the lease was lost.
 fn execute(
     worker: &mut Worker,
     attempt: &Attempt,
@@ -128,7 +131,8 @@ fn execute(
         .context("cannot run sh")?;
     let (input, output) = (child.stdin.take(), child.stdout.take());
     let body = attempt.side_effect.body().clone();
-    // Of threads of their own: a command that neither reads nor ends must not keep its lease from being renewed.
+    // The pipes get their own threads, so that a command that neither reads nor exits cannot block
+    // the lease renewal.
     thread::spawn(move || input.map(|mut input| input.write_all(body.as_slice())));
     let reading = thread::spawn(move || output.map_or(Ok(Vec::new()), read_answer));
     let mut renewed = Instant::now();
@@ -153,7 +157,8 @@ fn execute(
     Ok(Some((status, answer?)))
 }
 
-/// The beginning of what a command prints; the rest is read as well, for it would wait else.
+/// Returns the start of a command's output. Drains the rest, because a full pipe would block the
+/// command.
 fn read_answer(mut output: impl io::Read) -> io::Result<Vec<u8>> {
     let mut answer = Vec::new();
     output.by_ref().take(SIDE_EFFECT_ANSWER_BYTES_MAX as u64).read_to_end(&mut answer)?;
@@ -162,14 +167,14 @@ fn read_answer(mut output: impl io::Read) -> io::Result<Vec<u8>> {
 }
 
 fn end(child: &mut Child) {
-    // It may have ended by itself.
+    // The kill fails if the command has already exited.
     let _ = child.kill();
     let _ = child.wait();
 }
 
-/// The exit status of a command that will never do it.
+/// The exit status with which a command reports a permanent failure (`EX_DATAERR`).
 const REFUSED: i32 = 65;
-/// Between two questions for something to do.
+/// The pause between claims while the queue is empty.
 const IDLE: Duration = Duration::from_millis(200);
-/// Between two looks at a command.
+/// The interval at which the worker checks whether the command has exited.
 const LOOK: Duration = Duration::from_millis(10);

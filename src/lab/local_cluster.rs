@@ -1,4 +1,7 @@
-//! A cluster of real processes on this machine, for measuring and for tests. Its processes die with it.
+//! A cluster of real `chronon` processes on this machine, for benchmarks and tests.
+//!
+//! Dropping the cluster kills its processes. Methods select a node by its index, from 0; its node
+//! id is the index plus 1.
 
 use std::fs::File;
 use std::io;
@@ -16,15 +19,15 @@ use chronon_client;
 use chronon_server::disk::backend::Backend;
 use chronon_wire::status::StatusReport;
 
-/// The cluster's processes and where to find them.
+/// The processes, ports and directories of a local cluster.
 #[derive(Debug)]
 pub struct LocalCluster {
     program: PathBuf,
     folder: PathBuf,
     disk: Backend,
-    /// How many of its nodes it is founded with; the others are to join.
+    /// The number of initial voters. The remaining nodes are formatted to join later.
     founders: usize,
-    /// What `chronon format` is told beside that.
+    /// Additional arguments for `chronon format`.
     format: &'static [&'static str],
     archive: Option<&'static str>,
     nodes: Vec<LocalNode>,
@@ -41,44 +44,45 @@ pub struct LocalNode {
     process: Option<Child>,
 }
 
-/// Why there is no cluster.
+/// A failure to format or start a local cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalClusterError {
-    /// The operating system refused.
+    /// An operating system call failed.
     #[error("cannot {what}: {cause}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         what: String,
-        /// The system's word.
+        /// The operating system's error.
         cause: io::Error,
     },
     /// A node could not be formatted.
     #[error("node {number} was not formatted: {words}")]
     Format {
-        /// The node.
+        /// The node id.
         number: u16,
-        /// What it said.
+        /// The error output of `chronon format`.
         words: String,
     },
     /// A node did not become ready.
     #[error("node {number} is not ready after {after:?}: {last}; its log is {}", .log.display())]
     NotReady {
-        /// The node.
+        /// The node id.
         number: u16,
-        /// How long it had.
+        /// The timeout that expired.
         after: Duration,
-        /// What it said last.
+        /// The node's last reported state, or the last connection error.
         last: String,
-        /// Where its log is.
+        /// The path of the node's log.
         log: PathBuf,
     },
 }
 
 impl LocalCluster {
-    /// Formats `size` nodes under `folder`, each with group 0 a bank, group 1 registers and group 2 a post office. None runs yet.
+    /// Formats `size` nodes under `folder`, without starting them. Group 0 runs the bank demo,
+    /// group 1 the registers and group 2 the post office.
     ///
     /// # Errors
-    /// [`LocalClusterError`] when a directory or a free port is not to be had.
+    /// [`LocalClusterError`] if a directory cannot be formatted or no ports are free.
     pub fn format(program: &Path, folder: &Path, size: u16) -> Result<Self, LocalClusterError> {
         let cluster = Self::at(program, folder, size)?;
         cluster.format_all()?;
@@ -93,10 +97,10 @@ impl LocalCluster {
         (0..self.size()).try_for_each(|index| self.format_node(index))
     }
 
-    /// The cluster of `size` nodes that was formatted under `folder` before. None runs yet.
+    /// Assigns ports to `size` nodes under `folder`, without formatting or starting them.
     ///
     /// # Errors
-    /// [`LocalClusterError`] when a free port is not to be had.
+    /// [`LocalClusterError`] if no ports are free.
     pub fn at(program: &Path, folder: &Path, size: u16) -> Result<Self, LocalClusterError> {
         let first = adjacent_ports(4 * size)?;
         let address = |offset| SocketAddr::from((Ipv4Addr::LOCALHOST, first + offset));
@@ -113,85 +117,86 @@ impl LocalCluster {
         Ok(Self { program, folder, disk, founders: nodes.len(), format: &PLAIN, archive: None, nodes })
     }
 
-    /// The same, founded with the first nodes alone: these know of no others, and the others are to join.
+    /// Makes only the first `founders` nodes initial voters. They do not know the other nodes,
+    /// which are formatted with `--join`.
     #[must_use]
     pub fn founded_with(mut self, founders: usize) -> Self {
         self.founders = founders;
         self
     }
 
-    /// The same, formatted with groups for events: a catalog, and one of partitions for each of three nodes.
+    /// Selects the groups of the event database: a catalog and three `events` groups.
     #[must_use]
     pub fn for_events(mut self) -> Self {
         self.format = &EVENTS;
         self
     }
 
-    /// The same, formatted with the groups that the program makes unless told otherwise.
+    /// Selects the program's default groups.
     #[must_use]
     pub fn with_own_groups(mut self) -> Self {
         self.format = &[];
         self
     }
 
-    /// The same, with such an archive for each group, as `chronon format` takes it.
+    /// Gives each group an archive, in the syntax of `chronon format --archive`.
     #[must_use]
     pub fn with_archive(mut self, archive: &'static str) -> Self {
         self.archive = Some(archive);
         self
     }
 
-    /// The same, its disks driven by `disk`.
+    /// Selects the disk backend.
     #[must_use]
     pub fn on(mut self, disk: Backend) -> Self {
         self.disk = disk;
         self
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     pub fn size(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Where all nodes listen for requests.
+    /// Returns the requests address of every node.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.requests).collect()
     }
 
-    /// Where a node, counted from 0, listens for peers.
+    /// Returns the address on which a node listens for peers.
     pub fn peer_address(&self, index: usize) -> SocketAddr {
         self.nodes[index].peers
     }
 
-    /// Where a node, counted from 0, serves HTTP.
+    /// Returns a node's HTTP address.
     pub fn http_address(&self, index: usize) -> SocketAddr {
         self.nodes[index].http
     }
 
-    /// Where a node, counted from 0, serves gRPC.
+    /// Returns a node's gRPC address.
     pub fn grpc_address(&self, index: usize) -> SocketAddr {
         self.nodes[index].grpc
     }
 
-    /// Where a node, counted from 0, keeps its data.
+    /// Returns a node's data directory.
     pub fn data_dir(&self, index: usize) -> PathBuf {
         self.folder.join(format!("node-{}", index + 1))
     }
 
-    /// The process of a node, counted from 0, if it runs.
+    /// Returns a node's process id, if it was started and not stopped.
     pub fn process(&self, index: usize) -> Option<u32> {
         self.nodes[index].process.as_ref().map(Child::id)
     }
 
-    /// Where a node, counted from 0, writes its log.
+    /// Returns the path of a node's log.
     pub fn log(&self, index: usize) -> PathBuf {
         self.folder.join(format!("node-{}.log", index + 1))
     }
 
-    /// Starts a node, counted from 0.
+    /// Starts a node.
     ///
     /// # Errors
-    /// [`LocalClusterError::Io`] when the process cannot be started.
+    /// [`LocalClusterError::Io`] if the process cannot be started.
     pub fn start(&mut self, index: usize) -> Result<(), LocalClusterError> {
         let io = |cause| LocalClusterError::Io { what: format!("start node {}", index + 1), cause };
         let log = File::options().create(true).append(true).open(self.log(index)).map_err(io)?;
@@ -215,7 +220,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Starts every node that does not run.
+    /// Starts every node that is not running.
     ///
     /// # Errors
     /// As for [`LocalCluster::start`].
@@ -228,19 +233,20 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Ends a node, counted from 0, without warning (`SIGKILL`).
+    /// Kills a node with `SIGKILL`.
     pub fn kill(&mut self, index: usize) {
         if let Some(mut child) = self.nodes[index].process.take() {
-            // A process that has ended by itself cannot be killed, and is waited for all the same.
+            // The kill fails if the process has already exited. It must be reaped either way.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Asks a node, counted from 0, to end (`SIGTERM`); how it has ended, or `None` if it did not run.
+    /// Sends a node `SIGTERM` and waits for it. Returns its exit status, or `None` if it was not
+    /// running.
     ///
     /// # Errors
-    /// [`LocalClusterError::Io`] when the system refuses.
+    /// [`LocalClusterError::Io`] if the signal or the wait fails.
     pub fn terminate(&mut self, index: usize) -> Result<Option<ExitStatus>, LocalClusterError> {
         let Some(mut child) = self.nodes[index].process.take() else { return Ok(None) };
         let io = |cause| LocalClusterError::Io { what: format!("end node {}", index + 1), cause };
@@ -248,15 +254,16 @@ impl LocalCluster {
         child.wait().map(Some).map_err(io)
     }
 
-    /// How a node, counted from 0, has ended by itself; `None` while it runs or when it was never started or was killed.
+    /// Returns the exit status of a node that exited on its own. Returns `None` if it is running,
+    /// was never started, or was killed.
     pub fn ended(&mut self, index: usize) -> Option<ExitStatus> {
         self.nodes[index].process.as_mut().and_then(|child| child.try_wait().ok().flatten())
     }
 
-    /// Waits until all nodes say that they are ready.
+    /// Waits until all nodes report that they are ready, for at most `patience`.
     ///
     /// # Errors
-    /// [`LocalClusterError::NotReady`], which names the log of the node that is not.
+    /// [`LocalClusterError::NotReady`], which names the log of the first node that is not ready.
     pub fn wait_ready(&self, patience: Duration) -> Result<Vec<StatusReport>, LocalClusterError> {
         let start = Instant::now();
         let mut reports = Vec::new();
@@ -280,10 +287,10 @@ impl LocalCluster {
         Ok(reports)
     }
 
-    /// Formats the directory of a node, counted from 0, which must be empty, or not exist.
+    /// Formats a node's directory, which must be empty or not exist.
     ///
     /// # Errors
-    /// [`LocalClusterError::Format`] with the words of `chronon format`.
+    /// [`LocalClusterError::Format`] with the error output of `chronon format`.
     pub fn format_node(&self, index: usize) -> Result<(), LocalClusterError> {
         let node = &self.nodes[index];
         let founders = self.nodes.iter().take(self.founders);
@@ -325,9 +332,11 @@ impl Drop for LocalCluster {
     }
 }
 
-/// The first of `count` free ports that follow each other, below the range from which the system takes ports for
-/// outgoing connections: a node that is down for a while finds its own free again. No process that asks here is ever given
-/// what another was given; should somebody else take one all the same, the node says so and ends.
+/// Reserves `count` consecutive free ports, and returns the first.
+///
+/// The ports lie below the ephemeral range, so a restarted node finds its ports free. No two
+/// processes that call this function get the same port. If an unrelated process takes one, the node
+/// reports that and exits.
 pub(crate) fn adjacent_ports(count: u16) -> Result<u16, LocalClusterError> {
     let io = |cause| LocalClusterError::Io { what: "find free ports".to_owned(), cause };
     let mut held = HELD_BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -340,15 +349,15 @@ pub(crate) fn adjacent_ports(count: u16) -> Result<u16, LocalClusterError> {
     first.ok_or_else(|| io(io::ErrorKind::AddrNotAvailable.into()))
 }
 
-/// Ports of this process alone.
+/// A block of ports that is reserved for this process.
 struct PortBlock {
-    /// Listens on the block's first port: while it lives, no other process can hold the block.
+    /// A listener on the block's first port, which keeps other processes from reserving the block.
     _mark: TcpListener,
     unused: Range<u16>,
 }
 
 impl PortBlock {
-    /// The first block that nobody holds. Each process begins to look elsewhere.
+    /// Reserves the first free block. The search starts at a block derived from the process id.
     fn hold() -> Option<Self> {
         let blocks = (PORTS.end - PORTS.start) / BLOCK_PORTS;
         let begin = u16::try_from(std::process::id() % u32::from(blocks)).unwrap_or_default();
@@ -371,16 +380,16 @@ fn listen(port: u16) -> io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port))
 }
 
-/// Those that this process has come to need.
+/// The blocks that this process has reserved so far.
 static HELD_BLOCKS: Mutex<Vec<PortBlock>> = Mutex::new(Vec::new());
 
-/// Ports of a block: those of a cluster follow each other within one.
+/// The number of ports in a block. A cluster's ports are consecutive within one block.
 const BLOCK_PORTS: u16 = 100;
-/// Where ports are looked for.
+/// The range from which ports are reserved.
 const PORTS: Range<u16> = 20_000..30_000;
-/// The cluster that all of these nodes belong to, in hex.
+/// The cluster id of every local cluster, in hex.
 pub const CLUSTER: &str = "10ca1";
-/// Groups for commands alone.
+/// The groups of the demo applications, without the event database.
 const PLAIN: [&str; 6] = ["--group", "0:bank", "--group", "1:register", "--group", "2:post"];
 const EVENTS: [&str; 8] =
     ["--group", "0:catalog", "--group", "1:events", "--group", "2:events", "--group", "3:events"];

@@ -1,5 +1,4 @@
-//! An engine alone on a disk, and one thread that drives both: what `chronon serve` has under its node, for measuring it
-//! and for tests.
+//! Drives a storage engine and its disk from one thread, without a node, for benchmarks and tests.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,7 +14,7 @@ use chronon_core::types::{
     Ordinal, View,
 };
 
-/// One group of one voter, whose log it writes, and archives if asked to.
+/// Returns the identity of a node with one single-voter group, optionally with an archive.
 pub fn identity(archive: Option<Archiving>) -> Identity {
     let (cluster, node) = (ClusterId::new(0xb), NodeId::new(1));
     let (kind, voters) = ("register".to_owned(), vec![node]);
@@ -23,42 +22,42 @@ pub fn identity(archive: Option<Archiving>) -> Identity {
     Identity { cluster, node, groups }
 }
 
-/// Why it cannot go on.
+/// A failure of a [`LoneEngine`].
 #[derive(Debug, thiserror::Error)]
 pub enum LoneEngineError {
-    /// The engine's own word.
+    /// The engine reported an error.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// It stopped before.
+    /// The engine halted earlier.
     #[error("the engine has halted")]
     Halted,
-    /// The wait for the disk failed.
+    /// Waiting for the disk failed.
     #[error("cannot wait for the disk: {0}")]
     Wait(#[from] io::Error),
 }
 
-/// An engine that is open. It lets go of its oldest entries as soon as it may, as if snapshots were small.
+/// An open engine. It frees its oldest entries as early as possible, as if snapshots were small.
 pub struct LoneEngine {
     engine: Engine,
     disk: Box<dyn VirtualDisk>,
     began: Instant,
     ops: Vec<DiskOp>,
-    /// The ordinal before that of the first entry.
+    /// The ordinal just before that of the first appended entry.
     base: Ordinal,
     parent: EntryHeader,
     appended: u64,
     archive: Option<Archiving>,
-    /// What is not archived yet, and how much that is.
+    /// The entries that are not archived yet.
     unarchived: VecDeque<Sealed>,
     unarchived_bytes: u64,
 }
 
 impl LoneEngine {
-    /// Opens what the disk holds; entries are appended only where there are none yet. `wait` sleeps until the disk may have
-    /// completed something.
+    /// Opens the engine on `disk`. Append entries only if the disk holds none yet. `wait` must
+    /// block until the disk may have completed an operation.
     ///
     /// # Errors
-    /// [`LoneEngineError`], also as the disk's fault.
+    /// [`LoneEngineError`], including disk failures.
     pub fn open(
         config: EngineConfig,
         disk: Box<dyn VirtualDisk>,
@@ -78,7 +77,7 @@ impl LoneEngine {
             unarchived_bytes: 0,
         };
         let out = &mut DiskOut { ops: &mut lone.ops, marks: &mut NoMarks };
-        // It has no peers that would have to tell its starts apart.
+        // The boot nonce is irrelevant without peers.
         let nonce = 0;
         lone.engine.start(identity.cluster, identity.node, nonce, out);
         lone.submit();
@@ -92,7 +91,7 @@ impl LoneEngine {
         }
     }
 
-    /// Appends an entry, which waits for the next flush; its header.
+    /// Appends an entry for the next flush, and returns its header.
     ///
     /// # Errors
     /// [`LoneEngineError::Halted`].
@@ -109,7 +108,7 @@ impl LoneEngine {
         Ok(self.parent)
     }
 
-    /// Sends what was appended to the disk, as far as flushes may be in flight.
+    /// Submits the appended entries to the disk, up to the limit of flushes in flight.
     pub fn flush(&mut self) {
         loop {
             let now = self.now();
@@ -121,20 +120,21 @@ impl LoneEngine {
         }
     }
 
-    /// Whether a flush could go to the disk at once.
+    /// Returns true if a flush could be submitted immediately.
     pub fn is_slot_free(&self) -> bool {
         self.engine.flush_threshold() == Some(0)
     }
 
-    /// Whether the archive is so far behind that nothing is to be appended before it has caught up: a node refuses commands then.
+    /// Returns true if the archive must catch up before more is appended. A node refuses commands
+    /// in this state.
     pub fn lags(&self) -> bool {
         self.unarchived_bytes > self.engine.journal_bytes_max() / 2
     }
 
-    /// Takes completions.
+    /// Processes disk completions.
     ///
     /// # Errors
-    /// [`LoneEngineError::Engine`] when the disk failed.
+    /// [`LoneEngineError::Engine`] if the disk failed.
     pub fn poll(&mut self) -> Result<Option<Opened>, LoneEngineError> {
         let (mut done, mut opened) = (Vec::new(), None);
         self.disk.poll(&mut done);
@@ -143,7 +143,7 @@ impl LoneEngine {
             let out = &mut DiskOut { ops: &mut self.ops, marks: &mut NoMarks };
             match self.engine.on_done(now, done, out)? {
                 Some(EngineEvent::Opened(found)) => opened = Some(found),
-                // Nobody lets it scrub, and it has no peers.
+                // These need no handling: the engine does not scrub here, and has no peers.
                 Some(
                     EngineEvent::Written
                     | EngineEvent::Durable(_)
@@ -163,24 +163,24 @@ impl LoneEngine {
         self.let_go()?;
         self.submit();
         if self.engine.wants_flush() {
-            // It waited for a segment.
+            // A flush was waiting for a segment.
             self.flush();
         }
         Ok(opened)
     }
 
-    /// Entries up to this op are durable.
+    /// Returns the highest durable op.
     pub fn durable(&mut self) -> Op {
         let through = self.engine.writer().map_or(self.base, |writer| writer.durable());
         Op::new(through.get().saturating_sub(self.base.get()))
     }
 
-    /// Whether all that was appended is durable.
+    /// Returns true if every appended entry is durable.
     pub fn is_durable(&mut self) -> bool {
         self.durable().get() == self.appended
     }
 
-    /// Whether every full chunk is in the archive.
+    /// Returns true if every full chunk is archived.
     pub fn is_archived(&self) -> bool {
         self.archive.is_none_or(|archive| {
             let is_written = self.engine.sealed(GROUP) == self.engine.sealing(GROUP);
@@ -202,7 +202,8 @@ impl LoneEngine {
         Ok(self.engine.set_floors([(GROUP, released)].into_iter(), out)?)
     }
 
-    /// Seals a chunk of what is durable; false when there is none, or it has to wait.
+    /// Seals one archive chunk of durable entries. Returns false if no chunk is full and durable,
+    /// or the archive is busy.
     fn seal(&mut self) -> bool {
         let Some(Archiving { chunk_bytes, .. }) = self.archive else { return false };
         let out = &mut DiskOut { ops: &mut self.ops, marks: &mut NoMarks };

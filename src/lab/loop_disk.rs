@@ -1,14 +1,14 @@
-//! A disk whose power can be cut: an XFS filesystem of its own on a loop device.
+//! Simulates power cuts with a dedicated XFS filesystem on a loop device.
 //!
 //! ```text
-//! make     FOLDER/image is formatted, and mounted on FOLDER/top
-//! cut      the filesystem shuts down: writes, files and renames that nobody synced are gone, and nothing more is taken
-//! restore  it is mounted again, as by a machine that comes back, and goes through its log
-//! drop     it is unmounted; so it is when this process is killed
+//! make     formats FOLDER/image and mounts it on FOLDER/top
+//! cut      shuts the filesystem down: unsynced writes, files and renames are lost, new ones fail
+//! restore  mounts it again, which replays its log as after a reboot
+//! drop     unmounts it; this also happens if the process is killed
 //! ```
 //!
-//! What is synced has reached the image, an ordinary file that outlives every cut. A drive that forgets what it has in a
-//! cache of its own is therefore another matter.
+//! Synced data has reached the image, an ordinary file that survives every cut. This therefore does
+//! not simulate a drive that loses its own write cache.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,44 +23,46 @@ use std::time::{Duration, Instant};
 pub struct LoopDisk {
     image: PathBuf,
     top: PathBuf,
-    /// Unmounts once its standard input is closed: by this process, or by its end.
+    /// A helper process that unmounts the filesystem when its standard input closes, on drop or
+    /// when this process dies.
     keeper: Child,
 }
 
-/// Why there is no such disk.
+/// A failure to create, cut or restore a [`LoopDisk`].
 #[derive(Debug, thiserror::Error)]
 pub enum LoopDiskError {
-    /// Something is not there.
+    /// These prerequisites are missing.
     #[error("a filesystem whose power can be cut takes what is not to be had here: {}", .0.join(", "))]
     Lacking(Vec<String>),
-    /// A program did not do as it was told.
+    /// An external program failed.
     #[error("`{command}` failed: {words}")]
     Command {
-        /// What was run.
+        /// The command line.
         command: String,
-        /// What it said.
+        /// The program's error output.
         words: String,
     },
-    /// The operating system refused.
+    /// An operating system call failed.
     #[error("cannot {what} {}: {cause}", .path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         what: &'static str,
-        /// To what.
+        /// The path that it was applied to.
         path: PathBuf,
-        /// The system's word.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// The filesystem is there all the same.
+    /// The filesystem is still readable after a cut.
     #[error("{}: it is read although its power was cut", .0.display())]
     NotCut(PathBuf),
 }
 
 impl LoopDisk {
-    /// Makes one in `folder`, which must not exist.
+    /// Creates and mounts a filesystem in `folder`, which must not exist.
     ///
     /// # Errors
-    /// [`LoopDiskError`]; nothing of it is left then. What is lacking is named before anything is made.
+    /// [`LoopDiskError`]; nothing is left behind. Missing prerequisites are reported before
+    /// anything is created.
     pub fn make(folder: &Path) -> Result<Self, LoopDiskError> {
         let lacking = lacking();
         if !lacking.is_empty() {
@@ -69,7 +71,7 @@ impl LoopDisk {
         fs::create_dir(folder).map_err(io("make", folder))?;
         let made = Self::make_in(folder);
         if made.is_err() {
-            // Best effort: the error that is told is the first one.
+            // Best effort: the first error is the one to report.
             let _ = fs::remove_dir_all(folder);
         }
         made
@@ -87,7 +89,7 @@ impl LoopDisk {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            // An interrupt from the keyboard ends the test, and not what tidies up behind it.
+            // A separate process group keeps Ctrl-C from killing the helper along with the test.
             .process_group(0)
             .spawn()
             .map_err(io("watch over", &top))?;
@@ -96,20 +98,20 @@ impl LoopDisk {
         Ok(disk)
     }
 
-    /// The file that it lies in.
+    /// Returns the path of the image file.
     pub fn image(&self) -> &Path {
         &self.image
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn top(&self) -> &Path {
         &self.top
     }
 
-    /// Cuts its power.
+    /// Cuts the power.
     ///
     /// # Errors
-    /// [`LoopDiskError`], in particular when it is there all the same.
+    /// [`LoopDiskError`], in particular if the filesystem stays readable.
     pub fn cut(&self) -> Result<(), LoopDiskError> {
         run(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&self.top))?;
         // A test whose power cuts do nothing would prove nothing.
@@ -119,13 +121,13 @@ impl LoopDisk {
         Ok(())
     }
 
-    /// Brings it back after a cut, once every process that used it has ended.
+    /// Remounts the filesystem after a cut. Every process that used it must have exited.
     ///
     /// # Errors
-    /// [`LoopDiskError`], in particular when it stays in use.
+    /// [`LoopDiskError`], in particular if the filesystem stays busy.
     pub fn restore(&self) -> Result<(), LoopDiskError> {
         let start = Instant::now();
-        // What a killed process had given to io_uring keeps files open until the kernel is done with it.
+        // A killed process's io_uring operations keep files open until the kernel finishes them.
         while let Err(error) = run(Command::new("umount").arg(&self.top)) {
             if start.elapsed() > UNMOUNT_WAIT_MAX {
                 return Err(error);
@@ -143,12 +145,12 @@ impl LoopDisk {
 impl Drop for LoopDisk {
     fn drop(&mut self) {
         drop(self.keeper.stdin.take());
-        // Best effort: it ends by itself, and there is nobody left to tell.
+        // Best effort: the helper exits on its own, and `drop` cannot report an error.
         let _ = self.keeper.wait();
     }
 }
 
-/// What is not here and would be needed.
+/// Returns the missing prerequisites.
 fn lacking() -> Vec<String> {
     let not_root = (!rustix::process::geteuid().is_root()).then(|| "the rights of root".to_owned());
     let is_missing = |program: &str| {
@@ -179,11 +181,12 @@ fn run(command: &mut Command) -> Result<(), LoopDiskError> {
     Err(LoopDiskError::Command { command: command.collect::<Vec<_>>().join(" "), words })
 }
 
-/// What is run, and the package that has it.
+/// The required programs, each with its package.
 const PROGRAMS: [(&str, &str); 4] =
     [("mkfs.xfs", "xfsprogs"), ("xfs_io", "xfsprogs"), ("mount", "mount"), ("umount", "mount")];
-/// Room for a journal of full length and its snapshots; `mkfs.xfs` takes no less than 300 MiB. The file has holes.
+/// Space for a full journal and its snapshots; `mkfs.xfs` needs at least 300 MiB. The file is
+/// sparse.
 const IMAGE_BYTES: u64 = 700 << 20;
-/// How long a killed process may keep the filesystem in use.
+/// The longest time that a killed process may keep the filesystem busy.
 const UNMOUNT_WAIT_MAX: Duration = Duration::from_secs(20);
 const UNMOUNT_RETRY_EVERY: Duration = Duration::from_millis(10);

@@ -1,4 +1,4 @@
-//! The flags and variables of ChronosDB's server, and Chronon's treatment of each.
+//! The table of ChronosDB's server flags and variables, with Chronon's treatment of each.
 
 use Kind::{Decimal, Duration, Integer, Switch, Text};
 use Treatment::{Honoured, NoEffect, Refused};
@@ -45,13 +45,13 @@ pub(super) fn find(name: &str) -> Option<Flag> {
     all().find(|flag| flag.name == name)
 }
 
-/// Returns the flag that a variable stands for: `CRONOS_DATA_DIR` for `-data-dir`, and so on.
+/// Returns the flag that a variable sets: `CRONOS_DATA_DIR` sets `-data-dir`, and so on.
 pub(super) fn of_variable(variable: &str) -> Option<Flag> {
     let name = variable.strip_prefix("CRONOS_")?.to_ascii_lowercase().replace('_', "-");
     find(if name == "min-in-sync-replicas" { "min-insync-replicas" } else { &name })
 }
 
-/// Returns the treatment of a variable that stands for no flag.
+/// Returns the treatment of a variable that has no corresponding flag.
 pub(super) fn of_other_variable(variable: &str) -> Treatment {
     match variable {
         "CRONOS_REGIONS" => Refused("Chronon does not replicate between regions"),

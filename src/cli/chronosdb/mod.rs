@@ -1,7 +1,7 @@
-//! ChronosDB's command line, as in `chronon -node-id=node-1 -data-dir=./data`.
+//! Accepts ChronosDB's command line, as in `chronon -node-id=node-1 -data-dir=./data`.
 //!
-//! It is translated into the settings of `serve --chronosdb`. Every flag and variable is honoured,
-//! draws a warning, or is refused; docs/chronosdb.md lists which.
+//! This module translates it into the settings of `serve --chronosdb`. Every flag and variable is
+//! honoured, causes a warning, or is refused; docs/chronosdb.md lists which.
 
 mod flags;
 mod plan;
@@ -49,7 +49,7 @@ pub(super) fn serve_if_meant(
     Ok(None)
 }
 
-/// Opens the directory of a single node, or formats it with one events group a partition.
+/// Opens the data directory of a single node, or formats it with one events group per partition.
 pub(super) fn found(data_dir: &Path, groups: Groups, partitions: Option<u32>) -> anyhow::Result<Identity> {
     anyhow::ensure!(
         !data_dir.join("partitions").is_dir() || data_dir.join("manifest").exists(),
@@ -65,7 +65,7 @@ pub(super) fn found(data_dir: &Path, groups: Groups, partitions: Option<u32>) ->
     Ok(lone_chronosdb_node(data_dir, &all)?)
 }
 
-/// Compares a formatted directory with what ChronosDB's clients and flags expect.
+/// Checks that a formatted directory has the groups that ChronosDB's clients and flags expect.
 pub(super) fn check_layout(
     groups: &[GroupInit],
     partitions: Option<u32>,
@@ -98,7 +98,8 @@ fn serve(plan: Plan) -> anyhow::Result<Answer> {
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
     }
-    // Chronon's own variables and configuration file rank between ChronosDB's flags and its defaults.
+    // Precedence: ChronosDB's flags, then Chronon's variables and configuration file, then
+    // ChronosDB's defaults.
     let given = ServeArgs::augment_args(clap::Command::new("chronon")).get_matches_from(["chronon"]);
     let own = serve::settings(&ServeArgs::from_arg_matches(&given)?, &given)?;
     let defaults =
@@ -122,7 +123,7 @@ fn serve(plan: Plan) -> anyhow::Result<Answer> {
     serve::launch(serve::BUILTIN, launch, Format::Text)
 }
 
-/// Reads an address as Go does: the host may be a name, and no host means every interface.
+/// Parses an address as Go does: the host may be a name, and no host means every interface.
 fn listen_address(text: &str) -> anyhow::Result<SocketAddr> {
     if let Some(port) = text.strip_prefix(':') {
         let v6_only = socket(AddressFamily::INET6, SocketType::STREAM, None).and_then(sockopt::ipv6_v6only);

@@ -1,4 +1,4 @@
-//! Decides what ChronosDB's flags mean for a node: its settings and warnings, or a refusal.
+//! Translates ChronosDB's flags into a node's settings and warnings, or refuses them.
 //!
 //! Messages never repeat a text value, because it may be a secret.
 
@@ -11,7 +11,7 @@ use super::flags::{self, Treatment};
 use super::syntax::{Values, integer};
 use chronon_server::config::{Given, Settings, Source};
 
-/// The start of a node, as far as ChronosDB's flags decide it.
+/// The node settings and warnings that result from ChronosDB's flags.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub node_id: String,
@@ -33,7 +33,7 @@ pub(super) fn plan(mut values: Values) -> Result<Plan, String> {
         match treatment {
             Treatment::NoEffect(why) => plan.warnings.push(format!("{source} has no effect: {why}")),
             Treatment::Refused(why) if is_on => refusals.push(format!("{source} is refused: {why}")),
-            // A protection that is off is off here as well.
+            // The user did not ask for this protection, so there is nothing to refuse.
             Treatment::Refused(_) | Treatment::Honoured(_) => {}
         }
     }
@@ -123,7 +123,7 @@ fn number(values: &Values, flag: &str, range: RangeInclusive<u32>) -> Result<Opt
     })
 }
 
-/// The manifest of a data directory has room for so many events groups beside the others.
+/// The number of events groups that fit into a manifest beside the other groups.
 pub(super) const PARTITIONS_MAX: u32 = 56;
 /// A hundred years.
 const HOURS_MAX: u32 = 100 * 365 * 24;

@@ -1,4 +1,5 @@
-//! Go's flag syntax (`-x=v`, `-x v`, `--x=v`, `-switch`) and ChronosDB's `CRONOS_` variables.
+//! Parses Go's flag syntax (`-x=v`, `-x v`, `--x=v`, `-switch`) and ChronosDB's `CRONOS_`
+//! variables.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,15 +16,15 @@ pub(super) enum Parsed {
 /// The flags and variables that were given.
 #[derive(Debug, Default)]
 pub(super) struct Values {
-    /// The value in force, by the name of the flag.
+    /// The effective value of each flag, by name.
     pub flags: BTreeMap<&'static str, Value>,
-    /// Variables that stand for no flag.
+    /// Variables that have no corresponding flag.
     pub other_variables: Vec<String>,
     /// A warning for each flag and variable that disagree.
     pub warnings: Vec<String>,
 }
 
-/// A value that has the type of its flag.
+/// A value that has been checked against the type of its flag.
 #[derive(Clone, Debug)]
 pub(super) struct Value {
     pub flag: Flag,
@@ -56,7 +57,7 @@ pub(super) fn parse(
         let text = match inline {
             Some(text) => text,
             None if flag.kind == Kind::Switch => "true",
-            // Go would take a flag for the value, and so lose it.
+            // Go would consume a following flag as the value, and silently lose that flag.
             None => {
                 let next = arguments.next().filter(|next| flag_of(next).is_none());
                 next.ok_or_else(|| format!("-{name} needs a value, as in -{name}=VALUE"))?
@@ -88,7 +89,8 @@ pub(super) fn flag_of(argument: &str) -> Option<Flag> {
 }
 
 impl Values {
-    /// A flag wins over its variable, unless ChronosDB lets the variable turn on a protection.
+    /// Merges a variable. A flag overrides its variable, except where ChronosDB lets the variable
+    /// turn on a protection.
     fn add_variable(&mut self, variable: Value) {
         let name = variable.flag.name;
         let Some(flag) = self.flags.get(name) else { return drop(self.flags.insert(name, variable)) };
@@ -117,7 +119,7 @@ impl Value {
         Err(format!("{source}: {text:?} is not allowed; it takes {wanted}"))
     }
 
-    /// Returns true for a switch that is on, a number above 1, and any other text but the empty one.
+    /// Returns true for a switch that is on, an integer above 1, or any other non-empty text.
     pub(super) fn is_on(&self) -> bool {
         match self.flag.kind {
             Kind::Switch => parse_switch(&self.text) == Some(true),

@@ -1,4 +1,4 @@
-//! `chronon bank`.
+//! `chronon bank`: a client of the demo bank, whose transfers never create or lose money.
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};
@@ -10,31 +10,31 @@ use serde_json::json;
 use crate::{Answer, FreshnessArgs, NodesArgs, parse_group};
 use chronon_client::{self, Client};
 
-/// Move money.
+/// A replicated bank with accounts and atomic transfers.
 #[derive(Args, Debug)]
 pub(crate) struct BankArgs {
     #[command(subcommand)]
     verb: BankVerb,
     #[command(flatten)]
     nodes: NodesArgs,
-    /// The group that holds the bank.
+    /// The number of the consensus group that runs the bank.
     #[arg(long, global = true, default_value = "0", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum BankVerb {
-    /// Open an account and pay something in.
+    /// Open an account with an initial balance.
     Open { account: u64, balance: u64 },
-    /// Move money between two accounts.
+    /// Transfer money between two accounts.
     Transfer { from: u64, to: u64, amount: u64 },
-    /// The balance of an account.
+    /// Show the balance of an account.
     Balance {
         account: u64,
         #[command(flatten)]
         freshness: FreshnessArgs,
     },
-    /// The number of accounts and the sum of their balances.
+    /// Show the number of accounts and the sum of their balances.
     Audit,
 }
 

@@ -1,4 +1,4 @@
-//! `chronon kv`.
+//! `chronon kv`: a client of the demo key-value store, whose keys are linearizable registers.
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
@@ -10,21 +10,21 @@ use serde_json::json;
 use crate::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
 use chronon_client::{self, Client};
 
-/// Read and write registers.
+/// A linearizable key-value store.
 #[derive(Args, Debug)]
 pub(crate) struct KvArgs {
     #[command(subcommand)]
     verb: KvVerb,
     #[command(flatten)]
     nodes: NodesArgs,
-    /// The group that holds the registers.
+    /// The number of the consensus group that runs the store.
     #[arg(long, global = true, default_value = "1", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum KvVerb {
-    /// The value of a key.
+    /// Show the value of a key.
     Get {
         key: String,
         #[command(flatten)]
@@ -32,11 +32,11 @@ enum KvVerb {
     },
     /// Set the value of a key.
     Set { key: String, value: String },
-    /// Set the value of a key if it is what you believe.
+    /// Set a key only if it has the expected value (compare and set).
     Cas {
         key: String,
         value: String,
-        /// What you believe; left out, that the key is not set.
+        /// The value that the key must have [default: the key must not be set].
         #[arg(long)]
         expected: Option<String>,
     },

@@ -1,4 +1,4 @@
-//! `chronon post`.
+//! `chronon post`: a client of the demo post office, which sends HTTP POSTs as side effects.
 
 use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
@@ -10,30 +10,30 @@ use serde_json::json;
 use crate::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
 use chronon_client::{self, Client};
 
-/// Post letters by HTTP, each of which takes effect once.
+/// Send "letters": HTTP POSTs that are retried under one idempotency key.
 #[derive(Args, Debug)]
 pub(crate) struct PostArgs {
     #[command(subcommand)]
     verb: PostVerb,
     #[command(flatten)]
     nodes: NodesArgs,
-    /// The group that holds the post office.
+    /// The number of the consensus group that runs the post office.
     #[arg(long, global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum PostVerb {
-    /// Post a letter; its id, which is the Idempotency-Key of all attempts to deliver it.
+    /// Send a letter and print its id, which is the Idempotency-Key of every attempt.
     Send {
-        /// The URL of its receiver, which the nodes must be allowed to post to.
+        /// The receiver's URL, which the nodes' --webhooks setting must allow, or `worker:QUEUE`.
         url: String,
         body: String,
-        /// It is given up after so many attempts that failed.
+        /// Dead-letter the letter after this many failed attempts.
         #[arg(long, default_value_t = Retry::default().attempts_max, value_parser = clap::value_parser!(u32).range(1..=i64::from(ATTEMPTS_MAX)))]
         attempts: u32,
     },
-    /// What became of a letter.
+    /// Show the delivery state of a letter.
     Show {
         #[arg(value_parser = parse_letter)]
         letter: SideEffectId,

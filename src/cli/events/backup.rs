@@ -1,10 +1,11 @@
-//! `chronon cluster backup|restore`: topics in a file.
+//! `chronon cluster backup` and `restore`: write topics to a file, and read them back.
 //!
 //! ```text
 //! "chronon backup 1\n"   (length, record) ...   0   blake3 of everything before
 //! ```
 //!
-//! A record is a `BackupRecord`; lengths are u32, little endian. A file is read to its end before anything is made of it.
+//! A record is a `BackupRecord`; lengths are u32, little endian. A restore verifies the entire file
+//! before it sends anything to the cluster.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -30,9 +31,10 @@ use chronon_wire::proto::ext::{
 
 #[derive(Args, Debug)]
 pub(crate) struct BackupArgs {
-    /// Where to write it. It is there once it is whole, readable by its owner: it has the endpoints' secrets.
+    /// The file to write. It appears only when complete, and only its owner can read it, because it
+    /// holds the endpoints' secrets.
     file: PathBuf,
-    /// Only this topic; may be given several times.
+    /// Back up only this topic; may be repeated [default: all topics].
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
     #[command(flatten)]
@@ -41,9 +43,10 @@ pub(crate) struct BackupArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
-    /// What `chronon cluster backup` wrote.
+    /// A file written by `chronon cluster backup`.
     file: PathBuf,
-    /// Deliver and post nothing before `chronon topic resume`: the cluster that was backed up may still do so.
+    /// Pause the restored topics until `chronon topic resume`. Use this while the original cluster
+    /// may still deliver the same events.
     #[arg(long)]
     paused: bool,
     #[command(flatten)]
@@ -53,7 +56,7 @@ pub(crate) struct RestoreArgs {
 pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     let partial = args.file.with_added_extension("partial");
     let (records, events) = write(&partial, args).inspect_err(|_| {
-        // What is left of it is nobody's.
+        // A partial backup is useless.
         let _may_not_be_there = std::fs::remove_file(&partial);
     })?;
     std::fs::rename(&partial, &args.file)
@@ -123,7 +126,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
                     }
                     _ => record,
                 };
-                // When it is not taken, the cluster has said why.
+                // The send fails only if the call has ended, and then the call returns the error.
                 let _is_taken = sender.blocking_send(record);
                 if let Some(topic) = pause {
                     added += 1;
@@ -148,11 +151,12 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// Which word on an event is the latest, counted from 1: one that falls due during the backup is told again, with what became of it.
+/// Tracks the latest record of each event. An event that falls due during the backup is written
+/// again with its new state. Event records are numbered from 1.
 #[derive(Default)]
 struct Latest {
     told: u64,
-    /// By partition and offset.
+    /// The number of the latest record, by partition and offset.
     of: HashMap<(i32, i64), u64>,
 }
 
@@ -177,7 +181,7 @@ fn place(told: &BackedUpEvent) -> (i32, i64) {
     told.event.as_ref().map_or((0, 0), |event| (event.partition_id, event.offset))
 }
 
-/// A file that is being written.
+/// A backup file that is being written.
 struct Written {
     file: BufWriter<File>,
     hasher: Hasher,
@@ -197,7 +201,7 @@ impl Written {
         self.put(record)
     }
 
-    /// It is whole, and durable.
+    /// Writes the end marker and the checksum, and syncs the file.
     fn end(&mut self) -> std::io::Result<()> {
         self.put(&0_u32.to_le_bytes())?;
         self.file.write_all(self.hasher.finish().as_bytes())?;
@@ -211,7 +215,7 @@ impl Written {
     }
 }
 
-/// Gives each record of a file to `take`.
+/// Passes each record of a backup file to `take`, then verifies the checksum.
 fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let mut file = BufReader::new(File::open(path)?);
     let mut hasher = Hasher::default();
@@ -241,7 +245,7 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
 }
 
 const MAGIC: &[u8; 17] = b"chronon backup 1\n";
-/// Records that are read and not sent.
+/// The number of records that may be read ahead of the upload.
 const RECORDS_AHEAD: usize = 64;
 
 #[cfg(test)]

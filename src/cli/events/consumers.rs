@@ -1,4 +1,4 @@
-//! `chronon consumers`.
+//! `chronon consumers`: creates, inspects and changes consumer groups.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
 use chronon_wire::proto::ext::seek_group_request::To;
 
-/// See to consumer groups.
+/// Create, inspect, pause, rewind and delete consumer groups.
 #[derive(Args, Debug)]
 pub(crate) struct ConsumersArgs {
     #[command(subcommand)]
@@ -30,76 +30,82 @@ pub(crate) struct ConsumersArgs {
 
 #[derive(Debug, Subcommand)]
 enum ConsumersVerb {
-    /// All consumer groups, or those of a topic.
+    /// List all consumer groups, or those of one topic.
     List { topic: Option<String> },
-    /// Make a consumer group before anybody consumes, so that it misses nothing.
+    /// Create a consumer group ahead of its consumers, so that it misses no event.
     Create {
         #[command(flatten)]
         of: Of,
-        /// One delivery of an ordering key at a time.
+        /// Deliver events with the same ordering key one at a time, in order.
         #[arg(long)]
         ordered: bool,
-        /// Begin with what becomes ready from now on, and not with the oldest event that is kept.
+        /// Start with the events that become ready from now on, not with the oldest retained event.
         #[arg(long)]
         latest: bool,
-        /// Attempts until a delivery is a dead letter; 0 is without end.
+        /// Dead-letter an event after this many attempts; 0 is unlimited.
         #[arg(long, value_name = "N", default_value_t = 0)]
         max_deliver: u32,
-        /// A delivery that is not settled for so long has failed [default: 30s].
+        /// Treat a delivery as failed if it is not acknowledged within this time [default: 30s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         ack_timeout: Option<Duration>,
-        /// It is for events with this meta, and for no others; may be given several times.
+        /// Deliver only events with this metadata; may be repeated, and all must match.
         #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
         filters: Vec<(String, String)>,
     },
-    /// A consumer group, and how far behind it is in each partition.
+    /// Show a consumer group's lag in each partition.
     Describe(Of),
-    /// Deliver nothing to a consumer group until it is resumed; what is open may be settled.
+    /// Stop deliveries to a consumer group; open deliveries can still be acknowledged.
     Pause(Of),
-    /// Have a consumer group that pauses go on.
+    /// Resume deliveries to a paused consumer group.
     Resume(Of),
-    /// Have a consumer group begin at another place: what is open is over, what lies behind the place comes once more.
+    /// Move a consumer group to another position, to rewind or to skip events.
+    ///
+    /// Open deliveries are closed. Every event from the new position on is delivered, even if it
+    /// was acknowledged before.
     Seek {
         #[command(flatten)]
         of: Of,
-        /// The beginning or the end, a time at which events became ready, or a place of each partition's ready sequence.
+        /// The new position: the beginning, the end, a time at which events became ready, or an
+        /// offset in each partition's sequence of ready events.
         #[arg(long, value_name = "beginning|end|TIME|OFFSET", value_parser = target)]
         to: Target,
         #[command(flatten)]
         zone: ZoneArgs,
-        /// One partition, by its id [default: all].
+        /// Move only the partition with this id [default: all].
         #[arg(long, value_name = "ID")]
         partition: Option<i32>,
     },
-    /// Have a consumer group behave otherwise from now on; what is not said stays as it is.
+    /// Change a consumer group's retry settings; omitted settings keep their values.
     #[command(group = ArgGroup::new("change").required(true).multiple(true))]
     Alter {
         #[command(flatten)]
         of: Of,
-        /// Attempts until a delivery is a dead letter; 0 is without end.
+        /// Dead-letter an event after this many attempts; 0 is unlimited.
         #[arg(long, group = "change", value_name = "N")]
         max_deliver: Option<u32>,
-        /// A delivery that is not settled for so long has failed.
+        /// Treat a delivery as failed if it is not acknowledged within this time.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         ack_timeout: Option<Duration>,
-        /// A delivery rests for so long after its first failure, twice as long after each further one.
+        /// The delay before the first retry; it doubles after each further failure.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         backoff: Option<Duration>,
-        /// And no longer than this.
+        /// The longest delay between retries.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         backoff_max: Option<Duration>,
     },
-    /// Delete a consumer group and its dead letters; what nobody else has settled waits for a group that comes later.
+    /// Delete a consumer group and its dead letters.
+    ///
+    /// Events that no other consumer group has acknowledged stay in the topic for a future group.
     Delete {
         #[command(flatten)]
         of: Of,
-        /// Although it has members: their subscriptions end.
+        /// Delete the group even if it has members; their subscriptions end.
         #[arg(long)]
         force: bool,
     },
 }
 
-/// Which consumer group.
+/// The topic and name that identify a consumer group.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Of {
     /// The topic.
@@ -223,7 +229,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// A consumer group, and how far behind it is.
+/// Describes a consumer group and its lag.
 pub(super) async fn describe(events: &Events, of: Of) -> anyhow::Result<Answer> {
     let request = ext::DescribeGroupRequest { topic: of.topic, consumer_group: of.group };
     let describe =

@@ -1,4 +1,4 @@
-//! `chronon dlq`.
+//! `chronon dlq`: lists, redrives and discards the dead letters of a consumer group.
 
 use chronon_text::escape_line;
 use clap::{Args, Subcommand};
@@ -15,7 +15,9 @@ use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
 
-/// See to deliveries that were given up.
+/// Inspect, redrive and discard dead letters (deliveries that failed for good).
+///
+/// Dead letters belong to a consumer group. The group of a webhook endpoint is `endpoint:NAME`.
 #[derive(Args, Debug)]
 pub(crate) struct DlqArgs {
     #[command(subcommand)]
@@ -26,24 +28,24 @@ pub(crate) struct DlqArgs {
 
 #[derive(Debug, Subcommand)]
 enum DlqVerb {
-    /// Dead letters of a consumer group; `-o json` tells their payloads as well.
+    /// List the dead letters of a consumer group; --json includes their payloads.
     List {
         topic: String,
         group: String,
-        /// So many at most [default: all].
+        /// List at most this many [default: all].
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
-    /// One of them, with its meta and payload.
+    /// Show one dead letter with its metadata and payload.
     Show {
         topic: String,
         group: String,
-        /// As PARTITION:SEQUENCE.
+        /// The dead letter, as the PARTITION:SEQUENCE that `dlq list` prints.
         letter: String,
     },
-    /// Deliver them again: all that are dead now, those that match, or those that are named.
+    /// Deliver dead letters again: all of them, the named ones, or those that match.
     Redrive(RedriveArgs),
-    /// Forget them, those that are named as PARTITION:SEQUENCE.
+    /// Delete dead letters for good, without delivering them.
     Discard {
         topic: String,
         group: String,
@@ -122,7 +124,7 @@ async fn show(events: &Events, (topic, group): (&str, &str), letter: &str) -> an
     Ok(Answer { text: format!("{}\n{}", escape_line(&line(&letter)), contents(&event)), json: row(&letter) })
 }
 
-/// How it is named to other verbs, and its event.
+/// Returns the dead letter's `PARTITION:SEQUENCE` name, and its event.
 fn name(letter: &ext::DeadLetter) -> (String, pb::Event) {
     let event = letter.event.clone().unwrap_or_default();
     (format!("{}:{}", event.partition_id, letter.ready_seq), event)

@@ -1,4 +1,4 @@
-//! `chronon effect`, as far as it is about topics: what workers claim, and what has not ended.
+//! The `chronon effect` commands for pull workers: claim a topic's events and report the outcome.
 
 use std::time::Duration;
 
@@ -16,67 +16,69 @@ use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 
-/// What a worker claims.
+/// The arguments of `effect claim`.
 #[derive(Args, Debug)]
 pub(crate) struct ClaimArgs {
     topic: String,
-    /// The consumer group, which is made if there is none; `endpoint:NAME` is that of an endpoint.
+    /// The consumer group, which is created if it does not exist; an endpoint's is `endpoint:NAME`.
     consumer_group: String,
-    /// The worker's name: what it holds stays with it under that name.
+    /// The worker's name. Leases belong to this name, not to a connection.
     #[arg(long, default_value = "cli")]
     worker: String,
-    /// So many at most, up to 1,000.
+    /// Claim at most this many events, up to 1,000.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     count: u32,
-    /// Wait for this span until there is one; a minute at most.
+    /// Wait this long for an event if none is ready, up to 1m [default: do not wait].
     #[arg(long = "within", value_name = "SPAN", value_parser = fixed_span)]
     within: Option<Duration>,
-    /// Of a consumer group that is made by it: others may have what was not finished after this span [default: 30s].
+    /// For a new consumer group: the time after which another worker may claim an unfinished event
+    /// [default: 30s].
     #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     lease: Option<Duration>,
-    /// Of a consumer group that is made by it: what fails so often is a dead letter [default: without end].
+    /// For a new consumer group: dead-letter an event after this many attempts [default:
+    /// unlimited].
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     attempts: u32,
 }
 
-/// A delivery that was claimed.
+/// The arguments of `effect renew` and `effect complete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeliveryArgs {
-    /// As `chronon effect claim` tells it.
+    /// The delivery id that `chronon effect claim` printed.
     delivery: String,
 }
 
-/// A delivery that failed.
+/// The arguments of `effect fail`.
 #[derive(Args, Debug)]
 pub(crate) struct FailArgs {
-    /// As `chronon effect claim` tells it.
+    /// The delivery id that `chronon effect claim` printed.
     delivery: String,
-    /// Why, for whoever looks.
+    /// The reason for the failure, which `event show` and `dlq list` display.
     #[arg(default_value = "")]
     error: String,
-    /// Do not try it again: it is a dead letter.
+    /// Dead-letter the event now instead of retrying it.
     #[arg(long, conflicts_with = "retry_in")]
     give_up: bool,
-    /// Try it again after this span, and not after the group's back-off.
+    /// Retry after this delay instead of the consumer group's backoff.
     #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
     retry_in: Option<Duration>,
 }
 
-/// Dead letters.
+/// The arguments of `effect retry`.
 #[derive(Args, Debug)]
 pub(crate) struct RetryArgs {
     topic: String,
     consumer_group: String,
-    /// As PARTITION:SEQUENCE; all that are dead when none is named.
+    /// Dead letters, as PARTITION:SEQUENCE [default: all].
     letters: Vec<String>,
 }
 
-/// Dead letters.
+/// The arguments of `effect abandon`.
 #[derive(Args, Debug)]
 pub(crate) struct AbandonArgs {
     topic: String,
     consumer_group: String,
-    /// As PARTITION:SEQUENCE.
+    /// Dead letters, as PARTITION:SEQUENCE.
     #[arg(required = true)]
     letters: Vec<String>,
 }
@@ -93,7 +95,7 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
         max_deliver: args.attempts,
         ..ext::ClaimRequest::default()
     };
-    // An answer may take as long as it is waited for.
+    // The server may hold the request for `--within`, so the timeout must cover that too.
     let server = ServerArgs { wait: server.wait.saturating_add(within), ..server.clone() };
     let claimed = block_on(async {
         let events = connect(&server).await?;
@@ -166,7 +168,7 @@ pub(crate) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Result<Answe
     )
 }
 
-/// What a consumer group has not ended: open, resting, dead.
+/// Lists the deliveries of a consumer group that are open, in backoff or dead.
 pub(crate) fn unended((topic, consumer_group): (&str, &str), server: &ServerArgs) -> anyhow::Result<Answer> {
     let list = |channel, request| async move {
         EffectServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await

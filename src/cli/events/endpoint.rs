@@ -1,4 +1,4 @@
-//! `chronon endpoint`.
+//! `chronon endpoint`: manages webhook endpoints, to which the cluster posts a topic's events.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::endpoint_breaker::State;
 
-/// Have the events of a topic posted to a URL, or published to another topic.
+/// Post a topic's events to a webhook URL, or forward them to another topic.
 #[derive(Args, Debug)]
 pub(crate) struct EndpointArgs {
     #[command(subcommand)]
@@ -30,35 +30,37 @@ pub(crate) struct EndpointArgs {
 
 #[derive(Debug, Subcommand)]
 enum EndpointVerb {
-    /// Make an endpoint, or change one: what is not said stays as it is.
+    /// Create or change an endpoint; omitted settings keep their values.
     Set {
         topic: String,
         name: String,
-        /// A URL, which the key `webhooks` of the nodes must allow, or `topic:NAME`.
+        /// A URL, which the nodes' --webhooks setting must allow, or `topic:NAME`.
         target: String,
-        /// Events of a partition that are posted at once [default: 8].
+        /// Post at most this many events of a partition at once [default: 8].
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         concurrency: u32,
-        /// A post that has no answer for this span has failed [default: 10s].
+        /// Treat a post as failed if the target does not answer within this time [default: 10s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         timeout: Option<Duration>,
-        /// Post events of one ordering key one after the other.
+        /// Post events with the same ordering key one at a time, in order.
         #[arg(long)]
         ordered: bool,
-        /// An event is posted so often, then it is a dead letter [default: 20].
+        /// Dead-letter an event after this many attempts [default: 20].
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         attempts: u32,
-        /// It rests for this span after a failure, twice as long after each further one [default: 1s].
+        /// The delay before the first retry; it doubles after each further failure [default: 1s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         backoff: Option<Duration>,
-        /// Events that are posted in a second, of all partitions; 0 is as fast as they come [default: 0].
+        /// Post at most this many events per second, over all partitions; 0 is unlimited [default:
+        /// unlimited].
         #[arg(long, value_name = "PER_SECOND")]
         rate: Option<u32>,
-        /// Leave the target alone for a while after so many failures in a row; 0 is never [default: 5].
+        /// Open the circuit breaker, which suspends posts for a while, after this many consecutive
+        /// failures; 0 disables it [default: 5].
         #[arg(long, value_name = "FAILURES")]
         breaker: Option<u32>,
-        /// Sign what is posted with this, the newest first: `whsec_` and base64 of 24 to 64 bytes; may be repeated.
-        /// `chronon endpoint secret` makes one.
+        /// Sign posts with this secret: `whsec_` followed by 24 to 64 bytes in base64. May be
+        /// repeated, newest first. `chronon endpoint secret` generates one.
         #[arg(
             long = "secret",
             value_name = "SECRET",
@@ -68,16 +70,20 @@ enum EndpointVerb {
         )]
         secrets: Vec<String>,
     },
-    /// Post there no more. What was not posted stays with the consumer group `endpoint:NAME`.
+    /// Remove an endpoint; unposted events stay in its consumer group, `endpoint:NAME`.
     Remove { topic: String, name: String },
-    /// The endpoints of a topic, or of all.
+    /// List all endpoints, or those of one topic.
     List { topic: Option<String> },
-    /// Print a new random secret for `endpoint set --secret`. It needs no node.
+    /// Generate a signing secret for `endpoint set --secret`; needs no node.
     Secret,
 }
 
 impl EndpointArgs {
-    /// Forgets a `--timeout` that clap copied from a parent command's default or variable.
+    /// Resolves the two meanings of `--timeout` on `endpoint set`.
+    ///
+    /// The flag has always set the post timeout there. clap shares a global argument's value
+    /// between all levels, so the flag must be removed from the connection timeout, and the default
+    /// and variable of the connection timeout from the post timeout.
     pub(crate) fn forget_inherited_timeout(&mut self, matches: &ArgMatches) {
         let set = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1)).last();
         if let EndpointVerb::Set { timeout, .. } = &mut self.verb
@@ -216,7 +222,7 @@ fn row(endpoint: &ext::Endpoint) -> Value {
     })
 }
 
-/// How the node says that has the most to complain of.
+/// Describes the circuit breaker, as reported by the node where it is in the worst state.
 fn breaker(endpoint: &ext::Endpoint) -> String {
     let Some(breaker) = &endpoint.breaker else { return "-".to_owned() };
     match breaker.state() {
@@ -230,5 +236,5 @@ fn breaker(endpoint: &ext::Endpoint) -> String {
     }
 }
 
-/// Standard Webhooks allows 24 to 64.
+/// The length of a generated secret. Standard Webhooks allows 24 to 64 bytes.
 const SECRET_BYTES: usize = 32;

@@ -1,4 +1,4 @@
-//! `chronon event`.
+//! `chronon event`: shows, watches and lists events by their delivery state.
 
 use chronon_text::escape_line;
 use clap::{Args, Subcommand, ValueEnum};
@@ -14,7 +14,7 @@ use chronon_client::events::{EventId, Events};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 
-/// Ask for the fate of events.
+/// Show the delivery state of an event, or list events by state.
 #[derive(Args, Debug)]
 pub(crate) struct EventArgs {
     #[command(subcommand)]
@@ -25,31 +25,31 @@ pub(crate) struct EventArgs {
 
 #[derive(Debug, Subcommand)]
 enum EventVerb {
-    /// Where an event stands, and why.
+    /// Show an event's state in each consumer group, and the reason for it.
     Show(NameArgs),
-    /// The same, and again whenever it changes, until nothing is to come.
+    /// Print an event's state whenever it changes, until the state is final.
     Watch(NameArgs),
-    /// Events of a topic that are in a state.
+    /// List the events of a topic that are in a given state.
     List {
         topic: String,
-        /// The state to list. Buffered, open, resting and dead need --group.
+        /// The state to list. Buffered, open, backoff and dead need --group.
         #[arg(long, value_enum, ignore_case = true)]
         state: State,
-        /// In this consumer group.
+        /// The name of the consumer group.
         #[arg(long, default_value = "", required_if_eq_any(NEED_A_GROUP.map(|state| ("state", state))))]
         group: String,
-        /// So many at most [default: all].
+        /// List at most this many [default: all].
         #[arg(long)]
         limit: Option<usize>,
     },
 }
 
-/// Which event.
+/// The arguments that identify an event.
 #[derive(Args, Debug)]
 pub(super) struct NameArgs {
     pub(super) topic: String,
     pub(super) id: String,
-    /// Its meta `partition_key`, if it has one.
+    /// The event's `partition_key` metadata, if it was published with one.
     #[arg(long, value_name = "KEY")]
     partition_key: Option<String>,
 }
@@ -58,17 +58,17 @@ pub(super) struct NameArgs {
 enum State {
     /// Not due yet.
     Scheduled,
-    /// Due, and not settled by every consumer group.
+    /// Due, and not yet settled by every consumer group.
     Ready,
-    /// It waits for a consumer with room.
+    /// Waiting for a consumer with free capacity.
     Buffered,
-    /// A consumer has it.
+    /// Delivered to a consumer, and not yet acknowledged.
     #[value(alias = "processing")]
     Open,
-    /// It failed, and is tried again.
+    /// Failed, and waiting for a retry; `event show` calls this `resting`.
     #[value(aliases = ["failed-retryable", "failed_retryable"])]
     Resting,
-    /// It was given up: a dead letter.
+    /// Failed for good: a dead letter.
     #[value(aliases = ["failed-terminal", "failed_terminal"])]
     Dead,
     /// A consumer acknowledged it.
@@ -129,7 +129,7 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
                 let fate = match fates.message().await {
                     Ok(Some(fate)) => fate,
                     Ok(None) => break false,
-                    // The next gateway tells where the event stands.
+                    // Reconnect: the next gateway starts with the event's current state.
                     Err(status) if LOST.contains(&status.code()) => break true,
                     Err(status) => anyhow::bail!("{}", status.message()),
                 };
@@ -229,7 +229,7 @@ impl NameArgs {
 }
 
 impl State {
-    /// As the cluster calls it.
+    /// Returns the state's name in the gRPC API.
     fn word(self) -> &'static str {
         match self {
             Self::Scheduled => "SCHEDULED",
@@ -259,5 +259,5 @@ const NEED_A_GROUP: [&str; 9] = [
     "failed-terminal",
     "failed_terminal",
 ];
-/// What a stream ends with when its gateway is gone.
+/// The status codes with which a stream ends when the connection to its gateway is lost.
 const LOST: [Code; 4] = [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled];

@@ -1,4 +1,4 @@
-//! The fate of an event as text and JSON.
+//! Formats an event's delivery state (its fate) as text and JSON.
 
 use chronon_text::escape_line;
 use serde_json::{Value, json};
@@ -69,13 +69,13 @@ pub(super) fn delivery(delivery: &ext::DeliveryFate) -> Value {
     })
 }
 
-/// The status word in parentheses, where the protocol's `state` is another word. It ends the line,
-/// so the columns that scripts read stay in place.
+/// Returns the status word in parentheses if it differs from the protocol's `state`. It goes at the
+/// end of the line, so that the columns that scripts read do not move.
 pub(super) fn word_suffix(delivery: &ext::DeliveryFate) -> String {
     word_of(delivery).map(|word| format!(" ({word})")).unwrap_or_default()
 }
 
-/// The flags that select each of these partition keys.
+/// Returns the flags that select each of these partition keys.
 pub(super) fn key_flags(keys: &[String]) -> String {
     keys.iter().map(|key| format!("--partition-key {key:?}")).collect::<Vec<_>>().join(", ")
 }
@@ -91,7 +91,8 @@ fn described(event: &ext::DescribedEvent) -> Answer {
     answer
 }
 
-/// A discarded or dropped dead letter has no attempts, and its `why` names its status.
+/// Returns the status word of a delivery. A discarded or dropped dead letter gets none: it has no
+/// attempts, and its `why` names its status.
 fn word_of(delivery: &ext::DeliveryFate) -> Option<&'static str> {
     match delivery.state.as_str() {
         "PROCESSING" => Some("open"),

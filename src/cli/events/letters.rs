@@ -1,10 +1,10 @@
-//! Dead letters as a command line names them.
+//! Parses the `PARTITION:SEQUENCE` names of dead letters, and reports names that matched nothing.
 
 use anyhow::Context as _;
 
 use chronon_wire::proto::ext;
 
-/// Whoever names letters is told when some are none.
+/// Fails if the cluster found fewer dead letters than the user named.
 pub(super) fn check_found(letters: &[String], found: u32) -> anyhow::Result<()> {
     let named = letters.len();
     anyhow::ensure!(

@@ -1,4 +1,4 @@
-//! The verbs of the event database: clients of the gRPC interface.
+//! The commands of the event database, and the gRPC connection that they share.
 
 mod backup;
 mod consumers;
@@ -46,10 +46,11 @@ pub(super) use schedule::{ScheduleArgs, schedule};
 pub(super) use subscribe::{SubscribeArgs, subscribe};
 pub(super) use topic::{TopicArgs, topic};
 
-/// Whom to ask.
+/// The options that select and secure the gRPC connection.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ServerArgs {
-    /// Where nodes serve gRPC, separated by commas: the next one is asked when one does not answer.
+    /// The gRPC addresses of nodes, as HOST:PORT or URLs, separated by commas. If one does not
+    /// answer, the next is tried.
     #[arg(
         long,
         global = true,
@@ -58,27 +59,27 @@ pub(super) struct ServerArgs {
         default_value = "http://127.0.0.1:9000"
     )]
     server: Vec<String>,
-    /// For https:// addresses: the authority that signed the certificates of the nodes, in PEM.
+    /// Connect over TLS, and trust this CA certificate (PEM).
     #[arg(long, global = true, env = "CHRONON_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// The certificate to show them, in PEM, where they serve only clients that have one.
+    /// The client certificate (PEM), for nodes that require one.
     #[arg(long, global = true, env = "CHRONON_TLS_CERTIFICATE", value_name = "FILE")]
     tls_certificate: Option<PathBuf>,
-    /// The private key of that, in PEM.
+    /// The private key of the client certificate (PEM).
     #[arg(long, global = true, env = "CHRONON_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// The time to wait for a node to listen, and then for each answer, as in 10s.
     #[arg(long, global = true, env = "CHRONON_WAIT", default_value = "10s", value_parser = fixed_span)]
     wait: Duration,
 }
 
-/// Runs a command that talks to a server. Its error becomes one line, because servers repeat names.
+/// Runs a command that talks to a server. Escapes its error to one line, because a server's errors
+/// quote users' text.
 fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let result = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work);
     result.map_err(|error| anyhow::anyhow!("{}", escape_line(&format!("{error:#}"))))
 }
 
-/// Connects to a node. One that does not listen yet has `--wait` to start.
+/// Connects to a node. Retries until the timeout, because the node may still be starting.
 async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
     let start = Instant::now();
     let mut is_announced = !std::io::stderr().is_terminal();
@@ -108,8 +109,8 @@ async fn connect_once(args: &ServerArgs) -> anyhow::Result<Events> {
     Ok(Events::connect_over_tls(addresses, tls, args.wait).await?)
 }
 
-/// All that a service tells in pages, or so many rows at most: `ask` gets how many are wanted still, and the page that the answer before
-/// told.
+/// Collects up to `limit` rows of a paginated call. `ask` receives the number of rows still wanted
+/// and the page token of the previous response.
 async fn pages<T>(
     limit: usize,
     ask: impl AsyncFn(u32, String) -> Result<(Vec<T>, String), EventsError>,
@@ -127,7 +128,7 @@ async fn pages<T>(
     Ok(rows)
 }
 
-/// A payload for a person: text as it is, anything else in hex.
+/// Formats a payload for display: UTF-8 as it is, anything else in hex.
 fn text(payload: &[u8]) -> String {
     match std::str::from_utf8(payload) {
         Ok(text) => text.to_owned(),
@@ -135,14 +136,14 @@ fn text(payload: &[u8]) -> String {
     }
 }
 
-/// What was published, for a person: a line for each pair of its meta, and its payload.
+/// Formats an event for display: one line per metadata pair, then the payload.
 fn contents(event: &pb::Event) -> String {
     let mut lines: Vec<String> = event.meta.iter().map(|(key, value)| format!("{key}={value}")).collect();
     lines.sort();
     if lines.is_empty() { text(&event.payload) } else { format!("{}\n{}", rows(lines), text(&event.payload)) }
 }
 
-/// A payload for a program: text at `payload`, anything else at `payload_base64`.
+/// Adds a payload to a JSON row: UTF-8 under `payload`, anything else under `payload_base64`.
 fn put_payload(payload: &[u8], row: &mut Value) {
     match std::str::from_utf8(payload) {
         Ok(text) => row["payload"] = text.into(),
@@ -150,7 +151,7 @@ fn put_payload(payload: &[u8], row: &mut Value) {
     }
 }
 
-/// Between two attempts to connect.
+/// The pause between connection attempts.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
-/// Of an answer that lists events.
+/// The size limit of a response that lists events.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -1,4 +1,4 @@
-//! Repeatable `KEY=VALUE` flags.
+//! Parses repeatable `KEY=VALUE` flags, and detects conflicting values.
 
 use std::collections::BTreeMap;
 

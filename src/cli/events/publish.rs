@@ -1,4 +1,4 @@
-//! `chronon publish`.
+//! `chronon publish`: publishes one event, or creates a recurring schedule.
 
 use std::io::Read as _;
 use std::time::{Duration, SystemTime};
@@ -15,7 +15,7 @@ use crate::Answer;
 use crate::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
 use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
 
-/// Publish an event: now, after a while, or at a time.
+/// Publish an event now, after a delay, at a time, or on a cron schedule.
 #[derive(Args, Debug)]
 #[command(
     group = clap::ArgGroup::new("when").args(["after", "at", "cron", "every"]).multiple(true),
@@ -26,35 +26,36 @@ use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
 pub(crate) struct PublishArgs {
     /// The topic.
     topic: String,
-    /// What it says; `-` reads it from standard input.
+    /// The payload; `-` reads it from standard input.
     payload: String,
-    /// It is due after this span, as in 10s, 2h 30m or 1mo.
+    /// Deliver the event after this delay, as in 10s, "2h 30m" or 1mo.
     #[arg(long = "in", value_name = "SPAN", conflicts_with = "at")]
     after: Option<Span>,
-    /// It is due at this time, as in 2026-12-24T18:00:00Z or "2026-12-24 18:00".
+    /// Deliver the event at this time, as in 2026-12-24T18:00:00Z or "2026-12-24 18:00".
     #[arg(long, value_name = "TIME")]
     at: Option<Time>,
-    /// Publish it again and again, as a cron expression says: minute, hour, day, month, weekday.
+    /// Repeat the event on a cron schedule (minute, hour, day, month, weekday); needs --id.
     #[arg(long, value_name = "EXPR", conflicts_with_all = ["after", "at", "every"], requires = "id")]
     cron: Option<String>,
     #[command(flatten)]
     zone: ZoneArgs,
-    /// Publish it again and again, each time this span is over, as in 15m.
+    /// Repeat the event at this interval, as in 15m; needs --id.
     #[arg(long, value_name = "SPAN", conflicts_with_all = ["after", "at"], requires = "id")]
     every: Option<Span>,
-    /// It is of use for this span after it is due, as in 5m; then it is delivered no more.
+    /// Expire the event if it is not delivered within this time after it is due, as in 5m.
     #[arg(long, value_name = "SPAN")]
     ttl: Option<Span>,
-    /// Its name, or that of its schedule, by which it is accepted once; drawn when there is none.
+    /// The message id, or the name of the recurring schedule. An event with a known id is a
+    /// duplicate and is not stored again [default: random].
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     id: Option<String>,
     /// Replace the scheduled event with this --id, or use the id of a cancelled event again.
     #[arg(long, requires = "id", conflicts_with_all = ["cron", "every"])]
     replace: bool,
-    /// What is not to overtake what, for consumer groups that keep order.
+    /// The ordering key. Ordered consumer groups get events with the same key one at a time.
     #[arg(long, default_value = "")]
     key: String,
-    /// For its consumers, as in colour=red; may be repeated.
+    /// Metadata for consumers and filters, as in colour=red; may be repeated.
     #[arg(long = "meta", value_name = "K=V", value_parser = pair)]
     meta: Vec<(String, String)>,
     #[command(flatten)]
@@ -135,7 +136,8 @@ fn read_payload() -> anyhow::Result<Vec<u8>> {
     Ok(payload)
 }
 
-/// The period of `--every`. It is a fixed length, so it can follow no calendar.
+/// Returns the period of `--every` in milliseconds. It has a fixed length, so it cannot follow a
+/// calendar.
 fn every_ms(every: Span, zone: &ZoneArgs) -> anyhow::Result<u64> {
     let period = every.fixed().with_context(|| {
         format!("--every {every} has no fixed length; use --cron, as in --cron '0 0 1 * *' for every month")
@@ -150,7 +152,7 @@ fn every_ms(every: Span, zone: &ZoneArgs) -> anyhow::Result<u64> {
     span_ms("--every", period).map(i64::unsigned_abs)
 }
 
-/// The time to live of one event. Months and years are counted from its due time, in UTC.
+/// Returns the time to live of one event. Months and years count from its due time, in UTC.
 fn ttl_from(due: Due, ttl: Span, now: SystemTime) -> anyhow::Result<Duration> {
     if let Some(fixed) = ttl.fixed() {
         return Ok(fixed);

@@ -1,4 +1,4 @@
-//! Recurring schedules: `publish --cron`, `publish --every`, and the verbs of `chronon schedule` about them.
+//! Commands for recurring schedules: `publish --cron`, `publish --every`, and part of `schedule`.
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -9,38 +9,43 @@ use chronon_client::events::{Events, NewEvent};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
-/// What is done with one schedule.
+/// The `schedule` subcommands that act on recurring schedules.
 #[derive(Debug, Subcommand)]
 pub(super) enum RecurringVerb {
-    /// The recurring schedules of a topic.
+    /// List the recurring schedules of a topic.
     Recurring { topic: String },
-    /// Have a recurring schedule pause: what it has planned is taken back.
+    /// Pause a recurring schedule, and cancel its planned occurrences.
     Pause { topic: String, name: String },
-    /// Have it go on from now.
+    /// Resume a paused schedule from now on; missed occurrences are not published.
     Resume { topic: String, name: String },
-    /// Publish one occurrence now, beside those that are planned.
+    /// Publish one extra occurrence of a recurring schedule now.
+    ///
+    /// The planned occurrences do not change. To deliver an event that is already scheduled early,
+    /// use `schedule run-now`.
     Run { topic: String, name: String },
-    /// Publish, now, the occurrences of a time that is over, but for those that were there.
+    /// Publish the missed occurrences of a past period now; existing ones are skipped.
     Backfill {
         topic: String,
         name: String,
         #[command(flatten)]
         window: crate::times::WindowArgs,
     },
-    /// Delete a recurring schedule: what it has planned is taken back.
+    /// Delete a recurring schedule, and cancel its planned occurrences.
+    ///
+    /// To cancel a single scheduled event, use `schedule cancel`.
     Delete { topic: String, name: String },
 }
 
-/// A schedule as it is to be.
+/// The requested definition of a recurring schedule.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     pub name: String,
-    /// A cron expression and its zone, or none.
+    /// The cron expression and its time zone; `None` for a fixed interval.
     pub cron: Option<(String, String)>,
     pub every_ms: u64,
 }
 
-/// Makes a schedule, or changes one.
+/// Creates or updates a recurring schedule.
 pub(super) async fn set(events: &Events, event: NewEvent, wanted: Wanted) -> anyhow::Result<Answer> {
     let (cron, zone) = wanted.cron.unwrap_or_default();
     let event = Some(event.named(&wanted.name).into_message()?);

@@ -1,4 +1,4 @@
-//! `chronon dlq redrive`.
+//! `chronon dlq redrive`: delivers selected dead letters again, optionally at a limited rate.
 
 use chronon_text::Time;
 use clap::Args;
@@ -13,32 +13,32 @@ use chronon_client::events::Events;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClient;
 
-/// Which dead letters, and how fast.
+/// The selection of dead letters, and the rate limit.
 #[derive(Args, Debug)]
 pub(super) struct RedriveArgs {
     pub(super) topic: String,
     pub(super) group: String,
-    /// As PARTITION:SEQUENCE [default: all that are dead now].
+    /// Dead letters, as the PARTITION:SEQUENCE that `dlq list` prints [default: all].
     #[arg(conflicts_with_all = ["filters", "why", "from", "before"])]
     letters: Vec<String>,
-    /// Only events whose meta has this; may be given more than once.
+    /// Select only events with this metadata; may be repeated, and all must match.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
     filters: Vec<(String, String)>,
-    /// Only those whose last failure has this in its words.
+    /// Select only dead letters whose last error contains this text.
     #[arg(long, value_name = "TEXT")]
     why: Option<String>,
-    /// Only those that died at this time or later, as in 2026-12-24T18:00:00Z.
+    /// Select only events dead-lettered at or after this time, as in 2026-12-24T18:00:00Z.
     #[arg(long, value_name = "TIME")]
     from: Option<Time>,
-    /// Only those that died before this time.
+    /// Select only events dead-lettered before this time.
     #[arg(long, value_name = "TIME")]
     before: Option<Time>,
     #[command(flatten)]
     zone: ZoneArgs,
-    /// So many a second at most; Ctrl-C leaves the rest dead [default: all at once].
+    /// Redrive at most this many per second; after Ctrl-C the rest stay dead [default: unlimited].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// Tell which they are, and change nothing.
+    /// List the selected dead letters without redriving them.
     #[arg(long)]
     dry_run: bool,
 }
@@ -55,7 +55,8 @@ pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Resu
             Ok(Some(step)) => step,
             Ok(None) => break,
             Err(status) if redriven == 0 => anyhow::bail!("{}", status.message()),
-            // No other gateway is asked to go on: it would take what has died again meanwhile.
+            // Do not retry on another gateway: it would also redrive events that have failed again
+            // since the start.
             Err(status) => anyhow::bail!(
                 "{}; at least {redriven} of {matched} are delivered again, and `chronon dlq list` tells the rest",
                 status.message()

@@ -1,4 +1,4 @@
-//! `chronon replay`.
+//! `chronon replay`: streams a topic's past events without using a consumer group.
 
 use chronon_text::{Time, escape_line};
 use clap::Args;
@@ -12,26 +12,29 @@ use crate::{Answer, Format, print};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
-/// Show events again as they were published, in the order in which they became ready; no consumer group is touched.
+/// Print a topic's past events without affecting any consumer group.
+///
+/// Events appear as they were published, in the order in which they became ready.
 #[derive(Args, Debug)]
 pub(crate) struct ReplayArgs {
     /// The topic.
     topic: String,
-    /// Begin with what became ready at this time, or at this place of the ready sequence.
+    /// Start with the events that became ready at this time, or at this offset in the sequence of
+    /// ready events.
     #[arg(long, value_name = "TIME|OFFSET", default_value = "0", value_parser = from)]
     from: From,
-    /// End with what became ready at this time.
+    /// Stop after the events that became ready at this time.
     #[arg(long, value_name = "TIME")]
     to: Option<Time>,
     #[command(flatten)]
     zone: ZoneArgs,
-    /// So many events at most.
+    /// Print at most this many events.
     #[arg(long, value_name = "N")]
     count: Option<u32>,
-    /// How much faster than they became ready, as in 1 or 60 [default: as fast as can be].
+    /// Replay at this multiple of the original pace, as in 1 or 60 [default: as fast as possible].
     #[arg(long, value_name = "FACTOR")]
     speed: Option<f64>,
-    /// One partition, by its id [default: all].
+    /// Replay only the partition with this id [default: all].
     #[arg(long, value_name = "ID")]
     partition: Option<i32>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `chronon schedule`.
+//! `chronon schedule`: inspects, cancels and moves events that are not due yet.
 
 use std::time::SystemTime;
 
@@ -17,7 +17,10 @@ use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 
-/// See to events that are not due yet, and to recurring schedules.
+/// List, move and cancel scheduled events; manage cron and interval schedules.
+///
+/// Create both with `chronon publish`: a scheduled event with --in or --at, a recurring schedule
+/// with --cron or --every.
 #[derive(Args, Debug)]
 pub(crate) struct ScheduleArgs {
     #[command(subcommand)]
@@ -28,31 +31,35 @@ pub(crate) struct ScheduleArgs {
 
 #[derive(Debug, Subcommand)]
 enum ScheduleVerb {
-    /// What is due next.
+    /// List the scheduled events of a topic, soonest first.
     List {
         topic: String,
-        /// So many at most [default: all].
+        /// List at most this many [default: all].
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
-    /// An event that is not due yet, with its meta and payload.
+    /// Show a scheduled event with its metadata and payload.
     Show(NameArgs),
-    /// Cancel every scheduled event of an id.
+    /// Cancel a scheduled event, and any other scheduled event with its id.
+    ///
+    /// To stop a recurring schedule, use `schedule pause` or `schedule delete`.
     Cancel(NameArgs),
-    /// Have an event be due at another time.
+    /// Change the time at which a scheduled event is due.
     Reschedule {
         #[command(flatten)]
         name: NameArgs,
-        /// After this span from now, as in 10s.
+        /// Make the event due after this delay from now, as in 10s.
         #[arg(long = "in", value_name = "SPAN", conflicts_with = "at", required_unless_present = "at")]
         after: Option<Span>,
-        /// At this time, as in 2026-12-24T18:00:00Z.
+        /// Make the event due at this time, as in 2026-12-24T18:00:00Z.
         #[arg(long, value_name = "TIME")]
         at: Option<Time>,
         #[command(flatten)]
         zone: ZoneArgs,
     },
-    /// Have an event that is not due yet be due now.
+    /// Make a scheduled event due now, instead of at its time.
+    ///
+    /// To publish an extra occurrence of a recurring schedule, use `schedule trigger`.
     RunNow(NameArgs),
     #[command(flatten)]
     Recurring(RecurringVerb),
@@ -122,7 +129,7 @@ async fn show(events: &Events, name: &NameArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// Adds to the text how many events of the id the change applied to, if that is not simply one.
+/// Builds the answer. Adds the number of affected events if the id names more than one.
 fn answer(mut text: String, changed: Changed, before: &ext::IdDescription) -> Answer {
     let count = |status: &str| before.events.iter().filter(|event| event.status == status).count();
     let (scheduled, ready) = (count("scheduled"), count("ready"));

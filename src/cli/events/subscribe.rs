@@ -1,4 +1,4 @@
-//! `chronon subscribe`.
+//! `chronon subscribe`: prints a topic's deliveries as a member of a consumer group.
 
 use std::io::IsTerminal as _;
 
@@ -14,33 +14,34 @@ use crate::{Answer, Format, print};
 use chronon_client::events::Subscribe;
 use chronon_wire::proto::cronos_db as pb;
 
-/// Consume a topic as a member of a consumer group.
+/// Receive and print a topic's events as a member of a consumer group.
 #[derive(Args, Debug)]
 pub(crate) struct SubscribeArgs {
     /// The topic.
     topic: String,
-    /// The consumer group; it is made when there is none.
+    /// The name of the consumer group, which is created if it does not exist.
     #[arg(long)]
     group: String,
-    /// Whether what was shown is acknowledged.
+    /// The acknowledgement mode.
     #[arg(long, value_enum, default_value_t = Acks::Auto)]
     ack: Acks,
-    /// Deliveries that may be open at once.
+    /// Allow this many unacknowledged deliveries at once.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     credits: i32,
-    /// End after so many deliveries.
+    /// Exit after this many deliveries.
     #[arg(long)]
     count: Option<u64>,
-    /// Of a group that is made now: one delivery of a key at a time.
+    /// For a new consumer group: deliver events with the same ordering key one at a time.
     #[arg(long)]
     ordered: bool,
-    /// Of a group that is made now: begin with what comes from now on.
+    /// For a new consumer group: start with the events that become ready from now on.
     #[arg(long)]
     latest: bool,
-    /// Of a group that is made now: attempts until a delivery is a dead letter; 0 is without end.
+    /// For a new consumer group: dead-letter an event after this many attempts [default:
+    /// unlimited].
     #[arg(long, default_value_t = 0)]
     max_deliver: u32,
-    /// The group is for events with this meta, and for no others; may be given several times.
+    /// Deliver only events with this metadata to the group; may be repeated, and all must match.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
     filters: Vec<(String, String)>,
     #[command(flatten)]
@@ -49,9 +50,9 @@ pub(crate) struct SubscribeArgs {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 enum Acks {
-    /// As soon as it was shown.
+    /// Acknowledge each event as soon as it is printed.
     Auto,
-    /// Never: it is delivered again.
+    /// Never acknowledge, so that the events are delivered again.
     Manual,
 }
 

@@ -1,4 +1,4 @@
-//! `chronon topic`.
+//! `chronon topic`: creates, inspects, changes and deletes topics.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use chronon_wire::proto::cronos_db::consumer_group_service_client::ConsumerGroup
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
-/// Make topics, change them, and look at them.
+/// Create, inspect, change, pause and delete topics.
 #[derive(Args, Debug)]
 pub(crate) struct TopicArgs {
     #[command(subcommand)]
@@ -30,89 +30,95 @@ pub(crate) struct TopicArgs {
 
 #[derive(Debug, Subcommand)]
 enum TopicVerb {
-    /// Make a topic; one that there is already stays as it is.
+    /// Create a topic; an existing topic is left unchanged.
     Create {
         topic: String,
-        /// How many partitions it has, for good [default: as many as the cluster has groups for them].
+        /// The number of partitions, which cannot be changed later [default: one for each `events`
+        /// group of the cluster].
         #[arg(long, default_value_t = 0)]
         partitions: u32,
-        /// A message id is remembered for so long.
+        /// Remember message ids for this long, to detect duplicates [default: 7d].
         #[arg(long, value_parser = fixed_span)]
         dedup_window: Option<Duration>,
-        /// Message ids that a partition remembers.
+        /// Remember at most this many message ids per partition [default: 20000000].
         #[arg(long, default_value_t = 0)]
         dedup_ids: u64,
-        /// Refuse events when there are too many message ids, instead of forgetting the oldest.
+        /// Refuse events when --dedup-ids is reached, instead of forgetting the oldest id.
         #[arg(long)]
         strict: bool,
-        /// Events of a partition that may wait for their time.
+        /// Allow at most this many scheduled events per partition [default: 20000000].
         #[arg(long, default_value_t = 0)]
         pending: u64,
-        /// Let go of what has been ready for so long.
+        /// Delete acknowledged events this long after they became ready [default: no age limit].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         retain_age: Option<Duration>,
-        /// Let go of the oldest while the events of a partition have more bytes.
+        /// Delete the oldest acknowledged events while a partition holds more than this many bytes
+        /// [default: no size limit].
         #[arg(long, value_name = "BYTES", default_value_t = 0, hide_default_value = true)]
         retain_bytes: u64,
-        /// What a consumer group has not settled goes by its age and bytes as well.
+        /// Apply --retain-age and --retain-bytes to unacknowledged events too. They may be deleted
+        /// before delivery.
         #[arg(long)]
         expire_unsettled: bool,
     },
-    /// The names of all topics.
+    /// List the names of all topics.
     List,
-    /// A topic, its partitions and its consumer groups.
+    /// Show a topic's limits, partitions and consumer groups.
     Describe { topic: String },
-    /// Have a topic behave otherwise from now on; what is not said stays as it is.
+    /// Change a topic's limits; omitted settings keep their values.
     #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
     Alter {
         topic: String,
-        /// Bytes of a payload.
+        /// The largest payload that the topic accepts.
         #[arg(long, group = "change")]
         payload_bytes: Option<u32>,
-        /// A message id is remembered for so long.
+        /// Remember message ids for this long, to detect duplicates.
         #[arg(long, group = "change", value_parser = fixed_span)]
         dedup_window: Option<Duration>,
-        /// Message ids that a partition remembers.
+        /// Remember at most this many message ids per partition.
         #[arg(long, group = "change")]
         dedup_ids: Option<u64>,
-        /// Whether events are refused when there are too many message ids, instead of forgetting the oldest.
+        /// Refuse events when --dedup-ids is reached, instead of forgetting the oldest id.
         #[arg(long, group = "change")]
         strict: Option<bool>,
-        /// Events of a partition that may wait for their time.
+        /// Allow at most this many scheduled events per partition.
         #[arg(long, group = "change")]
         pending: Option<u64>,
-        /// Events that every consumer group has settled and that a partition keeps for groups that come later.
+        /// Retain this many events per partition, for future consumer groups, after every existing
+        /// group has acknowledged them.
         #[arg(long, group = "change")]
         kept: Option<u64>,
-        /// Dead letters that a consumer group keeps in a partition.
+        /// Keep at most this many dead letters per consumer group and partition.
         #[arg(long, group = "change")]
         dead: Option<u32>,
-        /// Let go of what has been ready for so long; 0s keeps it.
+        /// Delete acknowledged events this long after they became ready; 0s removes the limit.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         retain_age: Option<Duration>,
-        /// Let go of the oldest while the events of a partition have more bytes; 0 keeps them.
+        /// Delete the oldest acknowledged events while a partition holds more than this many bytes;
+        /// 0 removes the limit.
         #[arg(long, group = "change", value_name = "BYTES")]
         retain_bytes: Option<u64>,
-        /// Whether what a consumer group has not settled goes by its age and bytes as well.
+        /// Apply --retain-age and --retain-bytes to unacknowledged events too. They may be deleted
+        /// before delivery.
         #[arg(long, group = "change")]
         expire_unsettled: Option<bool>,
     },
-    /// A consumer group, and how far behind it is in each partition.
+    /// Show a consumer group's lag in each partition, like `consumers describe`.
     Lag(Of),
-    /// Deliver nothing of a topic until it is resumed; what is published is accepted, and waits.
+    /// Stop all deliveries of a topic; it still accepts and stores new events.
     Pause { topic: String },
-    /// Have a topic that pauses go on.
+    /// Resume the deliveries of a paused topic.
     Resume { topic: String },
-    /// Delete a topic with its timers, recurring schedules, consumer groups and endpoints.
+    /// Delete a topic with its events, recurring schedules, consumer groups and endpoints.
     Delete {
         topic: String,
-        /// The topic's name once more.
+        /// The topic's name again, to confirm the deletion.
         #[arg(long, value_name = "TOPIC")]
         confirm: String,
     },
 }
 
-/// Warns of the flags of `topic create` that an existing topic does not match.
+/// Warns about each flag of `topic create` that differs from the existing topic.
 fn warn_of_unapplied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) {
     fn differs<T: Copy + Default + PartialEq>(wanted: T, actual: T) -> bool {
         wanted != T::default() && wanted != actual
@@ -269,7 +275,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
     })
 }
 
-/// How a topic behaves, and its limits.
+/// Describes a topic's settings and limits.
 fn behaves(info: &ext::TopicInfo) -> Answer {
     let window = Duration::from_millis(u64::try_from(info.dedup_window_ms).unwrap_or_default());
     let age = Duration::from_millis(u64::try_from(info.retain_age_ms).unwrap_or_default());

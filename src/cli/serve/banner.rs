@@ -1,4 +1,4 @@
-//! The text that `serve --dev` prints: the fate of its data, and commands to try.
+//! The banner that `serve --dev` prints: the location of its data, and commands to try.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::within_reach;
 use crate::Answer;
 use chronon_server::config::TlsFiles;
 
-/// The facts about a started node that the text depends on.
+/// The addresses and settings of a started node that the banner shows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Invitation<'a> {
     /// Commands to try. `{grpc}` and `{nodes}` become the flags that reach the node, `{http}` its

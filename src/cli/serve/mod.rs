@@ -1,4 +1,5 @@
-//! `chronon serve`: a configuration becomes a running node.
+//! `chronon serve`: resolves the configuration, opens the data directory and ports, and runs a
+//! node.
 
 mod banner;
 pub(super) mod shutdown;
@@ -42,10 +43,12 @@ use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
 use temporary::Temporary;
 
-/// Run a node. A flag has the word over its variable, that over the configuration file, that over the default.
+/// Run a node.
+///
+/// A flag overrides its environment variable, which overrides the configuration file.
 #[derive(Args, Debug)]
 pub(super) struct ServeArgs {
-    /// A TOML file; its keys are the flags below with `_` for `-`.
+    /// A TOML configuration file; its keys are the flags below, with `_` for `-`.
     #[arg(long, env = "CHRONON_CONFIG")]
     config: Option<PathBuf>,
     /// Run a single node for trying things out, and print commands to try. Its data is temporary unless you give
@@ -62,79 +65,85 @@ pub(super) struct ServeArgs {
         default_missing_value = "true"
     )]
     chronosdb: Option<String>,
-    /// Where the node keeps its data.
+    /// The node's data directory, created by `chronon format`.
     #[arg(long, env = "CHRONON_DATA_DIR")]
     data_dir: Option<String>,
-    /// What drives its disk: io_uring, which gives way to sync where the kernel refuses it, or sync [default: io_uring].
+    /// The disk backend: io_uring or sync. io_uring falls back to sync if the kernel refuses it
+    /// [default: io_uring].
     #[arg(long, env = "CHRONON_DISK")]
     disk: Option<String>,
-    /// The cluster it belongs to, in hex.
+    /// The cluster's name or hex id, as given to `chronon format`.
     #[arg(long, env = "CHRONON_CLUSTER")]
     cluster: Option<String>,
-    /// Which node it is.
+    /// This node's id, as given to `chronon format`.
     #[arg(long, env = "CHRONON_NODE")]
     node: Option<String>,
-    /// Where to listen for clients [default: 127.0.0.1:9100].
+    /// The address of the requests port, which serves other nodes' gateways and the commands that
+    /// take --nodes [default: 127.0.0.1:9100].
     #[arg(long, env = "CHRONON_REQUESTS")]
     requests: Option<String>,
-    /// Where to listen for other nodes [default: 127.0.0.1:9200].
+    /// The address for replication traffic from other nodes [default: 127.0.0.1:9200].
     #[arg(long, env = "CHRONON_PEERS_LISTEN")]
     peers_listen: Option<String>,
-    /// Where to serve HTTP [default: 127.0.0.1:8080].
+    /// The address for HTTP health checks and metrics [default: 127.0.0.1:8080].
     #[arg(long, env = "CHRONON_HTTP")]
     http: Option<String>,
-    /// Where to serve gRPC, if the cluster has groups for events [default: 127.0.0.1:9000].
+    /// The address for gRPC clients and the commands that take --server; used only if the cluster
+    /// has `events` groups [default: 127.0.0.1:9000].
     #[arg(long, env = "CHRONON_GRPC")]
     grpc: Option<String>,
-    /// Serve gRPC over TLS: the node's certificate in PEM, and those between it and its authority.
+    /// Serve gRPC over TLS with this certificate, followed by any intermediates (PEM).
     #[arg(long, env = "CHRONON_GRPC_CERTIFICATE")]
     grpc_certificate: Option<String>,
-    /// The private key of that certificate, in PEM.
+    /// The private key of --grpc-certificate (PEM).
     #[arg(long, env = "CHRONON_GRPC_KEY")]
     grpc_key: Option<String>,
-    /// Serve only clients that show a certificate of this authority, in PEM.
+    /// Require gRPC clients to present a certificate signed by this CA (PEM).
     #[arg(long, env = "CHRONON_GRPC_CLIENT_CA")]
     grpc_client_ca: Option<String>,
-    /// Where other nodes are reached by this one's gateway, as in 1=10.0.0.1:9100,2=10.0.0.2:9100, if not where they say that they listen.
+    /// The requests addresses of other nodes, as in 1=10.0.0.1:9100,2=10.0.0.2:9100. Needed only if
+    /// they differ from the addresses that those nodes announce.
     #[arg(long, env = "CHRONON_PEERS_REQUESTS")]
     peers_requests: Option<String>,
-    /// Where the other nodes listen for nodes, as in 1=10.0.0.1:9200,2=10.0.0.2:9200.
+    /// The --peers-listen addresses of the cluster's nodes, as in 1=10.0.0.1:9200,2=10.0.0.2:9200.
     #[arg(long, env = "CHRONON_PEERS")]
     peers: Option<String>,
-    /// Where side effects may be posted: what their URLs may begin with, as in https://hooks.example.com/,http://127.0.0.1:*/in/
-    /// [default: nowhere; with --dev this machine].
+    /// URL prefixes that webhooks and side effects may post to, as in
+    /// https://hooks.example.com/,http://127.0.0.1:*/in/ [default: none; with --dev, this machine].
     #[arg(long, env = "CHRONON_WEBHOOKS")]
     webhooks: Option<String>,
-    /// Post to https:// addresses with a certificate of this authority as well, in PEM.
+    /// An additional CA certificate to trust for https:// webhooks (PEM).
     #[arg(long, env = "CHRONON_WEBHOOK_CA")]
     webhook_ca: Option<String>,
-    /// Milliseconds that a node's wall clock may be off: a majority of clocks must agree within twice this [default: 500].
+    /// The largest error allowed in a node's wall clock, in milliseconds or as a span. A majority
+    /// of clocks must agree within twice this [default: 500].
     #[arg(long, env = "CHRONON_CLOCK_TOLERANCE_MS")]
     clock_tolerance_ms: Option<String>,
-    /// Short flushes of the journal that may be on their way at once, up to 16; long ones overlap anyway [default: 1].
+    /// The number of small journal flushes that may be in flight at once, up to 16; large flushes
+    /// always overlap [default: 1].
     #[arg(long, env = "CHRONON_FLUSHES_IN_FLIGHT")]
     flushes_in_flight: Option<String>,
 }
 
-/// What a node serves.
+/// An application, and the settings that `serve` needs for it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Served<A> {
     /// The application.
     pub application: A,
-    /// The groups of a node for trying things out, each with its kind. The application knows no other kinds.
+    /// The groups of a `--dev` node, each with its kind. The application supports no other kinds.
     pub groups: Groups,
-    /// Commands to try there; `{nodes}` and `{http}` stand for where it listens.
+    /// The commands that `--dev` suggests, with the placeholders of [`Invitation::commands`].
     pub invitation: &'static str,
 }
 
-/// What the binary serves.
+/// The built-in applications of the `chronon` binary.
 pub(super) const BUILTIN: Served<Builtin> = Served {
     application: Builtin,
     groups: &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events")],
     invitation: banner::COMMANDS,
 };
 
-/// Everything that decides how a node starts.
+/// The settings with which a node starts.
 #[derive(Debug, Default)]
 pub(super) struct Launch {
     /// Flags, variables and the configuration file, merged.
@@ -146,7 +155,7 @@ pub(super) struct Launch {
     pub topics: TopicConfig,
 }
 
-/// Runs a node until it halts, or somebody ends it.
+/// Runs a node until it halts or receives a termination signal.
 pub(super) fn run<A: ChrApplication>(
     served: Served<A>,
     args: &ServeArgs,
@@ -168,7 +177,7 @@ pub(super) fn launch<A: ChrApplication>(
     output: Format,
 ) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
-    // Declared first, so that every return removes the directory after the node has let go of it.
+    // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut ending) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
         let (directory, signals) = Temporary::create()?;
@@ -196,7 +205,8 @@ pub(super) fn launch<A: ChrApplication>(
         chronosdb::check_layout(&groups, launch.partitions, is_alone)
             .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     }
-    // ChronosDB has no such port, so its command lines do not keep two nodes of one machine apart.
+    // ChronosDB has no requests port, so its command lines never set one. Two nodes on one machine
+    // would collide on the default.
     let may_move = is_alone && !launch.dev && !launch.settings.contains_key("requests");
     let listeners = Listeners {
         requests: match bind("requests", config.requests) {
@@ -277,7 +287,7 @@ pub(super) fn launch<A: ChrApplication>(
     }
 }
 
-/// Who reads along, and who is served.
+/// Describes the transport security of the gRPC port, for the log.
 fn spoken_over(tls: Option<&TlsFiles>) -> &'static str {
     match tls {
         None => "plain TCP",
@@ -286,7 +296,7 @@ fn spoken_over(tls: Option<&TlsFiles>) -> &'static str {
     }
 }
 
-/// Whether an application with `own` groups knows what these are.
+/// Fails if one of `groups` has a kind that is not among the application's `own`.
 fn knows(own: Groups, groups: &[GroupInit]) -> anyhow::Result<()> {
     let Some(other) = groups.iter().find(|init| own.iter().all(|(_, kind)| *kind != init.kind)) else {
         return Ok(());
@@ -316,7 +326,7 @@ pub(super) fn settings(args: &ServeArgs, given: &ArgMatches) -> anyhow::Result<S
     Ok(settings)
 }
 
-/// A cluster of one, formatted when its directory is not there yet.
+/// Returns the configuration of a single-node cluster. Formats its directory on first use.
 fn lone_config(launch: &Launch, groups: Groups, for_chronosdb: bool) -> anyhow::Result<ServeConfig> {
     let (mut settings, mut rest) = (launch.settings.clone(), Settings::new());
     let mut default = |key, text: String| rest.insert(key, Given { text, source: Source::Default });
@@ -324,7 +334,7 @@ fn lone_config(launch: &Launch, groups: Groups, for_chronosdb: bool) -> anyhow::
     default("node", LONE_NODE.to_string());
     default("peers_listen", "127.0.0.1:0".to_owned());
     if launch.dev {
-        // Variables meant for a member of a cluster mean nothing here.
+        // `--dev` ignores variables that configure a member of a real cluster.
         settings.retain(|key, _| !["cluster", "node"].contains(key) && !key.starts_with("peers"));
         default("webhooks", "http://127.0.0.1:*/,http://localhost:*/".to_owned());
     }
@@ -350,7 +360,7 @@ fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     })
 }
 
-/// Where a node listens, seen from itself: what listens everywhere listens here as well.
+/// Returns an address at which this machine reaches a listener: a wildcard becomes loopback.
 fn within_reach(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(match address.ip() {

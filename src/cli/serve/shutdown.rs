@@ -1,4 +1,4 @@
-//! How a serving process ends when it is told to.
+//! Graceful shutdown: the first SIGTERM or SIGINT drains the node, and the second ends it at once.
 
 use std::io;
 use std::sync::atomic::AtomicBool;
@@ -14,8 +14,8 @@ use signal_hook::low_level::emulate_default_handler;
 use chronon_frontend::grpc::Serving;
 use chronon_server::stop::Stop;
 
-/// Handles the signals that ask the process to end. A signal that comes before
-/// [`Ending::in_order_when_told`] waits for that call.
+/// The handler of termination signals. A signal that arrives before [`Ending::in_order_when_told`]
+/// is held until that call.
 pub(crate) struct Ending {
     signals: Signals,
     /// Runs before a second signal ends the process.
@@ -23,24 +23,25 @@ pub(crate) struct Ending {
 }
 
 impl Ending {
-    /// A second signal ends the process from within its handler, whatever the threads are doing.
+    /// Installs the handlers. A second signal ends the process from within its handler, even if
+    /// every thread is blocked.
     pub(crate) fn new() -> io::Result<Self> {
         let asked = Arc::new(AtomicBool::new(false));
         for signal in TERMINATION {
-            // In this order: the first signal finds the flag as it was, and then sets it.
+            // The order matters: the first signal must test the flag before it sets it.
             flag::register_conditional_default(signal, Arc::clone(&asked))?;
             flag::register(signal, Arc::clone(&asked))?;
         }
         Self::with_clean_up(|| {})
     }
 
-    /// A second signal ends the process after `clean_up`.
+    /// Installs the handlers. A second signal runs `clean_up` and then ends the process.
     pub(crate) fn with_clean_up(clean_up: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         Ok(Self { signals: Signals::new(TERMINATION)?, clean_up: Box::new(clean_up) })
     }
 
-    /// The first signal that asks the process to end has the node hand over what it leads, and its clients go elsewhere, before it
-    /// ends. The next one ends it at once.
+    /// Starts the shutdown threads. On the first signal the node transfers leadership of its
+    /// groups, sends its clients to other nodes, and stops. The second signal ends it at once.
     pub(crate) fn in_order_when_told(self, stop: Stop, serving: Option<Serving>) -> io::Result<()> {
         let Self { mut signals, clean_up } = self;
         let (tell, told) = mpsc::channel();
@@ -70,7 +71,7 @@ impl Ending {
     }
 }
 
-/// Not SIGHUP: who listens to that no longer ignores it, as `nohup` has a node do that is to outlive its terminal.
+/// SIGHUP is left out: a handler would override `nohup`, which makes the process ignore it.
 const TERMINATION: [i32; 2] = [SIGTERM, SIGINT];
-/// How long a node that is to end waits for others to lead.
+/// Time that a draining node waits for other nodes to take over its groups.
 const OTHERS_LEAD_WITHIN: Duration = Duration::from_secs(5);

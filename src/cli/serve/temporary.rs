@@ -1,4 +1,4 @@
-//! The data directory of `serve --dev` without `--data-dir`.
+//! The temporary data directory of `serve --dev` without `--data-dir`.
 //!
 //! A process removes only the directory that it created itself. The directory of a killed run
 //! stays, because a user may since have named it with `--data-dir`.

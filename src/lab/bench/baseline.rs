@@ -1,4 +1,4 @@
-//! A program to compare with, measured in the same run: two backups, a primary, a client.
+//! Runs an external replication program as a baseline: two backups, a primary and a client.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -28,7 +28,7 @@ pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) 
     parse(&line).with_context(|| format!("{}: cannot read {:?}", named(), line.trim()))
 }
 
-/// Reads `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
+/// Parses a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
 fn parse(line: &str) -> Option<Figure> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let per_second = words.iter().find_map(|word| word.strip_suffix("/s"))?.parse().ok()?;
@@ -40,18 +40,18 @@ fn parse(line: &str) -> Option<Figure> {
     Some(Figure { per_second, p50_ms: after("p50")?, p99_ms, max_ms: p99_ms })
 }
 
-/// A process that ends with its handle.
+/// A child process that is killed on drop.
 struct Server(Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // A process that has ended by itself cannot be killed, and is waited for all the same.
+        // The kill fails if the process has already exited. It must be reaped either way.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Until the processes have prewritten their files and found each other.
+/// Time for the servers to preallocate their files and connect to each other.
 const START_WAIT: Duration = Duration::from_millis(1500);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Closed loops: a few threads keep a window of operations in flight, the next as soon as one is answered.
+//! A closed-loop load generator: threads keep a fixed window of operations in flight, and start the
+//! next one as soon as one completes.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use anyhow::Context as _;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// What was measured.
+/// The throughput and latency of one measurement.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Figure {
     pub(super) per_second: f64,
@@ -16,25 +17,25 @@ pub(super) struct Figure {
     pub(super) max_ms: f64,
 }
 
-/// One thread's share of a window.
+/// One thread's share of the window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Share {
-    /// Which thread, from 0.
+    /// The thread's index, from 0.
     pub(super) index: u32,
-    /// Operations that it keeps in flight.
+    /// The number of operations that the thread keeps in flight.
     pub(super) in_flight: u32,
     from: Instant,
     until: Instant,
 }
 
-/// The latencies that a thread has seen, in nanoseconds.
+/// The latencies that one thread has recorded, in nanoseconds.
 #[derive(Debug)]
 pub(super) struct Latencies {
     share: Share,
     histogram: Histogram<u64>,
 }
 
-/// Has `drive` keep `window` operations in flight from so many threads, for `span` after a warm-up.
+/// Runs `drive` on `threads` threads that share `window`, and measures for `span` after a warm-up.
 pub(super) fn measure(
     window: u32,
     threads: u32,
@@ -66,14 +67,14 @@ pub(super) fn measure(
 }
 
 impl Share {
-    /// Whether the time to measure is over at `now`.
+    /// Returns true if the measurement has ended at `now`.
     pub(super) fn is_over(&self, now: Instant) -> bool {
         now >= self.until
     }
 }
 
 impl Latencies {
-    /// An operation that began at `since` was answered at `now`.
+    /// Records an operation that started at `since` and completed at `now`, unless in the warm-up.
     pub(super) fn record(&mut self, since: Instant, now: Instant) -> anyhow::Result<()> {
         if now >= self.share.from {
             self.histogram.record(u64::try_from((now - since).as_nanos())?)?;
@@ -83,7 +84,8 @@ impl Latencies {
 }
 
 impl Figure {
-    /// Of these latencies, in nanoseconds; `None` when there are none.
+    /// Summarizes latencies in nanoseconds that were recorded over `span`; `None` if there are
+    /// none.
     pub(super) fn of(latencies: &Histogram<u64>, span: Duration) -> Option<Self> {
         let ms = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e6;
         let per_second = latencies.len() as f64 / span.as_secs_f64();
@@ -92,5 +94,5 @@ impl Figure {
     }
 }
 
-/// Before measuring: sessions register, caches fill.
+/// Unmeasured time in which sessions register and caches fill.
 const WARM_UP: Duration = Duration::from_secs(1);

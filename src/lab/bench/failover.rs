@@ -1,4 +1,4 @@
-//! Failover: the primary is killed, again and again, and a client writes all the time.
+//! `chronon bench failover`: kills the primary repeatedly, and times the next acknowledged write.
 
 use std::path::PathBuf;
 use std::thread;
@@ -18,19 +18,19 @@ use super::{Folder, LocalCluster, READY_WAIT, Report};
 use chronon_client::{ClientConfig, SessionPool};
 use chronon_wire::status::StatusReport;
 
-/// Three processes on this machine: from the death of the primary to the next acknowledged write.
+/// Measure the time from killing a primary to the next acknowledged write.
 #[derive(Args, Debug)]
 pub struct FailoverArgs {
-    /// How often the primary is killed.
+    /// The number of times to kill the primary.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     kills: u32,
-    /// The primary falls silent as a machine does that loses its power: no connection to it is reset.
+    /// Freeze the primary instead, so that no connection is reset, as when a machine loses power.
     #[arg(long)]
     silent: bool,
-    /// Before the first kill, write for so long, such as 10m, and fail if any group changes its view meanwhile.
+    /// Before the first kill, write for this long, as in 10m, and fail if any view change occurs.
     #[arg(long, value_name = "SPAN", value_parser = crate::bench::spans::fixed_span)]
     quiet: Option<Duration>,
-    /// A folder on the disk to be used; a new one in it is used, and removed afterwards.
+    /// A directory on the disk to use; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }
@@ -70,7 +70,8 @@ fn leads(report: &StatusReport) -> bool {
     report.groups.iter().any(|group| group.group == REGISTERS.get() && group.role == "primary")
 }
 
-/// Writes with pauses, in which groups fall idle; how often.
+/// Writes with pauses that let the groups go idle, and returns the number of writes. Fails if a
+/// view changes.
 fn write_without_election(cluster: &LocalCluster, span: Duration) -> anyhow::Result<u32> {
     let views = || {
         let reports = cluster.wait_ready(READY_WAIT)?;
@@ -92,7 +93,8 @@ fn write_without_election(cluster: &LocalCluster, span: Duration) -> anyhow::Res
     Ok(writes)
 }
 
-/// From the kill to the answer to a write that a client with the usual patience asks right after it.
+/// Returns the time from the kill until a write that is sent right after it is acknowledged. The
+/// client has the default timeouts.
 fn silence_after_killing(
     cluster: &mut LocalCluster,
     primary: usize,

@@ -1,4 +1,4 @@
-//! What the disk alone gives: 4 KiB writes to a prewritten file, each followed by fdatasync.
+//! Measures the raw disk: 4 KiB writes to a preallocated file, each followed by fdatasync.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// How fast the disk flushes.
+/// The disk's flush rate and latency.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct FlushRate {
     per_second: f64,
@@ -19,7 +19,7 @@ pub(super) struct FlushRate {
     p99_ms: f64,
 }
 
-/// A prewritten file whose blocks are written one by one.
+/// A preallocated file whose blocks are overwritten one at a time.
 pub(super) struct Flushes {
     file: File,
     bytes: u64,
@@ -32,29 +32,33 @@ impl FlushRate {
         Flushes::create(folder)?.measure(SPAN)
     }
 
-    /// Flushes a second.
+    /// Returns the number of flushes per second.
     pub(super) fn per_second(self) -> f64 {
         self.per_second
     }
 
-    /// Of a hundred flushes, 99 take no longer.
+    /// Returns the 99th percentile of the flush latency.
     pub(super) fn p99_ms(self) -> f64 {
         self.p99_ms
     }
 
-    /// Whether figures measured beside this one mean nothing.
+    /// Returns true if the disk is so slow or busy that other measurements are unreliable.
     pub(super) fn is_spoiled(self) -> bool {
         self.p50_ms > SPOILED_MS
     }
 }
 
-/// So many writers flush at once, each a file of its own, as the nodes of a cluster on one machine do. Whoever has something for one
-/// of them at any moment waits for the flush under way and for the next: the 99th percentile of that, in milliseconds. A stall counts
-/// here for all who come meanwhile, as it does for a publisher at a steady pace; of the flushes it is only one.
+/// Returns the p99 wait for durability, in milliseconds, while `writers` threads flush
+/// concurrently.
+///
+/// Each thread has its own file, like the nodes of a local cluster. A request that arrives at a
+/// random moment waits for the flush in progress and for the next one. A stall therefore counts
+/// once for every arrival during it, as it does for a fixed-rate publisher, although it is only one
+/// flush.
 pub(super) fn shared_wait_p99_ms(folder: &Path, writers: usize) -> anyhow::Result<f64> {
     let mut files =
         (0..writers).map(|_| Flushes::of_mib(folder, SHARED_FILE_MIB)).collect::<Result<Vec<_>, _>>()?;
-    // The median of some turns: one long stall is the 99th percentile of its turn.
+    // Take the median of several rounds, because one long stall determines the p99 of its round.
     let mut turns = (0..SHARED_TURNS).map(|_| wait_p99_ns(&mut files)).collect::<Result<Vec<_>, _>>()?;
     turns.sort_unstable();
     Ok(turns[turns.len() / 2] as f64 / 1e6)
@@ -73,7 +77,8 @@ fn wait_p99_ns(files: &mut [Flushes]) -> anyhow::Result<u64> {
     Ok(waits.value_at_quantile(0.99))
 }
 
-/// Nanoseconds that arrivals at a steady pace wait, where flushes of so many nanoseconds follow each other.
+/// Returns the waits of evenly spaced arrivals, given the durations of consecutive flushes. All
+/// times are in nanoseconds.
 fn waits_behind(flushes: &[u64]) -> impl Iterator<Item = u64> {
     let pairs = flushes.iter().zip(flushes.iter().skip(1));
     pairs.flat_map(|(under_way, next)| (0..*under_way).step_by(ARRIVAL_EACH_NS).map(move |left| left + next))
@@ -86,7 +91,7 @@ impl fmt::Display for FlushRate {
 }
 
 impl Flushes {
-    /// Makes the file in `folder`, without a name: it goes when this does.
+    /// Creates an unlinked file in `folder`, which disappears on drop.
     pub(super) fn create(folder: &Path) -> anyhow::Result<Self> {
         Self::of_mib(folder, FILE_MIB)
     }
@@ -105,7 +110,7 @@ impl Flushes {
         Ok(Self { file, bytes: mib << 20, offset: 0 })
     }
 
-    /// Writes and flushes one block after the other for so long.
+    /// Writes and flushes one block at a time for `span`.
     pub(super) fn measure(&mut self, span: Duration) -> anyhow::Result<FlushRate> {
         let start = Instant::now();
         let flushes = self.run(span)?;
@@ -116,7 +121,7 @@ impl Flushes {
         Ok(FlushRate { per_second, p50_ms: ms_at(0.5), p99_ms: ms_at(0.99) })
     }
 
-    /// The same; nanoseconds that each took.
+    /// Like [`Self::measure`], but returns the nanoseconds that each flush took.
     fn run(&mut self, span: Duration) -> anyhow::Result<Vec<u64>> {
         let (block, mut flushes) = ([7_u8; 4096], Vec::new());
         let start = Instant::now();
@@ -131,7 +136,7 @@ impl Flushes {
     }
 }
 
-/// Above this, something else keeps the machine busy.
+/// A median flush latency above this suggests that something else is loading the machine.
 const SPOILED_MS: f64 = 0.3;
 const SPAN: Duration = Duration::from_secs(1);
 const FILE_MIB: u64 = 64;

@@ -1,4 +1,4 @@
-//! What the machine gave beside a measurement: figures say little of a program that stood still while they were taken.
+//! Records disk latency and CPU steal time around a benchmark, to show if its results are reliable.
 
 use std::fmt;
 use std::path::Path;
@@ -7,24 +7,24 @@ use serde::Serialize;
 
 use super::flush_rate::FlushRate;
 
-/// The machine as it was before a measurement.
+/// The state of the host before a measurement.
 pub(super) struct Watch {
     flush: FlushRate,
     times: Option<ProcessorTimes>,
 }
 
-/// The machine around a measurement.
+/// The load on the host around a measurement.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Surroundings {
     flush_before: FlushRate,
     flush_after: FlushRate,
-    /// Of the processors' time meanwhile, what the host gave to others; none where the system does not tell.
+    /// The fraction of CPU time that the hypervisor stole; `None` if the system does not report it.
     host_took: Option<f64>,
-    /// Whether the figures mean nothing.
+    /// True if the disk was too slow or busy for reliable results.
     spoiled: bool,
 }
 
-/// Since the system started, of all processors, in its ticks.
+/// The time of all CPUs since boot, in clock ticks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct ProcessorTimes {
     all: u64,
@@ -37,7 +37,7 @@ impl Watch {
         Ok(Self { flush: FlushRate::measure(folder)?, times: ProcessorTimes::now() })
     }
 
-    /// The disk as it was before.
+    /// Returns the flush rate from before the measurement.
     pub(super) fn flush(&self) -> FlushRate {
         self.flush
     }
@@ -57,7 +57,8 @@ impl ProcessorTimes {
         Self::read(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
-    /// Reads the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal; what follows is in these already.
+    /// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and
+    /// steal. The remaining guest fields are already included in these.
     fn read(stat: &str) -> Option<Self> {
         let times = stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace().take(8);
         let times: Vec<u64> = times.map(str::parse).collect::<Result<_, _>>().ok()?;
@@ -87,7 +88,7 @@ impl fmt::Display for Surroundings {
     }
 }
 
-/// One in a hundred: from here on it shows in the 99th percentile.
+/// Steal time is reported from 1%, where it starts to affect the 99th percentile.
 const TOLD_FROM: f64 = 0.01;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Writes: as many sessions as the window is wide, each writing as soon as its last write was answered.
+//! The write load of `bench cluster`: one session per slot of the window, in a closed loop.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use chronon_core::types::{Blob, GroupId};
 use super::closed_loop::{self, Figure, Latencies, Share};
 use chronon_client::{ClientConfig, SessionPool};
 
-/// Writes of 256 bytes to registers, `window` in flight over `connections`.
+/// Measures 256-byte register writes, with `window` in flight over `connections` connections.
 pub(super) fn measure(
     addresses: Vec<SocketAddr>,
     window: u32,
@@ -53,6 +53,6 @@ fn drive(config: ClientConfig, share: Share, latencies: &mut Latencies) -> anyho
     }
 }
 
-/// The group of registers that a local cluster has.
+/// The register group of a local cluster.
 pub(super) const REGISTERS: GroupId = GroupId::new(1);
 const VALUE_BYTES: usize = 256;

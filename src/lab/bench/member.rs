@@ -1,4 +1,4 @@
-//! A member of the consumer group of a bench: it takes what a topic delivers, and acknowledges it.
+//! A consumer for benchmarks, which receives and acknowledges a topic's events over gRPC.
 
 use anyhow::Context as _;
 use tokio::sync::mpsc;
@@ -10,7 +10,7 @@ use tonic::transport::Channel;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
-/// The member. It is one for as long as this is kept.
+/// A member of the consumer group `bench`. It leaves the group on drop.
 pub(super) struct Member {
     _wishes: mpsc::Sender<pb::SubscribeRequest>,
     delivered: Streaming<pb::Delivery>,
@@ -36,8 +36,8 @@ impl Member {
         Ok(Self { _wishes: wishes, delivered, acks, answers })
     }
 
-    /// The next delivery, which it is to acknowledge; `None` when an acknowledgement was accepted instead, in the order in which they
-    /// were made. Nothing is lost when nobody waits for it to the end.
+    /// Returns the next delivery, or `None` if the next message confirms an acknowledgement.
+    /// Confirmations arrive in the order of the acknowledgements. This method is cancel safe.
     pub(super) async fn hear(&mut self) -> anyhow::Result<Option<pb::Delivery>> {
         tokio::select! {
             delivery = self.delivered.next() => {
@@ -57,5 +57,5 @@ impl Member {
     }
 }
 
-/// Deliveries that it has open at most.
+/// The limit of unacknowledged deliveries.
 const CREDITS: i32 = 3000;

@@ -1,4 +1,6 @@
-//! `chronon bench`: what this machine and this build give, beside what the disk alone gives in the same run.
+//! `chronon bench`: benchmarks of this build on this machine, and the `cluster` benchmark itself.
+//!
+//! The throughput benchmarks also measure the raw disk in the same run, for comparison.
 
 mod baseline;
 mod closed_loop;
@@ -32,48 +34,41 @@ use host_load::{Surroundings, Watch};
 
 #[derive(Debug, Subcommand)]
 pub enum BenchVerb {
-    /// Three processes on this machine: writes a second that a quorum has on disk before each reply, and reads a second that
-    /// show all of them.
     Cluster(ClusterArgs),
-    /// The journal of one node: appends a second, bytes a second, processor time and recovery, each beside the raw limit.
     Journal(journal::JournalArgs),
-    /// What `bench journal` has a new process do.
+    /// Take one measurement for `bench journal`, which runs this in a child process.
     #[command(hide = true, subcommand)]
     JournalTurn(journal::recovery::Turn),
-    /// From the death of a primary to the next acknowledged write.
     Failover(failover::FailoverArgs),
-    /// Three processes on this machine: events a second that a quorum has on disk before each answer, and deliveries a second.
     Publish(publish::PublishArgs),
-    /// Three processes on this machine: events a second from their publisher to the receiver of an endpoint, beside plain posts to it.
     Effects(effects::EffectsArgs),
-    /// How long a command waits while a snapshot of a large state is written.
     Snapshot(snapshot::SnapshotArgs),
-    /// Events that are due later: what many of them cost a replica, and how late three processes on this machine are with them.
     Timers(timers::TimersArgs),
 }
 
-/// Three processes on this machine: writes a second that a quorum has on disk before each reply.
+/// Measure durable writes and linearizable reads per second on three local nodes.
 #[derive(Args, Debug)]
 pub struct ClusterArgs {
-    /// Seconds to measure each window.
+    /// Time to measure each window, as in 30s; a bare number is seconds.
     #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
-    /// Writes in flight, then reads; a line each.
+    /// The numbers of operations in flight to measure, one row each.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = clap::value_parser!(u32).range(1..=4096))]
     windows: Vec<u32>,
-    /// Connections that share a window of writes.
+    /// The number of connections that share a window of writes.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=6))]
     connections: u32,
-    /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
+    /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// A program to compare with, run three times a window as `PATH b PORT FILE`, `PATH p PORT FILE` and
-    /// `PATH c PORT WINDOW SECONDS`; the last prints a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
+    /// A program to compare with. For each window it runs as two backups (`PATH b PORT FILE`), a
+    /// primary (`PATH p PORT FILE`) and a client (`PATH c PORT WINDOW SECONDS`). The client must
+    /// print a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
     #[arg(long)]
     yardstick: Option<PathBuf>,
 }
 
-/// One line of the table.
+/// One row of the table.
 struct Row {
     window: u32,
     chronon: Figure,
@@ -167,7 +162,7 @@ fn as_json(rows: &[Row], machine: Surroundings) -> serde_json::Value {
     json!({ "rows": rows, "machine": machine })
 }
 
-/// A new folder, removed when it is dropped.
+/// A temporary directory that is removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -181,10 +176,10 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // Best effort: what is left lies where its name tells what it is.
+        // Best effort: the name of a leftover directory shows where it came from.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
-/// How long three nodes may take to be ready.
+/// Time allowed for three nodes to become ready.
 const READY_WAIT: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! A publisher that keeps its pace, whatever else happens: how long it waits for each answer.
+//! An open-loop publisher: it sends events at a fixed rate, and records the latency of each.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,7 +16,8 @@ use chronon_wire::proto::cronos_db::Event;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
 
-/// Events that are due at once, one by one over one stream, so many a second. A latency counts from when an event was to be sent.
+/// A task that publishes immediately due events over one stream at a fixed rate. Latency counts
+/// from the planned send time, which avoids coordinated omission.
 pub(super) struct Publisher {
     seen: Arc<Mutex<Seen>>,
     task: JoinHandle<anyhow::Result<()>>,
@@ -28,7 +29,8 @@ struct Seen {
 }
 
 impl Publisher {
-    /// `event` makes the one of this number.
+    /// Starts publishing `a_second` events per second. `event` builds the event with a given
+    /// number.
     pub(super) fn start(
         channel: Channel,
         a_second: u32,
@@ -40,10 +42,11 @@ impl Publisher {
         Ok(Self { seen, task })
     }
 
-    /// What it has seen since it was asked last.
+    /// Returns the latencies since the previous call, or `None` if no publish completed in that
+    /// time.
     ///
     /// # Errors
-    /// When it has ended, or nothing was answered.
+    /// The publisher has stopped.
     pub(super) fn taken(&self) -> anyhow::Result<Figure> {
         anyhow::ensure!(!self.task.is_finished(), "the publisher has ended");
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -53,10 +56,10 @@ impl Publisher {
         figure.context("the publisher was not answered")
     }
 
-    /// Ends it.
+    /// Stops the publisher.
     ///
     /// # Errors
-    /// What ended it before.
+    /// The error with which it had already failed.
     pub(super) async fn stop(self) -> anyhow::Result<()> {
         self.task.abort();
         match self.task.await {
@@ -75,9 +78,10 @@ async fn publish(
     let (events, requests) = mpsc::channel(IN_FLIGHT_MAX);
     let began = Instant::now();
     let sent_at = move |id: u64| began + Duration::from_nanos(id * 1_000_000_000 / u64::from(a_second));
-    // Once nobody looks at what it sees, it ends: what was sent goes on although nobody waits for the answers any more.
+    // The sender stops when the latencies are dropped. The request stream can outlive the task that
+    // reads the responses.
     let looked_at = Arc::downgrade(&seen);
-    // A thread of its own: the runtime's timers are a millisecond apart, which is longer than what is measured.
+    // Use a thread: Tokio's timers have a resolution of 1 ms, which exceeds the measured latency.
     let sending = tokio::task::spawn_blocking(move || {
         for id in 0.. {
             if looked_at.strong_count() == 0 {
@@ -109,5 +113,5 @@ async fn publish(
     }
 }
 
-/// Events on their way; with more it waits, and its latencies tell.
+/// The limit of queued events. Beyond it the sender blocks, which shows in the latencies.
 const IN_FLIGHT_MAX: usize = 4096;

@@ -1,4 +1,5 @@
-//! `chronon bench publish`: events a second into and out of three processes on this machine, on the disks of a quorum before each answer.
+//! `chronon bench publish`: measures publishing and delivery on a local three-node cluster. Each
+//! publish is durable on a quorum before it is acknowledged.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -32,30 +33,31 @@ use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::event_stream_client::EventStreamClient;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
-/// Three processes on this machine: events a second that a quorum has on disk before each answer, and deliveries a second.
+/// Measure durable publishes and deliveries per second on three local nodes.
 #[derive(Args, Debug)]
 pub struct PublishArgs {
-    /// Seconds to measure each line.
+    /// Time to measure each row, as in 30s; a bare number is seconds.
     #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
-    /// Events in flight that are published one by one, over one stream a node.
+    /// The number of single publishes in flight, over one stream per node.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=4096))]
     window: u32,
-    /// Events of a batch.
+    /// The number of events in a batch.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=4096))]
     batch: u32,
-    /// Batches in flight.
+    /// The number of batches in flight.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
     batches: u32,
-    /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
+    /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// A program to compare with, as `chronon bench cluster` runs one: with as many writes in flight as events.
+    /// A program to compare with, as for `chronon bench cluster`; it gets --window writes in
+    /// flight.
     #[arg(long)]
     yardstick: Option<PathBuf>,
 }
 
-/// A line of the table.
+/// One row of the table.
 struct Row {
     what: String,
     figure: Figure,
@@ -63,7 +65,7 @@ struct Row {
 
 struct Measured {
     rows: Vec<Row>,
-    /// Published at a tenth of the pace that is the highest.
+    /// The result of publishing at a tenth of the peak rate.
     tenth: Figure,
 }
 
@@ -125,7 +127,8 @@ async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measu
     Ok(Measured { rows, tenth })
 }
 
-/// Events at a steady pace over one stream, to another topic: what is to be delivered stays what it is.
+/// Publishes at a fixed rate over one stream. Uses a separate topic, so that these events are not
+/// part of the delivery measurement.
 async fn at_a_tenth(channel: &Channel, a_second: f64, span: Duration) -> anyhow::Result<Figure> {
     let mut topics = TopicServiceClient::new(channel.clone());
     let request = ext::CreateTopicRequest { topic: PACED.to_owned(), ..ext::CreateTopicRequest::default() };
@@ -138,7 +141,7 @@ async fn at_a_tenth(channel: &Channel, a_second: f64, span: Duration) -> anyhow:
     Ok(figure)
 }
 
-/// As many events in flight as the window is wide, over one stream a node.
+/// Keeps `window` single publishes in flight, over one stream per node.
 async fn one_by_one(
     channels: &[Channel],
     window: u32,
@@ -182,7 +185,7 @@ async fn one_by_one(
     gather(streams.collect(), began).await
 }
 
-/// Batches, each as soon as an earlier one was answered.
+/// Publishes batches in a closed loop.
 async fn in_batches(
     channels: &[Channel],
     args: &PublishArgs,
@@ -213,7 +216,7 @@ async fn in_batches(
     gather(lanes.collect(), began).await
 }
 
-/// A member at each node takes what there is and acknowledges it, until all is there or the time is up.
+/// Consumes and acknowledges with one member per node, until all events are done or `span` ends.
 async fn deliveries(channels: &[Channel], published: u64, span: Duration) -> anyhow::Result<Figure> {
     let began = Instant::now();
     let count = Arc::new(AtomicU64::new(0));
@@ -226,7 +229,7 @@ async fn deliveries(channels: &[Channel], published: u64, span: Duration) -> any
             while count.load(Ordering::Relaxed) < published && began.elapsed() < span {
                 let heard = match tokio::time::timeout(PAUSE, member.hear()).await {
                     Ok(heard) => heard?,
-                    // Others may have had the last one.
+                    // Another member may have received the last event.
                     Err(_) => continue,
                 };
                 match heard {
@@ -275,7 +278,8 @@ fn event(number: u64) -> pb::Event {
     }
 }
 
-/// `to_flush` is the p99 at a tenth of the peak, in those of a flush alone; `shared_ms` that of three bare writers.
+/// Builds the report. `to_flush` is the p99 at a tenth of the peak rate, divided by the p99 of a
+/// raw flush. `shared_ms` is the p99 wait with three raw writers.
 fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: Surroundings) -> Report {
     let mut table = Table::new();
     table.load_style(NOTHING);
@@ -301,5 +305,5 @@ fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: Surroundings) -> 
 const TOPIC: &str = "bench";
 const PACED: &str = "bench-paced";
 const PAYLOAD_BYTES: usize = 256;
-/// Whoever has nothing to take looks so often whether all is there.
+/// The interval at which an idle member checks whether all events are done.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -1,4 +1,4 @@
-//! Reads beside the log: as many questions as the window is wide, to all nodes alike.
+//! The read load of `bench cluster`: linearizable queries in a closed loop, spread over all nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,7 +14,8 @@ use super::closed_loop::{self, Figure, Latencies, Share};
 use super::load::REGISTERS;
 use chronon_client::Reader;
 
-/// Linearizable reads of registers, `window` in flight: a connection to each node, as far as the window goes.
+/// Measures linearizable register reads with `window` in flight. Uses one connection per node, or
+/// `window` connections if that is fewer.
 pub(super) fn measure(addresses: &[SocketAddr], window: u32, span: Duration) -> anyhow::Result<Figure> {
     let connections = window.min(u32::try_from(addresses.len())?);
     closed_loop::measure(window, connections, span, |share, latencies| {

@@ -1,5 +1,5 @@
-//! Snapshots of a large state: how long a command waits while one is written, and what it would wait for one that is written
-//! at once.
+//! `chronon bench snapshot`: measures how long an incremental snapshot of a large state delays
+//! commands, compared with writing the snapshot in one step.
 
 use std::time::{Duration, Instant};
 
@@ -22,18 +22,18 @@ use serde_json::{Value, json};
 
 use crate::report::Report;
 
-/// A bank of many accounts, in memory: commands one by one, alone and beside a snapshot that is being written.
+/// Measure how much a snapshot of a large in-memory state delays commands.
 #[derive(Args, Debug)]
 pub struct SnapshotArgs {
-    /// Accounts in the bank.
+    /// The number of accounts in the demo bank that serves as the state.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(2..=100_000_000))]
     accounts: u64,
-    /// Transfers to measure without a snapshot.
+    /// The number of transfers to measure without a snapshot.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_000..=100_000_000))]
     transfers: u32,
 }
 
-/// A group's executor, and its only client.
+/// A group's executor, with the session of its only client.
 struct Group {
     executor: Executor<Bank>,
     init: GroupInit,
@@ -43,7 +43,7 @@ struct Group {
     executed: Vec<Executed>,
 }
 
-/// How long steps took, in nanoseconds.
+/// A histogram of step durations, in nanoseconds.
 struct Times(Histogram<u64>);
 
 pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Report> {
@@ -62,7 +62,8 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Report> {
     let mut goes_on = true;
     while goes_on {
         let mut piece = ByteWriter::default();
-        // All that a node does in such a step: the piece is written, hashed and cut into chunks.
+        // Time everything that a node does in this step: serialize, hash and split the piece into
+        // chunks.
         pieces.time(|| {
             goes_on = writer.go_on(SNAPSHOT_PIECE_BYTES_MAX, &mut piece);
             chunks.put(piece.as_slice());
@@ -134,7 +135,7 @@ impl Group {
         }
         let numbers: Vec<u64> = (0..accounts).collect();
         for numbers in numbers.chunks(4096) {
-            // Scattered, so that the map grows everywhere.
+            // Scatter the account numbers, so that inserts hit all parts of the map.
             let open = |number: &u64| BankCommand::Open {
                 account: number.wrapping_mul(0x9E37_79B9_7F4A_7C15),
                 balance: 1000,
@@ -199,7 +200,7 @@ impl Times {
         Ok(())
     }
 
-    /// Median, 99th percentile and maximum, in microseconds.
+    /// Returns the median, the 99th percentile and the maximum, in microseconds.
     fn us(&self) -> [f64; 3] {
         [0.5, 0.99, 1.0].map(|quantile| self.0.value_at_quantile(quantile) as f64 / 1000.0)
     }

@@ -1,4 +1,4 @@
-//! Damage to a node's files, such as disks and filesystems do.
+//! Injects into a node's journal the kinds of corruption that disks and filesystems cause.
 
 use std::fs::File;
 use std::ops::Range;
@@ -14,35 +14,36 @@ use super::draw::Draw;
 use super::work::Loss;
 use chronon_server::disk::{DataDirectory, inspect};
 
-/// What is done to a file. All but the last hit a flush that was durable, and never the newest: nobody can tell the loss
-/// of that one from a write that was torn.
+/// A kind of corruption. All but `TornBatch` hit a durable flush other than the newest, because
+/// corruption of the newest flush is indistinguishable from a torn write.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub(super) enum Damage {
-    /// A segment of the journal ends within a flush.
+    /// Truncate a journal segment in the middle of a flush.
     Truncate,
-    /// A block of a flush is zeros.
+    /// Overwrite one block of a flush with zeros.
     ZeroHole,
-    /// One bit of a flush is another one.
+    /// Flip one bit of a flush.
     FlipBit,
-    /// A block of a flush holds what another block holds.
+    /// Overwrite one block of a flush with a copy of another block.
     StaleBlock,
-    /// The newest flush is torn, if nothing in it was acknowledged.
+    /// Tear the newest flush, or append a torn one if the newest was acknowledged.
     TornBatch,
 }
 
-/// Damage that was done.
+/// A record of injected corruption.
 #[derive(Debug)]
 pub(super) struct Damaged {
-    /// What was done, for a person.
+    /// A description for error messages.
     pub(super) what: String,
-    /// Files in which a node may find that the journal does not go on: that of a flush that was hit, and of the one before.
+    /// The segments in which recovery may report a break: that of the damaged flush, and that of
+    /// the flush before it.
     slots: Vec<u32>,
-    /// What the flushes held that were durable, and hit.
+    /// The records in the durable flushes that were hit.
     records: Vec<RecordName>,
 }
 
 impl Damaged {
-    /// Of these bytes of a segment's file.
+    /// Describes corruption of these bytes of a segment file.
     fn at(slot: u32, bytes: Range<u64>, flushes: &[InspectedFlush], what: &str) -> Self {
         let is_hit = |flush: &&InspectedFlush| {
             flush.slot == slot && flush.offset < bytes.end && bytes.start < flush.offset + flush.bytes
@@ -56,7 +57,7 @@ impl Damaged {
         }
     }
 
-    /// Whether what the node says is lost lay where this was done.
+    /// Returns true if this corruption accounts for the loss that the node reports.
     pub(super) fn explains(&self, loss: &Loss) -> bool {
         match loss {
             Loss::Entry(group, op) => self.records.contains(&RecordName::Entry(*group, *op)),
@@ -70,7 +71,7 @@ impl Damaged {
 }
 
 impl Damage {
-    /// Does it to the data directory at `path`; what was done, or `None` when there is nothing to do it to.
+    /// Corrupts the data directory at `path`. Returns `None` if it has no suitable flush.
     pub(super) fn apply(
         self,
         path: &Path,
@@ -123,8 +124,8 @@ impl Damage {
     }
 }
 
-/// Tears the newest flush, or, when something in it was acknowledged, leaves behind it what a torn one would: a part of
-/// its head, and nothing of the rest.
+/// Tears the newest flush. If that flush holds an acknowledged write, appends a torn flush instead:
+/// one sector of a header, followed by zeros.
 fn tear(path: &Path, flushes: &[InspectedFlush], acknowledged: Op) -> anyhow::Result<Option<Damaged>> {
     let Some(last) = flushes.last() else { return Ok(None) };
     let file = open(path, last.slot)?;
@@ -136,7 +137,7 @@ fn tear(path: &Path, flushes: &[InspectedFlush], acknowledged: Op) -> anyhow::Re
     file.write_all_at(&torn, at)?;
     file.sync_all()?;
     let what = format!("segment {}: a torn flush at byte {at}", last.slot);
-    // Nothing durable was hit, so it explains no loss.
+    // No durable data was hit, so this cannot account for any loss.
     Ok(Some(Damaged { what, slots: Vec::new(), records: Vec::new() }))
 }
 

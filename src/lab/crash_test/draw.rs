@@ -1,8 +1,8 @@
-//! Randomness that a seed repeats.
+//! Reproducible random numbers for the crash test.
 
 use chronon_core::types::Hash;
 
-/// Draws that hang on nothing but what they are for.
+/// A generator whose values depend only on the seed, the round and the number of earlier draws.
 pub(super) struct Draw {
     seed: u64,
     round: u64,
@@ -14,7 +14,7 @@ impl Draw {
         Self { seed, round, count: 0 }
     }
 
-    /// A number below `bound`, which is not zero.
+    /// Returns a number below `bound`, which must not be zero.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         self.count += 1;
         let key = [self.seed, self.round, self.count].map(u64::to_le_bytes).concat();

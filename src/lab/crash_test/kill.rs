@@ -1,4 +1,4 @@
-//! How and when a node is killed.
+//! The timing of the crash test's kills, and the power cuts or shell commands around them.
 
 use std::process::Command;
 use std::time::Duration;
@@ -8,29 +8,29 @@ use anyhow::Context as _;
 use super::draw::Draw;
 use crate::loop_disk::LoopDisk;
 
-/// What is done around the kill.
+/// The actions before and after a kill.
 #[derive(Debug)]
 pub(super) enum Kill<'a> {
-    /// What a shell is told, if anything.
+    /// Optional shell commands.
     Shell { before: Option<&'a str>, after: Option<&'a str> },
-    /// The node's disk loses its power first, and has it back afterwards.
+    /// A power cut of the node's disk before the kill. The power is restored afterwards.
     PowerCut(&'a LoopDisk),
 }
 
-/// When a node is killed.
+/// The time at which a node is killed.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Moment {
-    /// So long after its process began: it reads its disk still, or has just made its first files.
+    /// This long after the process starts, while it recovers or creates its first files.
     InItsStart(Duration),
-    /// So long after the first answer, in the middle of writes.
+    /// This long after the first reply, while writes are in flight.
     AmongWrites(Duration),
 }
 
 impl Kill<'_> {
-    /// Nothing is done around it.
+    /// A kill without any other action.
     pub(super) const PLAIN: Self = Self::Shell { before: None, after: None };
 
-    /// The next moment.
+    /// Draws the time of the next kill.
     pub(super) fn moment(&self, draw: &mut Draw) -> Moment {
         let is_power_cut = matches!(self, Self::PowerCut(_));
         if is_power_cut && draw.below(STARTS_CUT_ONE_IN) == 0 {
@@ -39,13 +39,14 @@ impl Kill<'_> {
         Moment::AmongWrites(Duration::from_millis(20 + draw.below(180)))
     }
 
-    /// Whether answers still count that the node gives once [`Kill::before`] began. A filesystem that is shut down fails every
-    /// write; of any other disk nobody knows what it says of writes that it does not keep.
+    /// Returns true if replies still count as acknowledgements after [`Kill::before`] has begun. A
+    /// filesystem that is shut down fails every write. After a user's command, the disk might
+    /// confirm writes that it does not keep.
     pub(super) fn leaves_answers_true(&self) -> bool {
         !matches!(self, Self::Shell { before: Some(_), .. })
     }
 
-    /// Does what comes before.
+    /// Runs the action before the kill.
     pub(super) fn before(&self) -> anyhow::Result<()> {
         match self {
             Self::Shell { before, .. } => before.map_or(Ok(()), shell),
@@ -53,7 +54,7 @@ impl Kill<'_> {
         }
     }
 
-    /// Does what comes afterwards.
+    /// Runs the action after the kill.
     pub(super) fn after(&self) -> anyhow::Result<()> {
         match self {
             Self::Shell { after, .. } => after.map_or(Ok(()), shell),
@@ -69,5 +70,5 @@ fn shell(command: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One power cut in so many comes while the node starts.
+/// One in this many power cuts happens during startup.
 const STARTS_CUT_ONE_IN: u64 = 4;

@@ -1,11 +1,11 @@
-//! `chronon crash-test`: a node that is really killed in the middle of writes, again and again, and what it recovers held
-//! against what it had acknowledged.
+//! `chronon crash-test`: repeatedly kills a real node during writes, and checks that it recovers
+//! everything that it acknowledged.
 //!
 //! ```text
-//! clean    DIR becomes the directory of a test: one node, formatted
-//! write    the node runs, sessions write, the node is killed; what was asked and acknowledged is noted
-//! recover  the node runs again: is all there that was acknowledged, and nothing that was never asked?
-//! test     clean, then rounds of write and recover, with damage done in between if it is asked for
+//! clean    formats one node in DIR
+//! write    runs the node under writes and kills it; records what was sent and acknowledged
+//! recover  restarts the node; every acknowledged write must be there, and no unsent one
+//! test     clean, then rounds of write and recover, with optional corruption in between
 //! ```
 
 mod damage;
@@ -33,67 +33,69 @@ use kill::{Kill, Moment};
 use notes::Notes;
 use work::{Found, Loss};
 
-/// Kill a node in the middle of writes, and see what it recovers.
+/// Kill a node during writes, and check that it recovers all acknowledged data.
 #[derive(Debug, Subcommand)]
 pub enum CrashTestVerb {
-    /// Make a directory for the test: one node, formatted; what a test left there before is removed.
+    /// Create a test directory with one formatted node, replacing any earlier test in it.
     Clean(PlaceArgs),
-    /// Run the node, write, and kill it.
+    /// Start the node, write to it, and kill it.
     Write(RunArgs),
-    /// Run the node again, and hold what it recovered against what it had acknowledged.
+    /// Restart the node, and compare its data with the acknowledged writes.
     Recover(RunArgs),
-    /// All of that, many times over.
+    /// Run `clean`, then many rounds of `write` and `recover`.
     Test(TestArgs),
 }
 
 #[derive(Args, Debug)]
 pub struct PlaceArgs {
-    /// The test's directory, on the disk to be tested.
+    /// The test directory, on the disk to test.
     dir: PathBuf,
 }
 
 #[derive(Args, Debug)]
 pub struct RunArgs {
-    /// The test's directory, as `crash-test clean` made it.
+    /// The test directory, created by `crash-test clean`.
     dir: PathBuf,
-    /// What drives the disk: io_uring or sync.
+    /// The disk backend: io_uring or sync.
     #[arg(long, default_value_t)]
     disk: Backend,
-    /// Draws when the node is killed, and what is damaged.
+    /// The seed for the time of the kill.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Args, Debug)]
 pub struct TestArgs {
-    /// A directory on the disk to be tested; a new one in it is used, and removed when all held.
+    /// A directory on the disk to test. A subdirectory is created in it, and removed if the test
+    /// passes.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// What drives the disk, one test each: io_uring, sync. What the kernel refuses is left out.
+    /// The disk backends to test: io_uring, sync. One that the kernel refuses is skipped.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]
     disk: Vec<Backend>,
-    /// Times that the node is killed, on each.
+    /// The number of kills per backend.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rounds: u64,
-    /// Draws when the node is killed, and what is damaged.
+    /// The seed for the times of the kills, and for the corruption.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// What is done to the node's files before each recovery. What was acknowledged must then be there, or the node must
-    /// say what is lost, and that must be what was damaged.
+    /// Corrupt the node's files before each recovery. The node must then recover every acknowledged
+    /// write, or report the loss of exactly the corrupted data.
     #[arg(long, value_enum)]
     fault: Option<Damage>,
-    /// Where the node keeps its data, such as the top of a filesystem of its own; it must be empty. By default within the
-    /// test's directory.
+    /// An empty directory for the node's data, such as the root of a separate filesystem [default:
+    /// inside the test directory].
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Cut the power of the node's disk right before the node is killed: what nobody synced is gone. The disk is an XFS
-    /// filesystem in a file in DIR, which takes root and xfsprogs. One cut in four comes while the node starts.
+    /// Cut the power of the node's disk just before each kill, so that unsynced data is lost. The
+    /// disk is an XFS image in DIR, which needs root and xfsprogs. One cut in four happens during
+    /// startup.
     #[arg(long, conflicts_with_all = ["data_dir", "before_kill", "after_kill"])]
     power_cut: bool,
-    /// A shell command that is run right before the node is killed, such as one that cuts the power of its disk.
+    /// A shell command to run just before each kill, for example to cut the disk's power.
     #[arg(long, value_name = "COMMAND", requires = "data_dir")]
     before_kill: Option<String>,
-    /// A shell command that is run after the node was killed, such as one that mounts its disk again.
+    /// A shell command to run after each kill, for example to mount the disk again.
     #[arg(long, value_name = "COMMAND", requires = "data_dir")]
     after_kill: Option<String>,
 }
@@ -125,7 +127,7 @@ pub fn run(verb: &CrashTestVerb) -> anyhow::Result<Report> {
     }
 }
 
-/// What became of writes that were asked for and not acknowledged: both is right.
+/// The outcomes of writes that were sent but not acknowledged. Both outcomes are correct.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
     survived: u64,
@@ -139,9 +141,9 @@ impl fmt::Display for Tally {
 }
 
 enum Recovered {
-    /// Everything that was acknowledged.
+    /// The node recovered every acknowledged write.
     All(Tally),
-    /// Not everything, and the node said so.
+    /// The node lost data, and reported it.
     Told(Loss),
 }
 
@@ -157,7 +159,7 @@ fn test(args: &TestArgs) -> anyhow::Result<Report> {
     Ok(Report { text: lines.join("\n"), json: json!({ "seed": args.seed, "disks": results }) })
 }
 
-/// Kills the node of a new directory, and removes that when all held.
+/// Runs the test in a new subdirectory of `--dir`, and removes it if the test passes.
 fn on_disk_of_dir(args: &TestArgs, backend: Backend) -> anyhow::Result<Summary> {
     let data = args.data_dir.as_deref();
     let kill = Kill::Shell { before: args.before_kill.as_deref(), after: args.after_kill.as_deref() };
@@ -168,7 +170,7 @@ fn on_disk_of_dir(args: &TestArgs, backend: Backend) -> anyhow::Result<Summary> 
     Ok(summary)
 }
 
-/// The same with its data on a disk of its own, whose power is cut.
+/// Runs the test with the node's data on a loop device whose power is cut.
 fn on_loop_disk(args: &TestArgs, backend: Backend) -> anyhow::Result<Summary> {
     let folder = args.dir.join(format!("chronon-crash-test-{}-{backend}-disk", std::process::id()));
     let disk = LoopDisk::make(&folder)?;
@@ -193,7 +195,7 @@ fn in_new_dir(
     Ok(summary)
 }
 
-/// What the rounds on one disk came to.
+/// The results of all rounds on one disk backend.
 struct Summary {
     backend: Backend,
     by_power_cut: bool,
@@ -201,9 +203,9 @@ struct Summary {
     acknowledged: u64,
     unacknowledged: Tally,
     damaged: u64,
-    /// Times that the node told of a loss, and was formatted anew.
+    /// The number of times that the node reported a loss and was reformatted.
     told: u64,
-    /// Writes that it had acknowledged since it was last read then: nobody knows how many of them were left.
+    /// The number of writes acknowledged in those rounds. They could not be read back.
     unread: u64,
     took: Duration,
 }
@@ -229,7 +231,8 @@ fn rounds(
     };
     clean(dir, data)?;
     let mut notes = Notes::read(dir)?;
-    // What the node has made up for may lie on its disk still, and cost something together with what is done later.
+    // Corruption that the node tolerated may still be on its disk, and cause a loss together with
+    // later corruption.
     let mut damages = Vec::new();
     for round in 1..=args.rounds {
         let place = || format!("round {round}");
@@ -314,8 +317,8 @@ impl Summary {
     }
 }
 
-/// Makes `dir` the directory of a test. It is new, empty, or one that a test left. The node's data are in `data`, if it is
-/// given: what a test left there is removed, anything else refused.
+/// Prepares `dir`, which must be new, empty, or left by an earlier test. If `data` is given, the
+/// node's data goes there: an earlier test's data is removed, and anything else is refused.
 fn clean(dir: &Path, data: Option<&Path>) -> anyhow::Result<()> {
     let was_test = Notes::remove_test(dir)?;
     std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
@@ -330,7 +333,7 @@ fn clean(dir: &Path, data: Option<&Path>) -> anyhow::Result<()> {
     Notes::new().save(dir)
 }
 
-/// Removes what is in a data directory, and leaves the directory: it may be the top of a filesystem.
+/// Removes the contents of a data directory, but not the directory, which may be a mount point.
 fn empty(data: &Path) -> std::io::Result<()> {
     for entry in chronon_server::disk::contents(data)? {
         let path = entry?.path();
@@ -339,7 +342,7 @@ fn empty(data: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Runs the node, and writes until it is killed; how many writes it acknowledged.
+/// Runs the node under writes until it is killed. Returns the number of acknowledged writes.
 fn write(
     dir: &Path,
     backend: Backend,
@@ -366,7 +369,7 @@ fn write(
     written
 }
 
-/// Runs the node, and holds what it has against the notes.
+/// Restarts the node, and compares its data with the notes.
 fn recover(dir: &Path, backend: Backend, notes: &mut Notes) -> anyhow::Result<Recovered> {
     let mut cluster = start(dir, backend)?;
     match work::read(&mut cluster, READY_WAIT)? {
@@ -386,7 +389,8 @@ fn start(dir: &Path, backend: Backend) -> anyhow::Result<LocalCluster> {
     Ok(cluster)
 }
 
-/// A node that is refused io_uring goes on with threads, and what it shows then says nothing of the disk that was asked for.
+/// Fails if the node fell back from io_uring to threads, because the test would then not cover the
+/// requested backend.
 fn runs_on(cluster: &LocalCluster, backend: Backend) -> anyhow::Result<()> {
     if backend == Backend::IoUring {
         let folder = format!("/proc/{}/fd", cluster.process(0).context("the node does not run")?);
@@ -408,5 +412,5 @@ fn program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find this program")
 }
 
-/// How long a node may take to be ready.
+/// Time allowed for a node to become ready.
 const READY_WAIT: Duration = Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! What was asked and what was acknowledged, kept beside the node's data.
+//! The crash test's record of sent and acknowledged writes, stored beside the node's data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,25 +9,25 @@ use serde::{Deserialize, Serialize};
 
 use super::Tally;
 
-/// Sessions that write, each to a key of its own, one write at a time.
+/// The number of writing sessions. Each has its own key and one write in flight.
 pub(super) const KEYS: usize = 32;
 
-/// The test's notes.
+/// The state of a crash test between its steps.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Notes {
-    /// Times that the node was killed.
+    /// The number of times that the node was killed.
     round: u64,
     /// The highest op that was acknowledged.
     acknowledged_op: u64,
     keys: Vec<Key>,
 }
 
-/// What is known of a key. Its writes are counted from 1.
+/// The known state of one key. Its writes are numbered from 1.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 struct Key {
     /// The last write that was acknowledged, or read back.
     acknowledged: u64,
-    /// The last write that was asked for: the same, or the one after it.
+    /// The last write that was sent: `acknowledged`, or the one after it.
     asked: u64,
 }
 
@@ -36,7 +36,7 @@ impl Notes {
         Self { round: 0, acknowledged_op: 0, keys: vec![Key::default(); KEYS] }
     }
 
-    /// Reads those of the test in `dir`.
+    /// Reads the notes of the test in `dir`.
     pub(super) fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = file(dir);
         let text = fs::read_to_string(&path).with_context(|| {
@@ -59,8 +59,8 @@ impl Notes {
         fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Removes what a test left in `dir`, and says whether there was any; anything else that is there stays, and is an
-    /// error.
+    /// Removes an earlier test from `dir`, and returns true if there was one. Fails, and removes
+    /// nothing, if `dir` holds anything else.
     pub(super) fn remove_test(dir: &Path) -> anyhow::Result<bool> {
         if file(dir).is_file() {
             super::empty(dir).with_context(|| format!("cannot empty {}", dir.display()))?;
@@ -80,26 +80,27 @@ impl Notes {
         Op::new(self.acknowledged_op)
     }
 
-    /// A round of writes begins.
+    /// Starts a round of writes.
     pub(super) fn begin_round(&mut self) {
         self.round += 1;
     }
 
-    /// The next write to a key, which is asked for from now on.
+    /// Records that the next write to a key is sent, and returns its number.
     pub(super) fn ask(&mut self, key: usize) -> u64 {
         let key = &mut self.keys[key];
         key.asked = key.acknowledged + 1;
         key.asked
     }
 
-    /// The write that was asked for is acknowledged.
+    /// Records that the last write sent to a key was acknowledged.
     pub(super) fn acknowledge(&mut self, key: usize, op: Op) {
         let key = &mut self.keys[key];
         key.acknowledged = key.asked;
         self.acknowledged_op = self.acknowledged_op.max(op.get());
     }
 
-    /// Holds what was read back against the notes; what had happened counts as acknowledged from now on.
+    /// Checks the recovered values against the notes. A write that survived counts as acknowledged
+    /// from now on.
     pub(super) fn judge(&mut self, values: &[Option<Vec<u8>>]) -> anyhow::Result<Tally> {
         let mut tally = Tally::default();
         for (index, (key, value)) in self.keys.iter_mut().zip(values).enumerate() {
@@ -128,7 +129,7 @@ impl Notes {
     }
 }
 
-/// What a write puts under a key: its number, and bytes that follow from both.
+/// Returns the value of a write: its number, then bytes derived from the key and the number.
 pub(super) fn value(key: usize, number: u64) -> Vec<u8> {
     let word = (key as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ number.wrapping_mul(0xff51_afd7_ed55_8ccd);
     let is_long = (word >> 40).is_multiple_of(LONG_EVERY);
@@ -138,7 +139,7 @@ pub(super) fn value(key: usize, number: u64) -> Vec<u8> {
     value
 }
 
-/// Which write put this value there; `None` when none did.
+/// Returns the number of the write that produced this value, or `None` if no write did.
 fn number_of(key: usize, found: &[u8]) -> Option<u64> {
     let number = u64::from_le_bytes(found.get(..8)?.try_into().ok()?);
     (value(key, number) == found).then_some(number)
@@ -148,9 +149,10 @@ fn file(dir: &Path) -> PathBuf {
     dir.join("crash-test.json")
 }
 
-/// Values are up to so many words of eight bytes long.
+/// The length limit of a normal value, in 8-byte words.
 const VALUE_WORDS_MAX: usize = 500;
-/// One value of so many has so many words more, nearly all that a register takes. An entry with two of them is written from where it lies.
+/// One value in `LONG_EVERY` has `LONG_WORDS` more words, close to a register's limit. An entry
+/// with two such values takes the journal's zero-copy path.
 const LONG_EVERY: u64 = 32;
 const LONG_WORDS: usize = 7500;
 

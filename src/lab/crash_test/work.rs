@@ -1,4 +1,4 @@
-//! What the test asks a node: writes in the middle of which it is killed, and reads of what is there afterwards.
+//! The crash test's workload: writes during which the node is killed, and reads after its restart.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,20 +15,20 @@ use super::notes::{KEYS, Notes, value};
 use crate::local_cluster::LocalCluster;
 use chronon_client::{self, ClientConfig, Completion, SessionPool};
 
-/// What a node has after it was killed.
+/// The state of a node after its restart.
 pub(super) enum Found {
     /// The value of each key.
     Values(Vec<Option<Vec<u8>>>),
-    /// It says that it lost something, and what.
+    /// The node reports that it lost data.
     Told(Loss),
 }
 
-/// What a node says that it has lost.
+/// A data loss that a node reports.
 #[derive(Debug)]
 pub(super) enum Loss {
-    /// So much that it cannot start: its last words.
+    /// The node cannot start. Holds the last line of its log.
     Directory(String),
-    /// An entry, for which its group waits.
+    /// A log entry is missing, and its group waits for it.
     Entry(GroupId, Op),
 }
 
@@ -41,7 +41,8 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Writes, and kills the node in the middle of it, `patience` after the first answer; how many writes were acknowledged.
+/// Writes, and kills the node `patience` after the first reply. Returns the number of acknowledged
+/// writes.
 pub(super) fn write(
     cluster: &mut LocalCluster,
     patience: Duration,
@@ -50,12 +51,12 @@ pub(super) fn write(
 ) -> anyhow::Result<u64> {
     let mut writers = Writers::start(cluster, notes)?;
     let counts = AtomicBool::new(true);
-    // Sessions are open once there is an answer.
+    // The first reply shows that the sessions are registered.
     while writers.acknowledged == 0 {
         writers.go_on(&counts)?;
     }
     thread::scope(|scope| {
-        // Somebody else kills it: between two rounds of the writers nothing is on its way.
+        // Kill from another thread: between two polls of this one, no write is in flight.
         let killer = scope.spawn(|| {
             thread::sleep(patience);
             counts.store(kill.leaves_answers_true(), Ordering::SeqCst);
@@ -68,12 +69,12 @@ pub(super) fn write(
         }
         killer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;
-    // Answers that were under way count, for they were given.
+    // Replies that were already sent count as acknowledgements.
     writers.go_on(&counts)?;
     Ok(writers.acknowledged)
 }
 
-/// Sessions, each of which writes to a key of its own, one write after the other.
+/// Sessions that each write to their own key, one write at a time.
 struct Writers<'a> {
     pool: SessionPool,
     notes: &'a mut Notes,
@@ -90,7 +91,8 @@ impl<'a> Writers<'a> {
         Ok(Self { pool, notes, acknowledged: 0, completions: Vec::new() })
     }
 
-    /// Notes what is acknowledged, if that counts when it is heard, and writes on.
+    /// Polls for replies, records them as acknowledged if `counts` is set, and sends the next
+    /// writes.
     fn go_on(&mut self, counts: &AtomicBool) -> anyhow::Result<()> {
         self.pool.poll(Duration::from_millis(1), &mut self.completions);
         for Completion { session: key, result, .. } in self.completions.drain(..) {
@@ -132,13 +134,13 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
     Ok(Found::Values(values))
 }
 
-/// What the node says is lost: with its last words, or in its status.
+/// Returns the loss that the node reports, either in its last log line or in its status.
 fn told(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
     if cluster.ended(0).is_some() {
         let log = cluster.log(0);
         let text = std::fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))?;
         let last = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
-        // Any other end is none of its own choice.
+        // Any other exit is a crash, not a deliberate refusal.
         anyhow::ensure!(last.contains("the data directory cannot be used"), "the node ended with: {last}");
         return Ok(Some(Loss::Directory(last.to_owned())));
     }
@@ -163,5 +165,5 @@ fn name(key: usize) -> Blob {
     Blob::from(format!("key {key}").into_bytes())
 }
 
-/// The group of registers that a local cluster has.
+/// The register group of a local cluster.
 const REGISTERS: GroupId = GroupId::new(1);

@@ -1,4 +1,4 @@
-//! One node as a newcomer starts it: with `serve --dev`, or with ChronosDB's command line.
+//! Tests of a single node, started with `serve --dev` or with ChronosDB's command line.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -150,7 +150,7 @@ async fn chronosdbs_command_line_serves_partitions_as_its_client_expects() {
         partitions.get_partition(pb::GetPartitionRequest { partition_id: 0 }).await.unwrap().into_inner();
     assert_eq!(first.last_offset, 2);
 
-    // Without the flag the ids are Chronon's again, and every key stays where it is.
+    // Without the flag, partitions have Chronon's ids again, and every key keeps its partition.
     drop(node);
     let node = Node::start(&folder, &format!("{DEV} --data-dir data"));
     for (id, partition) in keys {

@@ -1,4 +1,4 @@
-//! Times, spans, zones and names as people type them, and users' text as the commands show it.
+//! Tests of how commands parse times, spans, zones and names, and how they escape users' text.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -24,7 +24,7 @@ impl Node {
         Self { cluster, _folder: folder }
     }
 
-    /// A running node with the topic `t`.
+    /// Starts a node and creates the topic `t`.
     fn start(name: &str) -> Self {
         let mut node = Self::formatted(name);
         node.cluster.start_all().unwrap();

@@ -1,4 +1,4 @@
-//! What the binary says when it is used wrongly, and that it does what it says when it is not.
+//! Tests of the errors for wrong usage and bad data directories, and of the demo commands.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -10,12 +10,12 @@ use crate::folder::{CHRONON, Folder};
 use chronon_core::types::Hash;
 use serde_json::Value;
 
-/// Runs the binary to its end.
+/// Runs the binary and waits for it.
 fn chronon(arguments: &[&str]) -> Output {
     Command::new(CHRONON).args(arguments).env("CHRONON_LOG", "off").output().unwrap()
 }
 
-/// What the binary says as it fails; it must not be a panic.
+/// Returns the error output of a command that must fail without a panic.
 fn error(arguments: &[&str]) -> String {
     let output = chronon(arguments);
     let words = String::from_utf8(output.stderr).unwrap();
@@ -31,7 +31,7 @@ fn format(path: &Path, node: &str) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Arguments that serve a data directory on ports of the system's choice.
+/// Returns the arguments that serve a data directory on free ports.
 fn serve<'a>(path: &'a Path, cluster: &'a str, node: &'a str) -> Vec<&'a str> {
     let free = "127.0.0.1:0";
     let path = path.to_str().unwrap();
@@ -76,7 +76,7 @@ fn a_directory_that_cannot_be_served_is_named_with_the_reason() {
     assert!(words.contains("n1") && words.contains("format version 1000, and this build reads"), "{words}");
 }
 
-/// Has each copy of the manifest be as a build of that version would write it.
+/// Rewrites every copy of the manifest with another format version and a valid checksum.
 fn set_format_version(path: &Path, version: u32) {
     let mut manifest = std::fs::read(path.join("manifest")).unwrap();
     let copy_bytes = manifest.len() / 8;
@@ -172,7 +172,7 @@ fn a_variable_with_a_bad_value_is_named() {
     );
 }
 
-/// A `serve --dev` that ends with its handle.
+/// A `serve --dev` process that is killed on drop.
 struct Dev {
     process: Child,
     requests: String,
@@ -208,7 +208,7 @@ impl Dev {
         Self { requests: text("requests"), http: text("http"), process }
     }
 
-    /// Runs a verb against this node and reads what it says.
+    /// Runs a command against this node, and returns its JSON output.
     fn ask(&self, arguments: &[&str]) -> Value {
         let output = chronon(&[arguments, &["--nodes", &self.requests, "-o", "json"]].concat());
         assert!(output.status.success(), "{arguments:?}: {output:?}");
@@ -278,7 +278,7 @@ fn a_node_for_trying_things_out_needs_nothing_and_forgets_nothing() {
     for path in ["/health", "/livez"] {
         assert_eq!(dev.get(path), ok, "{path}");
     }
-    // What HTTP tells may be a moment old.
+    // The HTTP port serves a cached status, which may lag briefly.
     let start = Instant::now();
     while dev.get("/readyz") != ok {
         assert!(start.elapsed() < Duration::from_secs(10), "it answers requests and is not ready");

@@ -1,4 +1,5 @@
-//! `chronon bench effects`: from a publisher through three processes and an endpoint to a receiver, beside plain posts to the same one.
+//! `chronon bench effects`: measures webhook delivery from a publisher through a three-node cluster
+//! to a receiver, and compares it with direct HTTP posts to that receiver.
 
 mod sink;
 
@@ -29,16 +30,16 @@ use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 use sink::{NAME_HEADER, Sink, Tally};
 
-/// Three processes on this machine: events a second from their publisher to the receiver of an endpoint.
+/// Measure webhook throughput and latency on three local nodes, against direct posts.
 #[derive(Args, Debug)]
 pub struct EffectsArgs {
-    /// Seconds to measure each line.
+    /// Time to measure each row, as in 30s; a bare number is seconds.
     #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
-    /// Events that are on their way to the receiver at once.
+    /// The number of events in flight between the publisher and the receiver.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=1000))]
     window: u32,
-    /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
+    /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }
@@ -46,7 +47,7 @@ pub struct EffectsArgs {
 struct Measured {
     plain: Figure,
     posted: Figure,
-    /// Of what the endpoint has posted.
+    /// The receiver's count of the endpoint's posts.
     tally: Tally,
 }
 
@@ -95,7 +96,7 @@ async fn make_endpoint(events: &Events, sink: &Sink, concurrency: u32) -> anyhow
     Ok(())
 }
 
-/// By the HTTP client of the nodes, with nothing before it.
+/// Measures direct posts through the HTTP client that nodes use, without a cluster.
 async fn plain_posts(args: &EffectsArgs, sink: &Sink) -> anyhow::Result<Figure> {
     let allowed = Allowed::parse(&sink.url).with_context(|| format!("nobody may post to {}", sink.url))?;
     let poster = Poster::new(ClusterId::new(1), Receivers::new(allowed));
@@ -120,7 +121,8 @@ async fn plain_posts(args: &EffectsArgs, sink: &Sink) -> anyhow::Result<Figure> 
     in_flight(args, sink, post).await
 }
 
-/// Keeps a window of events on their way, the next as soon as one has arrived; fails unless all do.
+/// Keeps a window of events in flight, and sends the next when one arrives. Fails if an event does
+/// not arrive.
 async fn in_flight(
     args: &EffectsArgs,
     sink: &Sink,
@@ -132,7 +134,7 @@ async fn in_flight(
         let lost = || format!("event {name} was accepted, and has not arrived after {PATIENCE:?}");
         anyhow::Ok(timeout(PATIENCE, arrival).await.with_context(lost)?? - sent_at)
     };
-    // Not measured: connections are made, and nodes take up the endpoint.
+    // An unmeasured warm-up: connections open, and the nodes discover the endpoint.
     try_join_all((0..args.window).map(|lane| one(format!("first-{lane}")))).await?;
     let (began, span) = (Instant::now(), Duration::from_secs(args.seconds));
     let lane = async |lane: u32| {
@@ -175,5 +177,5 @@ fn shown(window: u32, measured: &Measured, machine: Surroundings) -> Report {
 
 const TOPIC: &str = "bench";
 const PAYLOAD: &[u8] = &[7; 256];
-/// What takes longer is lost: a post that failed has been tried again by then.
+/// An event that takes longer counts as lost. A failed post is retried well within this time.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! A receiver of webhooks that knows what is to come, and judges the keys that it comes under.
+//! A webhook receiver for benchmarks. It checks that events and idempotency keys match one to one.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -14,23 +14,23 @@ use bytes::Bytes;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-/// Takes every post, for as long as the runtime that it was started in runs.
+/// An HTTP server that accepts every post. It lives as long as the runtime that started it.
 #[derive(Clone, Debug)]
 pub(super) struct Sink {
     pub(super) url: Arc<str>,
     ledger: Arc<Mutex<Ledger>>,
 }
 
-/// What has come.
+/// Counts of the received posts.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Tally {
-    /// Events, each under a key of its own.
+    /// The number of distinct events, each with its own key.
     pub(super) keys: usize,
-    /// Posts under a key that was known: a receiver does nothing about these.
+    /// The number of posts with a known key, which an idempotent receiver ignores.
     pub(super) repeats: u64,
 }
 
-/// What would have a receiver do something twice, or not at all.
+/// A violation that would make a receiver process an event twice or not at all.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(super) enum Breach {
     #[error("event {0:?} was posted, and nobody had published it")]
@@ -59,14 +59,14 @@ impl Sink {
         Ok(sink)
     }
 
-    /// The event of this name is to come; tells when it has.
+    /// Registers an expected event. The returned channel yields its arrival time.
     pub(super) fn announce(&self, name: &str) -> oneshot::Receiver<Instant> {
         let (told, arrival) = oneshot::channel();
         self.ledger().awaited.insert(name.to_owned(), told);
         arrival
     }
 
-    /// What has come since this was asked last.
+    /// Returns the counts since the previous call, or the first violation.
     pub(super) fn tally(&self) -> Result<Tally, Breach> {
         let Ledger { keys, repeats, first_breach, .. } = std::mem::take(&mut *self.ledger());
         first_breach.map_or(Ok(Tally { keys: keys.len(), repeats }), Err)
@@ -97,13 +97,13 @@ impl Ledger {
     }
 }
 
-/// The body is read, so that the connection may be used again.
+/// Handles a post. Reads the body, so that the connection can be reused.
 async fn take(State(sink): State<Sink>, headers: HeaderMap, _body: Bytes) {
     let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     sink.note(header(NAME_HEADER), header("Idempotency-Key"));
 }
 
-/// Tells which event a post is of.
+/// The header that carries the event's message id.
 pub(super) const NAME_HEADER: &str = "Chronon-Message-Id";
 
 #[cfg(test)]

@@ -1,16 +1,17 @@
-//! A figure beside its raw limit, measured by turns: a shared disk is not the same a second later.
+//! Alternates between measuring the journal and the raw disk, because the speed of a shared disk
+//! changes from second to second.
 
-/// Medians of all turns.
+/// The medians over all rounds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Paired {
     pub(super) figure: f64,
     pub(super) raw: f64,
-    /// Of each figure to the raw limit right before and after it.
+    /// The median ratio of each result to the raw results just before and after it.
     pub(super) ratio: f64,
 }
 
 impl Paired {
-    /// Measures so many times, and the raw limit before each time and after the last.
+    /// Measures `figure` `turns` times, and `raw` before each time and after the last.
     pub(super) fn measure(
         turns: u32,
         mut raw: impl FnMut() -> anyhow::Result<f64>,
@@ -22,7 +23,8 @@ impl Paired {
             figures.push(figure()?);
             limits.push(raw()?);
         }
-        // Each limit counts for itself: in a mean of two, one that is far off would spoil the ratios on both sides of it.
+        // Each raw result gives its own ratio. If the two neighbours were averaged, one outlier
+        // would distort both adjacent rounds completely.
         let around = figures.iter().zip(limits.windows(2));
         let ratios = around.flat_map(|(figure, limits)| limits.iter().map(move |raw| figure / raw)).collect();
         Ok(Self { ratio: median(ratios), figure: median(figures), raw: median(limits) })

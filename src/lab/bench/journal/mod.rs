@@ -1,4 +1,4 @@
-//! `chronon bench journal`: the journal alone, beside what the disk gives without it in the same run.
+//! `chronon bench journal`: measures the journal without a node, against the raw disk.
 
 mod interleaved;
 mod null_disk;
@@ -31,26 +31,28 @@ use interleaved::Paired;
 use null_disk::NullDisk;
 use raw::RawWrites;
 
-/// The journal of one node: appends a second, bytes a second, processor time and recovery, each beside the raw limit.
+/// Measure one journal's appends, CPU cost and recovery, against the raw disk.
+///
+/// Writes several gigabytes.
 #[derive(Args, Debug)]
 pub struct JournalArgs {
-    /// Seconds to measure each figure.
+    /// Time to measure each row, as in 30s; a bare number is seconds.
     #[arg(long, default_value_t = 3, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
-    /// What drives the disk; what the kernel refuses is left out.
+    /// The disk backends to measure; one that the kernel refuses is skipped.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]
     disk: Vec<Backend>,
-    /// A folder on the disk to be measured; a new one in it is used, and removed afterwards.
+    /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }
 
-/// One line of the table.
+/// One row of the table.
 struct Row {
     what: String,
     unit: Unit,
     figure: f64,
-    /// The raw limit, and the ratio to it.
+    /// The raw result, and the ratio of the journal's result to it.
     beside: Option<(f64, f64)>,
 }
 
@@ -81,7 +83,7 @@ pub fn run(args: &JournalArgs) -> anyhow::Result<Report> {
     Ok(Report { text, json })
 }
 
-/// What an engine with a node's defaults does on this disk.
+/// Measures an engine with a node's default configuration on this disk.
 fn on_disk(
     backend: Backend,
     folder: &Path,
@@ -114,7 +116,7 @@ fn on_disk(
     rate(&what, appends((usual, Some(ARCHIVE)), WAITING, sequential)?);
     std::fs::remove_dir_all(directory)?;
 
-    // As on a disk that has no space for long ones.
+    // Turn large-segment mode off, as on a disk that has no space for large segments.
     let short = EngineConfig { segment_hurried_within: Nanos::default(), ..usual };
     let what = format!(
         "appends of 1 MiB, {FEW_WAITING} waiting, no long segments; raw: as many at once, each durable"
@@ -126,8 +128,9 @@ fn on_disk(
     Ok(rows)
 }
 
-/// What the processor has to do for short entries, and for long ones beside what it takes to hash these, and to sum them too: the
-/// format asks for both, so no journal is faster on this processor.
+/// Measures the CPU cost of small and large entries. Large entries are compared with hashing alone,
+/// and with hashing plus CRC32C. The format requires both, so that is an upper bound for the
+/// journal on this CPU.
 fn processor(span: Duration) -> anyhow::Result<Vec<Row>> {
     let short = processor_time(SHORT_BYTES, SHORT_A_FLUSH, span)?;
     let rate = |took: Duration| LARGE_BYTES as f64 / took.as_secs_f64();
@@ -155,7 +158,7 @@ fn processor(span: Duration) -> anyhow::Result<Vec<Row>> {
     Ok(vec![short, hashed, summed])
 }
 
-/// To do this with what a long entry holds.
+/// Returns the mean time that `work` takes on the payload of a large entry.
 fn time_of(work: fn(&[u8]), span: Duration) -> Duration {
     let payload = vec![7; LARGE_BYTES];
     let (began, mut times) = (Instant::now(), 0_u32);
@@ -166,7 +169,7 @@ fn time_of(work: fn(&[u8]), span: Duration) -> Duration {
     began.elapsed() / times
 }
 
-/// For an entry of this length, on a disk that takes no time.
+/// Returns the mean time to append an entry of `bytes` bytes to a zero-latency disk.
 fn processor_time(bytes: usize, a_flush: u32, span: Duration) -> anyhow::Result<Duration> {
     let mut disk = NullDisk::default();
     engine::format(&identity(None))?.into_iter().for_each(|op| disk.submit(op));
@@ -213,7 +216,8 @@ fn single_appends(backend: Backend, folder: &Path, span: Duration) -> anyhow::Re
     Ok(paired)
 }
 
-/// Bytes a second, in a new data directory, which is left.
+/// Measures the append throughput, in bytes per second, in a new data directory. Leaves the
+/// directory for the recovery benchmark.
 fn large_appends(
     backend: Backend,
     directory: &Path,
@@ -228,8 +232,9 @@ fn large_appends(
     Paired::measure(turns, || raw.rate(turn), || append_large(&mut lone, &wake, waiting, turn))
 }
 
-/// Appends 1 MiB after the other, `waiting` of which are not durable yet, until all of them are and all full chunks are archived; bytes
-/// a second. As a node does, it flushes and takes completions after each entry that it has hashed.
+/// Appends 1 MiB entries with up to `waiting` of them not yet durable, and returns bytes per
+/// second. The time includes waiting until all are durable and all full chunks are archived. Like a
+/// node, it flushes and polls completions after hashing each entry.
 fn append_large(lone: &mut LoneEngine, wake: &Wake, waiting: u64, span: Duration) -> anyhow::Result<f64> {
     let payload = Bytes::from(vec![7; LARGE_BYTES]);
     let (began, before) = (Instant::now(), lone.durable().get());
@@ -310,16 +315,20 @@ impl fmt::Display for Unit {
 
 const SHORT_BYTES: usize = 256;
 const SHORT_A_FLUSH: u32 = 64;
-/// With the head of its flush, 1 MiB.
+/// The payload size that makes a flush 1 MiB, including its header.
 const LARGE_BYTES: usize = (1 << 20) - 4096;
-/// Entries of 1 MiB that are not durable yet: the pipelines of four groups, and a part of one.
+/// The number of 1 MiB entries in flight: the pipelines of four groups. [`FEW_WAITING`] is a part
+/// of one pipeline.
 const WAITING: u64 = 64;
 const FEW_WAITING: u32 = 4;
-/// Chunks are as long as those of events. What is kept is short: they go while others come.
+/// The chunk size of `events` groups, with a short retention, so that old chunks are deleted during
+/// the measurement.
 const ARCHIVE: Archiving = Archiving { chunk_bytes: 4 << 20, chunks_max: 64 };
-/// Until segments are used again, each is written twice; and the archive is to have what it may be behind.
+/// Time to reach a steady state. Each segment is written twice until segments are recycled, and the
+/// archive has to build up its usual backlog.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// How often a figure is measured, and the raw limit beside it.
+/// The number of rounds in which the journal and the raw disk are measured.
 const TURNS: u32 = 12;
-/// The same with the archive, which is to catch up each time: these turns are long, for what it sustains is asked.
+/// The number of rounds with an archive. The archive must catch up in each, and the rounds are
+/// long, to measure its sustained rate.
 const TURNS_ARCHIVED: u32 = 5;

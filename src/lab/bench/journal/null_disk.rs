@@ -1,4 +1,4 @@
-//! A disk that takes no time, to see what the processor alone has to do.
+//! A zero-latency disk, for measuring the journal's CPU cost alone.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -8,7 +8,7 @@ use chronon_core::types::Blob;
 
 use chronon_server::disk::aligned::align_pieces;
 
-/// Keeps what is read back, and of the journal nothing.
+/// An in-memory disk that discards journal segments and keeps the files that are read back.
 #[derive(Default)]
 pub(super) struct NullDisk {
     files: BTreeMap<FileId, Vec<u8>>,
@@ -21,7 +21,7 @@ impl VirtualDisk for NullDisk {
         let outcome = match op {
             DiskOp::Barrier { .. } | DiskOp::Allocate { file: FileId::Segment(_), .. } => DiskOutcome::Done,
             DiskOp::Write { file: FileId::Segment(_), data, .. } => {
-                // What a real disk would have to copy is the processor's work too.
+                // The copying that a real disk backend does counts as CPU cost too.
                 black_box(align_pieces(data));
                 DiskOutcome::Done
             }

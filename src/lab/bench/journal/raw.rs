@@ -1,4 +1,4 @@
-//! What the disk gives without us: sequential writes and reads of prewritten files, past the page cache.
+//! Measures the raw disk: sequential direct I/O on preallocated files, without the journal.
 
 use std::fs::{File, OpenOptions};
 use std::ops::Range;
@@ -15,7 +15,7 @@ use rustix::fs::OFlags;
 use chronon_server::disk::aligned::AlignedBuffer;
 use chronon_server::disk::ring::{Room, lay_together};
 
-/// A prewritten file that is written over, a piece after the other.
+/// A preallocated file that is overwritten sequentially in 1 MiB pieces.
 pub(super) struct RawWrites {
     file: File,
     piece: AlignedBuffer,
@@ -24,18 +24,20 @@ pub(super) struct RawWrites {
 }
 
 impl RawWrites {
-    /// One write after the other, and a sync when all of the file was written: what the disk gives to who need not know of each
-    /// piece that it is durable. Without these syncs a cache below us would see the same pieces again, and keep the last alone.
+    /// Writes one piece at a time, and syncs after each pass over the file. This is the limit for a
+    /// writer that does not need each piece to be durable. Without the syncs, a lower cache could
+    /// absorb repeated writes to the same pieces.
     pub(super) fn sequential(folder: &Path) -> anyhow::Result<Self> {
         Self::create(folder, OFlags::DIRECT, 1)
     }
 
-    /// So many at once, each of which is durable when it returns: what the disk gives to who acknowledges each.
+    /// Writes `writers` pieces concurrently, each durable on return. This is the limit for a writer
+    /// that acknowledges every piece.
     pub(super) fn durable(folder: &Path, writers: u32) -> anyhow::Result<Self> {
         Self::create(folder, OFlags::DIRECT | OFlags::DSYNC, writers)
     }
 
-    /// Makes the file in `folder`, without a name: it goes when this does.
+    /// Creates an unlinked file in `folder`, which disappears on drop.
     fn create(folder: &Path, flags: OFlags, writers: u32) -> anyhow::Result<Self> {
         let path = folder.join("raw-writes");
         let new = open(OpenOptions::new().write(true).create(true).truncate(true), OFlags::DIRECT, &path)?;
@@ -47,7 +49,7 @@ impl RawWrites {
         Ok(Self { file, piece, writers, written: 0 })
     }
 
-    /// Bytes a second of 1 MiB writes for so long, a sync at the end included.
+    /// Writes for `span`, and returns bytes per second, including a final sync.
     pub(super) fn rate(&mut self, span: Duration) -> anyhow::Result<f64> {
         let began = Instant::now();
         let next = AtomicU64::new(self.written);
@@ -73,10 +75,10 @@ impl RawWrites {
     }
 }
 
-/// Bytes of a file.
+/// A byte range of a file.
 pub(super) type Place = (PathBuf, Range<u64>);
 
-/// Bytes a second of reads of these places, in order, each of which is kept.
+/// Reads the ranges in order, each into a new buffer that is kept. Returns bytes per second.
 pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
     let (began, mut kept) = (Instant::now(), Vec::new());
     for (path, place) in places {
@@ -87,7 +89,8 @@ pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
     Ok(kept.iter().map(|read| read.len()).sum::<usize>() as f64 / began.elapsed().as_secs_f64())
 }
 
-/// The same, all into one MiB. That stays in the processor's cache, which a virtual disk is faster for.
+/// Like [`kept_reads`], but reuses one 1 MiB buffer. The buffer stays in the CPU cache, which makes
+/// a virtual disk faster.
 pub(super) fn sequential_reads(places: &[Place]) -> anyhow::Result<f64> {
     let mut piece = piece();
     let (began, mut bytes) = (Instant::now(), 0);
@@ -102,10 +105,10 @@ pub(super) fn sequential_reads(places: &[Place]) -> anyhow::Result<f64> {
     Ok(bytes as f64 / began.elapsed().as_secs_f64())
 }
 
-/// Memory of one piece, which lies together: a device takes and fills it twice as fast then.
+/// Returns a buffer for one piece in contiguous physical memory, which doubles the transfer speed.
 fn piece() -> AlignedBuffer {
     let mut piece = AlignedBuffer::new(PIECE_BYTES);
-    // There have to be pages that can be laid together.
+    // Touch the pages first: only pages that exist can be made contiguous.
     piece.as_mut_slice().fill(7);
     lay_together(piece.as_slice());
     piece
@@ -121,5 +124,5 @@ fn offset(pieces: u64) -> u64 {
 }
 
 const PIECE_BYTES: usize = 1 << 20;
-/// Of the file that is written.
+/// The size of the written file, in pieces.
 const PIECES: u64 = 256;

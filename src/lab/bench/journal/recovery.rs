@@ -1,5 +1,6 @@
-//! Bytes of the journal that a start goes through a second, and what reading them alone gives. Each start goes on behind the end that
-//! the one before has found.
+//! Measures recovery speed in journal bytes per second, against raw reads of the same bytes.
+//!
+//! Each recovery continues the journal after the end that the previous one found.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,16 +18,17 @@ use crate::report::Report;
 use chronon_server::disk::backend::Backend;
 use chronon_server::disk::{DataDirectory, inspect};
 
-/// What a new process is to time. It is told where the journal lies, for to find out it would read all of it.
+/// One measurement that a child process takes. The parent passes the journal's size or location,
+/// because finding it out would read the entire journal.
 #[derive(Debug, Subcommand)]
 pub enum Turn {
-    /// A start on a directory whose journal has so many bytes.
+    /// Time the recovery of a data directory whose journal has the given size.
     Start { disk: Backend, directory: PathBuf, bytes: u64 },
-    /// Reads of these places, in JSON.
+    /// Time raw reads of file ranges, given as JSON.
     Read { places: String },
 }
 
-/// In this process, whose allocator has the memory of earlier starts.
+/// Measures in this process, whose allocator reuses the memory of earlier recoveries.
 pub(super) fn here(
     backend: Backend,
     directory: &Path,
@@ -39,7 +41,8 @@ pub(super) fn here(
     )
 }
 
-/// Each in a process of its own, which gets its memory from the system: that may take longer than all the rest.
+/// Measures each round in a new process. Getting fresh memory from the system can take longer than
+/// the rest of the recovery.
 pub(super) fn in_new_processes(backend: Backend, directory: &Path) -> anyhow::Result<Paired> {
     let program = std::env::current_exe().context("cannot find this program")?;
     let turn = |verb| {
@@ -61,7 +64,7 @@ pub(super) fn in_new_processes(backend: Backend, directory: &Path) -> anyhow::Re
     )
 }
 
-/// What the new process does.
+/// Takes the measurement in the child process.
 pub fn take(turn: &Turn) -> anyhow::Result<Report> {
     let rate = match turn {
         Turn::Start { disk, directory, bytes } => start(*disk, directory, *bytes)?,

@@ -1,5 +1,5 @@
-//! A schedule alone: what it takes to set a timer, to cancel one, to put one off and to expire one while many are pending, and
-//! what a timer takes of memory.
+//! Measures the timer index on its own: the time to set, cancel, reschedule and expire a timer
+//! while many are pending, and the memory per timer.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::drawn::{Drawn, NOW_MS, YEAR_MS};
 use super::memory::Resident;
 
-/// What was measured, with so many timers pending.
+/// The results, with `pending` timers in the index.
 #[derive(Debug)]
 pub(super) struct Alone {
     set_ns: f64,
@@ -22,17 +22,18 @@ pub(super) struct Alone {
     resident_bytes: u64,
 }
 
-/// When a timer is due, in milliseconds since the Unix epoch, and its event's offset.
+/// A timer's due time in milliseconds since the Unix epoch, and its event's offset.
 type Timer = (i64, u64);
 
-/// All that took memory. While it is kept, what is measured later is not put where this was.
+/// The allocations of the measurement. The caller keeps them, so that a later memory measurement
+/// does not reuse their pages.
 #[derive(Debug)]
 pub(super) struct Kept {
     _timers: Timers,
     _drawn: [Vec<Timer>; 4],
 }
 
-/// Sets `pending` timers, and then some more, so that there are never fewer while others are measured.
+/// Runs the measurement. Sets more timers than it removes, so that at least `pending` remain.
 pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
     let mut drawn = Drawn::new();
     let changed = CHANGED_MAX.min(pending / 4);
@@ -45,14 +46,15 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
     let mut timers = Timers::default();
     timers.set_all(&first);
     let resident_bytes = Resident::now()?.since(before);
-    // Twice as many as are cancelled: those of even places are cancelled, and the others put off.
+    // Half of the chosen timers are cancelled, and the other half are rescheduled.
     let chosen: Vec<Timer> = Drawn::new()
         .scattered(pending)
         .take(usize::try_from(2 * changed)?)
         .filter_map(|place| first.get(usize::try_from(place).ok()?).copied())
         .collect();
     let each = |began: Instant| began.elapsed().as_nanos() as f64 / changed as f64;
-    // By turns: leaves fill up together, so it costs more to add to some numbers of timers than to others.
+    // Alternate between the two methods. The tree's leaves fill up together, so the cost of an
+    // insert depends on the current number of timers.
     let (mut set_ns, mut set_in_batches_ns) = (0.0, 0.0);
     for (one_by_one, in_batches) in more.chunks(2 * TURN).map(|both| both.split_at(both.len() / 2)) {
         let began = Instant::now();
@@ -89,7 +91,7 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
 }
 
 impl Alone {
-    /// The lines of a table: what, how long each, in nanoseconds.
+    /// Returns the table rows: each operation and its mean time in nanoseconds.
     pub(super) fn lines(&self) -> [(&'static str, f64); 5] {
         [
             ("set", self.set_ns),
@@ -118,7 +120,7 @@ impl Alone {
     }
 }
 
-/// Timers that are set, cancelled, rescheduled, and expired.
+/// The limit of timers for each operation: set, cancel, reschedule and expire.
 const CHANGED_MAX: u64 = 1_000_000;
-/// Timers that are set in one way before the other has its turn.
+/// The number of timers set by one method before switching to the other.
 const TURN: usize = 4096;

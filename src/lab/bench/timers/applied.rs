@@ -1,8 +1,9 @@
-//! Timers in one replica's state: what it costs a node to apply commands that publish, take back and put off events, and to fire
-//! them; what they take of its memory; how long a snapshot of them takes to be written and to be restored.
+//! Measures timers in one replica's state machine: the time to publish, cancel, reschedule and fire
+//! events, their memory, and the time to write and restore their snapshot.
 //!
-//! What is measured is [`Executor::apply`]: a command is decoded, its names are hashed, the name is remembered, the timer is set,
-//! the answer is kept. Making the entries, and hashing them, is not.
+//! The measured code is [`Executor::apply`]. It decodes the command, hashes its names, records the
+//! message id, sets the timer and caches the reply. Building and hashing the entries is not
+//! measured.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +25,7 @@ use serde_json::{Value, json};
 use super::drawn::{Drawn, NOW_MS, YEAR_MS};
 use super::memory::Resident;
 
-/// What was measured, with so many timers pending.
+/// The results, with `pending` timers in the state.
 #[derive(Debug)]
 pub(super) struct Applied {
     publish: Duration,
@@ -33,21 +34,21 @@ pub(super) struct Applied {
     fire: Duration,
     changed: u64,
     pending: u64,
-    /// Of the process, that filling the state took.
+    /// The growth of the process's resident memory while the state was filled.
     resident_bytes: u64,
     snapshot_bytes: usize,
     written_in: Duration,
     restored_in: Duration,
 }
 
-/// A group's executor, and its only client.
+/// A group's executor, with the session of its only client.
 struct Group {
     executor: Executor<Events>,
     last: EntryHeader,
     session: SessionId,
     number: u64,
     executed: Vec<Executed>,
-    /// Spent in the executor.
+    /// Time spent in the executor.
     spent: Duration,
 }
 
@@ -63,7 +64,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     let publish = group.taken();
     let resident_bytes = Resident::now()?.since(before);
     let (body, written_in, restored_in) = group.saved_and_restored()?;
-    // Each is changed once: rescheduled ones are the odd ones.
+    // Each event is changed at most once: even numbers are cancelled, odd ones rescheduled.
     let changed = CHANGED_MAX.min(timers / 4);
     let mut order = drawn.scattered(timers / 2);
     for _ in batches(changed) {
@@ -110,7 +111,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
 }
 
 impl Applied {
-    /// The lines of a table: what, how long each, in nanoseconds.
+    /// Returns the table rows: each operation and its mean time in nanoseconds.
     pub(super) fn lines(&self) -> [(&'static str, u128); 4] {
         [
             ("publish", self.publish.as_nanos()),
@@ -181,7 +182,7 @@ impl Group {
         Ok(group)
     }
 
-    /// Applies an entry of these commands, each of which is to be done.
+    /// Applies one entry with these commands. Fails unless all succeed.
     fn apply(&mut self, commands: &[EventsCommand]) -> anyhow::Result<()> {
         let command = |command| {
             self.number += 1;
@@ -225,7 +226,7 @@ impl Group {
         }
     }
 
-    /// The bytes of a snapshot, how long it took to write, and to restore.
+    /// Returns the size of a snapshot, the time to write it, and the time to restore it.
     fn saved_and_restored(&self) -> anyhow::Result<(usize, Duration, Duration)> {
         let mut body = ByteWriter::default();
         let began = Instant::now();
@@ -242,7 +243,7 @@ impl Group {
     }
 }
 
-/// The numbers from 0 up to, and without, `count`, in batches.
+/// Splits `0..count` into batches.
 fn batches(count: u64) -> impl Iterator<Item = std::ops::Range<u64>> {
     (0..count).step_by(BATCH).map(move |from| from..(from + BATCH_MAX).min(count))
 }
@@ -265,8 +266,8 @@ fn event(number: u64, due_ms: i64) -> NewEvent {
 
 const CLIENT: ClientId = ClientId::new(1);
 const TOPIC: &str = "bench";
-/// Events, or changes of them, that go into one entry.
+/// The number of events, or changes to events, in one entry.
 const BATCH: usize = BATCH_MAX as usize;
-/// Events that are cancelled, that are rescheduled, and that are fired.
+/// The limit of events for each operation: cancel, reschedule and fire.
 const CHANGED_MAX: u64 = 1_000_000;
 const NANOS_PER_MS: u64 = 1_000_000;

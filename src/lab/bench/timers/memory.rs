@@ -1,8 +1,8 @@
-//! What the process has of the machine's memory.
+//! Reads the resident memory of this process from `/proc`.
 
 use anyhow::Context as _;
 
-/// Memory that is resident, in bytes.
+/// The resident set size, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Resident(u64);
 
@@ -14,7 +14,7 @@ impl Resident {
         Ok(Self(kib.with_context(|| format!("{STATUS} has no VmRSS in kB"))? << 10))
     }
 
-    /// By how much it has grown.
+    /// Returns the growth since `before`, in bytes.
     pub(super) fn since(self, before: Self) -> u64 {
         self.0.saturating_sub(before.0)
     }

@@ -1,4 +1,4 @@
-//! `chronon bench timers`: events that are due later.
+//! `chronon bench timers`: measures the cost of pending timers, and how late a cluster fires them.
 
 mod alone;
 mod applied;
@@ -20,25 +20,25 @@ use alone::Alone;
 use applied::Applied;
 use nodes::Fired;
 
-/// Events that are due later: what many of them cost a replica, and how late three processes on this machine are with them.
+/// Measure the cost of many scheduled events, and how late three local nodes fire them.
 #[derive(Args, Debug)]
 pub struct TimersArgs {
-    /// Timers that are pending in one replica's state.
+    /// The number of pending timers in one replica's state.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(8..=100_000_000))]
     timers: u64,
-    /// Seconds in which events fire one after the other.
+    /// Time during which events fire at a steady rate, as in 30s; a bare number is seconds.
     #[arg(long, default_value_t = 10, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
-    /// Events that fire in each of these seconds.
+    /// The number of events that fire per second during that time.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
-    /// Events that are all due in one second.
+    /// The number of events that are all due within one second.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     burst: u64,
-    /// Events that a publisher publishes one by one each second while others fire.
+    /// The number of single publishes per second in the background, while events fire.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     publishes: u32,
-    /// A folder on the disk to be used; a new one in it is used, and removed afterwards.
+    /// A directory on the disk to use; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
 }
@@ -47,7 +47,8 @@ pub fn run(args: &TimersArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
     eprintln!("{} timers in a schedule alone ...", args.timers);
     let (alone, kept) = alone::measure(args.timers)?;
-    // Before gigabytes are freed: while the host of a virtual machine takes them back, its disk may stand still for 200 ms.
+    // Run the cluster before gigabytes are freed. While a hypervisor reclaims that memory, the disk
+    // can stall for 200 ms.
     let watch = Watch::begin(&folder.0)?;
     let fired = nodes::measure(args, &folder.0)?;
     let machine = watch.end(&folder.0)?;
@@ -83,7 +84,7 @@ fn in_replica(args: &TimersArgs, alone: &Alone, applied: &Applied) -> String {
     )
 }
 
-/// What the name of an event takes: what an event takes beyond its timer.
+/// Returns the memory of a message id: the memory per event minus the memory per timer.
 fn id_bytes(alone: &Alone, applied: &Applied) -> f64 {
     applied.bytes_each() - alone.bytes_each()
 }

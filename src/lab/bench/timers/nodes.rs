@@ -1,4 +1,5 @@
-//! Three nodes whose timers fire: how late, how soon many are ready that are due at once, and what a publisher feels meanwhile.
+//! Measures timers on a local three-node cluster: delivery lateness, the time to fire a burst, and
+//! the latency of a concurrent publisher.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,18 +24,18 @@ use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
-/// What was measured.
+/// The results. A publisher's figure is `None` if no publish completed during its phase.
 #[derive(Debug, Serialize)]
 pub(super) struct Fired {
-    /// From when an event was due to when a subscriber had it; none was early.
+    /// The time from an event's due time until a subscriber received it. No event was early.
     pub(super) lateness: Figure,
-    /// From the beginning of the second in which all were due until all were ready.
+    /// The time from the start of the burst's second until all its events were ready.
     pub(super) burst_ready_s: f64,
-    /// Of a publisher, before anything fired.
+    /// The publisher's latency before any event fired.
     pub(super) publisher_before: Figure,
-    /// While events fired one after the other and were delivered.
+    /// The publisher's latency while events fired at a steady rate and were delivered.
     pub(super) publisher_meanwhile: Figure,
-    /// While all were due at once.
+    /// The publisher's latency during the burst.
     pub(super) publisher_in_burst: Figure,
 }
 
@@ -63,7 +64,8 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
             ext::CreateTopicRequest { topic: topic.to_owned(), ..ext::CreateTopicRequest::default() };
         topics.create_topic(request).await?;
     }
-    // Due when nobody is here any more; how fast they are accepted tells how far ahead the others must be scheduled.
+    // These events never fire during the run. Their publish rate determines how far ahead the
+    // measured events must be scheduled.
     let began = Instant::now();
     let next_year = now_ms() + 365 * 24 * 3_600_000;
     schedule(&channels, WARM_UP, WARM_UP_EVENTS, move |_| next_year).await?;
@@ -105,7 +107,7 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
     Ok(Fired { lateness, burst_ready_s, publisher_before, publisher_meanwhile, publisher_in_burst })
 }
 
-/// Publishes so many events, in batches over all nodes; `due_ms` tells when each is due.
+/// Publishes `count` events in batches over all nodes. `due_ms` gives the due time of each.
 async fn schedule(
     channels: &[Channel],
     topic: &'static str,
@@ -141,7 +143,7 @@ async fn schedule(
     Ok(())
 }
 
-/// Members of one consumer group, one at each node, which acknowledge what they are given.
+/// The members of one consumer group, one per node. They acknowledge every delivery.
 struct Members {
     count: Arc<AtomicU64>,
     all: u64,
@@ -169,14 +171,14 @@ impl Members {
     }
 }
 
-/// Takes events until all are there; how late each was, in nanoseconds.
+/// Consumes until `all` events are delivered, and returns their lateness in nanoseconds.
 async fn consume(channel: Channel, count: Arc<AtomicU64>, all: u64) -> anyhow::Result<Histogram<u64>> {
     let mut lateness = Histogram::<u64>::new(3)?;
     let mut member = Member::subscribe(channel, FIRES).await?;
     while count.load(Ordering::Relaxed) < all {
         let heard = match tokio::time::timeout(PAUSE, member.hear()).await {
             Ok(heard) => heard?,
-            // Others may have had the last one.
+            // Another member may have received the last event.
             Err(_) => continue,
         };
         let Some(delivery) = heard else { continue };
@@ -191,22 +193,22 @@ async fn consume(channel: Channel, count: Arc<AtomicU64>, all: u64) -> anyhow::R
     Ok(lateness)
 }
 
-/// Events of the burst that are ready.
+/// Returns the number of the burst's events that are ready.
 async fn ready(topics: &mut TopicServiceClient<Channel>) -> anyhow::Result<u64> {
     let request = ext::DescribeTopicRequest { topic: BURST.to_owned() };
     let partitions = topics.describe_topic(request).await?.into_inner().partitions;
     Ok(u64::try_from(partitions.iter().map(|partition| partition.ready).sum::<i64>())?)
 }
 
-/// So far ahead events are due that are to be accepted before the first of them is.
+/// Returns how far ahead to schedule `count` events, so that all are accepted before one is due.
 fn lead_ms(count: u64, accepted_a_second: f64) -> u64 {
     LEAD_MS + (1500.0 * count as f64 / accepted_a_second) as u64
 }
 
-/// Waits until then.
+/// Sleeps until `ms` since the Unix epoch.
 ///
 /// # Errors
-/// When it is over: what was to be scheduled took too long.
+/// That time has passed, because scheduling the events took too long.
 async fn until(ms: u64) -> anyhow::Result<()> {
     let span = ms.checked_sub(now_ms());
     let span =
@@ -215,7 +217,7 @@ async fn until(ms: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// An event that is due then.
+/// Returns an event that is due at `due_ms`.
 fn event(topic: &str, message_id: &str, due_ms: u64) -> pb::Event {
     pb::Event {
         message_id: message_id.to_owned(),
@@ -226,13 +228,13 @@ fn event(topic: &str, message_id: &str, due_ms: u64) -> pb::Event {
     }
 }
 
-/// Since the Unix epoch.
+/// Returns the milliseconds since the Unix epoch.
 fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The topic of the publisher that keeps its pace.
+/// The topic of the fixed-rate publisher.
 const BESIDE: &str = "beside";
 const PAYLOAD_BYTES: usize = 64;
 const WARM_UP: &str = "warm-up";
@@ -240,10 +242,10 @@ const WARM_UP_EVENTS: u64 = 50_000;
 const FIRES: &str = "fires";
 const BURST: &str = "burst";
 const BATCH: u64 = 1000;
-/// Batches in flight.
+/// The number of batches in flight.
 const LANES: usize = 6;
 const LEAD_MS: u64 = 3000;
 const PAUSE: Duration = Duration::from_millis(20);
-/// How late the last delivery may be.
+/// The longest wait for the last delivery.
 const DELIVERY_WAIT: Duration = Duration::from_secs(30);
 const BURST_WAIT: Duration = Duration::from_secs(300);
