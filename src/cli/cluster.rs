@@ -3,55 +3,71 @@
 //! A membership command derives its steps from the current membership of each group, so it can be
 //! repeated after an interruption.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use clap::{Args, Subcommand};
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use serde_json::json;
 
 use super::events::{self, BackupArgs, RestoreArgs};
-use super::output::note;
-use super::status::view;
-use super::{Answer, NodesArgs, parse_group};
+use crate::args::parse_node_id;
+use crate::args::{NodesArgs, parse_group};
+use crate::output::Answer;
+use crate::output::note;
+use crate::output::{Format, counted};
+use crate::status::survey::Survey;
+use crate::status::{self, view};
 use chronon_client::{self, ClientError};
-use chronon_server::config::parse_node;
 use chronon_server::members;
 use chronon_server::net::peer_resolver::Place;
-use chronon_wire::status::{GroupReport, MemberReport, StatusReport};
+use chronon_wire::status::{GroupReport, MemberReport};
 
 /// Add, remove and replace nodes; back up and restore topics.
 ///
 /// Membership commands skip the steps that are already done. If one is interrupted, run it again.
 #[derive(Debug, Subcommand)]
+#[command(after_help = "\
+    chronon cluster status\n\
+    chronon cluster add 4 --address 10.0.0.4:9200\n\
+    chronon cluster backup chronon.backup")]
 pub(super) enum ClusterVerb {
     /// Show the cluster's health, and each group's members and their replication progress.
+    #[command(after_help = "chronon cluster status --nodes 10.0.0.1:9100")]
     Status(StatusArgs),
     /// Add a node to every consensus group.
     ///
     /// First format the node with `chronon format --join` and start it. It copies the log of each
     /// group as a learner, and then becomes a voter.
     #[command(visible_alias = "add-node")]
+    #[command(after_help = "chronon cluster add 4 --address 10.0.0.4:9200 --nodes 10.0.0.1:9100")]
     Add(AddArgs),
     /// Remove a node from every consensus group.
     #[command(visible_alias = "remove-node")]
+    #[command(after_help = "chronon cluster remove 3 --nodes 10.0.0.1:9100")]
     Remove(RemoveArgs),
     /// Replace a node that is dead or has lost its disk with a new node.
     ///
     /// The new node needs a new id. First format it with `chronon format --join` and start it.
+    #[command(after_help = "chronon cluster replace 3 --by 4 --address 10.0.0.4:9200")]
     Replace(ReplaceArgs),
     /// Make a voter the primary of a consensus group, once it has caught up.
+    #[command(after_help = "\
+        # Make node 2 the primary of group 4\n\
+        chronon cluster transfer 4 2")]
     Transfer(TransferArgs),
     /// Back up topics to a file while the cluster keeps running.
     ///
     /// The backup holds limits, consumer groups, endpoints, recurring schedules, and events with
     /// their delivery state.
+    #[command(after_help = "\
+        chronon cluster backup chronon.backup\n\
+        chronon cluster backup orders.backup --topic orders --server 10.0.0.1:9000")]
     Backup(BackupArgs),
     /// Restore a backup into a cluster that has none of its topics.
+    #[command(after_help = "chronon cluster restore chronon.backup --paused")]
     Restore(RestoreArgs),
 }
 
@@ -64,16 +80,16 @@ pub(super) struct StatusArgs {
 #[derive(Args, Debug)]
 pub(super) struct AddArgs {
     /// The id of the new node.
-    #[arg(value_parser = node)]
+    #[arg(value_parser = parse_node_id)]
     node: NodeId,
     /// The address on which the new node listens for peers (its --peers-listen).
-    #[arg(long)]
+    #[arg(long, value_name = "HOST:PORT")]
     address: Place,
     /// Add the node as a learner, which replicates the log but does not vote.
     #[arg(long)]
     learner: bool,
     #[command(flatten)]
-    patience: PatienceArgs,
+    catch_up: CatchUpArgs,
     #[command(flatten)]
     nodes: NodesArgs,
 }
@@ -81,14 +97,14 @@ pub(super) struct AddArgs {
 #[derive(Args, Debug)]
 pub(super) struct RemoveArgs {
     /// The id of the node to remove.
-    #[arg(value_parser = node)]
+    #[arg(value_parser = parse_node_id)]
     node: NodeId,
     /// Force the removal of one of two voters that is permanently lost; the other continues alone.
     /// Never use this for both nodes: the cluster would split in two.
     #[arg(long)]
     lost: bool,
     #[command(flatten)]
-    patience: PatienceArgs,
+    catch_up: CatchUpArgs,
     #[command(flatten)]
     nodes: NodesArgs,
 }
@@ -96,29 +112,29 @@ pub(super) struct RemoveArgs {
 #[derive(Args, Debug)]
 pub(super) struct ReplaceArgs {
     /// The id of the node to remove.
-    #[arg(value_parser = node)]
+    #[arg(value_parser = parse_node_id)]
     node: NodeId,
     /// The id of the new node.
-    #[arg(long, value_parser = node)]
+    #[arg(long, value_name = "NODE", value_parser = parse_node_id)]
     by: NodeId,
     /// The address on which the new node listens for peers (its --peers-listen).
-    #[arg(long)]
+    #[arg(long, value_name = "HOST:PORT")]
     address: Place,
     /// The old node is one of two voters and is permanently lost; the other adds the new node
     /// alone. Never use this for both nodes: the cluster would split in two.
     #[arg(long)]
     lost: bool,
     #[command(flatten)]
-    patience: PatienceArgs,
+    catch_up: CatchUpArgs,
     #[command(flatten)]
     nodes: NodesArgs,
 }
 
 #[derive(Args, Clone, Copy, Debug)]
-struct PatienceArgs {
+struct CatchUpArgs {
     /// Time that a node may take to catch up with the log of one group.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
-    patience: u64,
+    #[arg(long = "catch-up-timeout", alias = "patience", value_name = "SPAN", default_value = "10m", value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
+    seconds: u64,
 }
 
 #[derive(Args, Debug)]
@@ -127,17 +143,17 @@ pub(super) struct TransferArgs {
     #[arg(value_parser = parse_group)]
     group: GroupId,
     /// The id of the node that becomes the primary.
-    #[arg(value_parser = node)]
+    #[arg(value_parser = parse_node_id)]
     node: NodeId,
     #[command(flatten)]
-    patience: PatienceArgs,
+    catch_up: CatchUpArgs,
     #[command(flatten)]
     nodes: NodesArgs,
 }
 
-pub(super) fn run(verb: &ClusterVerb) -> anyhow::Result<Answer> {
+pub(super) fn run(verb: &ClusterVerb, output: Format) -> anyhow::Result<Answer> {
     match verb {
-        ClusterVerb::Status(args) => status(&args.nodes),
+        ClusterVerb::Status(args) => status::members::run(&args.nodes, output),
         ClusterVerb::Add(args) => add(args),
         ClusterVerb::Remove(args) => remove(args),
         ClusterVerb::Replace(args) => replace(args),
@@ -147,68 +163,34 @@ pub(super) fn run(verb: &ClusterVerb) -> anyhow::Result<Answer> {
     }
 }
 
-fn status(nodes: &NodesArgs) -> anyhow::Result<Answer> {
-    let groups = groups(nodes)?;
-    let mut table = Table::new();
-    table.load_style(NOTHING);
-    table.set_header(["group", "epoch", "primary", "view", "member", "votes", "holds up to op", "address"]);
-    for (primary, group) in &groups {
-        let primary = primary.map_or("none".to_owned(), |node| node.to_string());
-        for MemberReport { node, votes, address, acknowledged } in &group.members {
-            let votes = if *votes { "yes" } else { "learns" };
-            table.add_row([
-                group.group.to_string(),
-                group.epoch.to_string(),
-                primary.clone(),
-                view(group.view),
-                node.to_string(),
-                votes.to_owned(),
-                acknowledged.map_or("-".to_owned(), |op| op.to_string()),
-                address.clone().unwrap_or_else(|| "-".to_owned()),
-            ]);
-        }
-    }
-    let json = groups.iter().map(|(primary, group)| {
-        json!({
-            "group": group.group,
-            "epoch": group.epoch,
-            "primary": primary,
-            "view": group.view,
-            "head": group.head,
-            "members": group.members,
-        })
-    });
-    Ok(Answer { text: table.to_string(), json: json.collect() })
-}
-
 fn add(args: &AddArgs) -> anyhow::Result<Answer> {
     let (node, address) = (args.node, args.address.to_string());
     let mut done = Vec::new();
     for (_, group) in groups(&args.nodes)? {
-        let by = Changing { nodes: &args.nodes, patience: args.patience, group: GroupId::new(group.group) };
+        let by = GroupAdmin { nodes: &args.nodes, catch_up: args.catch_up, group: GroupId::new(group.group) };
         for change in members::to_join(&group, node, &address, !args.learner) {
             done.push(by.change(change)?);
         }
     }
-    let how = if args.learner { "learns in" } else { "is a voter of" };
+    let how = if args.learner { "is a learner in" } else { "is a voter in" };
     Ok(answer(&format!("node {node} {how} every group"), &done))
 }
 
 fn remove(args: &RemoveArgs) -> anyhow::Result<Answer> {
     let node = args.node;
     if args.lost {
-        let done = outlive(&args.nodes, args.patience, node)?;
-        return Ok(answer(&format!("node {node} votes in no group"), &done));
+        let done = force_removal(&args.nodes, args.catch_up, node)?;
+        return Ok(answer(&format!("node {node} is no longer a voter in any group"), &done));
     }
     hint_at_lost(&args.nodes, node)?;
     let mut done = Vec::new();
     for (_, group) in groups(&args.nodes)? {
-        let by = Changing { nodes: &args.nodes, patience: args.patience, group: GroupId::new(group.group) };
+        let by = GroupAdmin { nodes: &args.nodes, catch_up: args.catch_up, group: GroupId::new(group.group) };
         for change in members::to_leave(&group, node) {
             done.push(by.change(change)?);
         }
     }
-    Ok(answer(&format!("node {node} is a member of no group"), &done))
+    Ok(answer(&format!("node {node} is no longer a member of any group"), &done))
 }
 
 /// Returns the id and address of each given node that answers.
@@ -231,8 +213,8 @@ fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
     };
     if let Some((_, group)) = groups(nodes)?.into_iter().find(|(_, group)| is_of_two(group)) {
         eprintln!(
-            "node {node} does not answer, and is one of two voters of group {}: it cannot be removed before it is back. If it is \
-             lost for good, use --lost",
+            "node {node} does not answer, and is one of two voters of group {}: it cannot be removed until it is back. If it is \
+             permanently lost, use --lost",
             group.group
         );
     }
@@ -240,12 +222,10 @@ fn hint_at_lost(nodes: &NodesArgs, node: NodeId) -> anyhow::Result<()> {
 }
 
 /// Forces a reconfiguration of each group, so that its only other voter continues without `lost`.
-fn outlive(nodes: &NodesArgs, patience: PatienceArgs, lost: NodeId) -> anyhow::Result<Vec<Changed>> {
+fn force_removal(nodes: &NodesArgs, catch_up: CatchUpArgs, lost: NodeId) -> anyhow::Result<Vec<Changed>> {
     let answering = answering(nodes);
     if let Some(address) = answering.get(&lost.get()) {
-        anyhow::bail!(
-            "node {lost} answers at {address}, and is not lost: without --lost it is removed by a majority"
-        );
+        anyhow::bail!("node {lost} answers at {address}, so it is not lost; remove it without --lost");
     }
     let mut done = Vec::new();
     for (_, group) in groups(nodes)? {
@@ -256,10 +236,10 @@ fn outlive(nodes: &NodesArgs, patience: PatienceArgs, lost: NodeId) -> anyhow::R
             continue;
         }
         let Some(survivor) = others.iter().find_map(|member| answering.get(&member.node)) else {
-            anyhow::bail!("group {}: no other voter answers", group.group);
+            anyhow::bail!("group {}: none of the other voters answers; check --nodes", group.group);
         };
         let nodes = NodesArgs { nodes: vec![*survivor], ..nodes.clone() };
-        let by = Changing { nodes: &nodes, patience, group: GroupId::new(group.group) };
+        let by = GroupAdmin { nodes: &nodes, catch_up, group: GroupId::new(group.group) };
         done.push(by.change(MembershipChange::Outlive { node: lost })?);
     }
     Ok(done)
@@ -268,13 +248,13 @@ fn outlive(nodes: &NodesArgs, patience: PatienceArgs, lost: NodeId) -> anyhow::R
 fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
     let (node, new, address) = (args.node, args.by, args.address.to_string());
     let mut done = if args.lost {
-        outlive(&args.nodes, args.patience, node)?
+        force_removal(&args.nodes, args.catch_up, node)?
     } else {
         hint_at_lost(&args.nodes, node)?;
         Vec::new()
     };
     for (_, group) in groups(&args.nodes)? {
-        let by = Changing { nodes: &args.nodes, patience: args.patience, group: GroupId::new(group.group) };
+        let by = GroupAdmin { nodes: &args.nodes, catch_up: args.catch_up, group: GroupId::new(group.group) };
         let changes = if args.lost {
             members::to_join(&group, new, &address, true)
         } else {
@@ -282,27 +262,27 @@ fn replace(args: &ReplaceArgs) -> anyhow::Result<Answer> {
         };
         anyhow::ensure!(
             !changes.is_empty() || members::votes(&group, new),
-            "node {node} does not vote in group {}, and neither does node {new}: there is nobody to replace",
+            "node {node} is not a voter in group {}, so node {new} cannot replace it; see `chronon cluster status`",
             group.group
         );
         for change in changes {
             done.push(by.change(change)?);
         }
     }
-    Ok(answer(&format!("node {new} votes where node {node} did"), &done))
+    Ok(answer(&format!("node {new} has replaced node {node}"), &done))
 }
 
 /// Repeats the request until the node is the primary. A lagging node has to catch up first.
 fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
-    let TransferArgs { group, node, patience, nodes } = args;
-    let (start, patience) = (Instant::now(), Duration::from_secs(patience.patience));
+    let TransferArgs { group, node, catch_up, nodes } = args;
+    let (start, timeout) = (Instant::now(), Duration::from_secs(catch_up.seconds));
     let mut is_asked = false;
     loop {
         let groups = groups(nodes)?;
         let found = groups.into_iter().find(|(_, known)| known.group == group.get());
         let (primary, known) = found.ok_or(ClientError::UnknownGroup { group: group.get() })?;
         if primary == Some(node.get()) {
-            let how = if is_asked { "leads" } else { "leads already:" };
+            let how = if is_asked { "leads" } else { "already leads" };
             let text = format!("node {node} {how} group {group}, in view {}", view(known.view));
             return Ok(Answer {
                 text,
@@ -316,7 +296,7 @@ fn transfer(args: &TransferArgs) -> anyhow::Result<Answer> {
         ) {
             // The node declines if it is the primary already. The next iteration reports that.
             Err(ClientError::Declined { .. }) if leads(nodes, *group, *node) => {}
-            Err(ClientError::TimedOut { last, .. }) if start.elapsed() < patience => {
+            Err(ClientError::TimedOut { last, .. }) if start.elapsed() < timeout => {
                 note(format_args!("group {group}: {last}"));
             }
             Err(error) => return Err(error.into()),
@@ -334,8 +314,8 @@ fn leads(nodes: &NodesArgs, group: GroupId, node: NodeId) -> bool {
 
 fn answer(what: &str, done: &[Changed]) -> Answer {
     let text = match done {
-        [] => format!("{what}; nothing was left to be done"),
-        done => format!("{what}; {} entries did it", done.len()),
+        [] => format!("{what}; no change was needed"),
+        done => format!("{what}; {} committed", counted(done.len(), "membership change")),
     };
     let changed = |Changed { group, change, op }: &Changed| json!({ "group": group.get(), "change": change.to_string(), "op": op });
     Answer { text, json: json!({ "changes": done.iter().map(changed).collect::<Vec<_>>() }) }
@@ -350,16 +330,16 @@ struct Changed {
 }
 
 /// A client for the membership changes of one group.
-struct Changing<'a> {
+struct GroupAdmin<'a> {
     nodes: &'a NodesArgs,
-    patience: PatienceArgs,
+    catch_up: CatchUpArgs,
     group: GroupId,
 }
 
-impl Changing<'_> {
+impl GroupAdmin<'_> {
     /// Repeats the request until the change commits. A learner has to catch up first.
     fn change(&self, change: MembershipChange) -> anyhow::Result<Changed> {
-        let (start, patience) = (Instant::now(), Duration::from_secs(self.patience.patience));
+        let (start, timeout) = (Instant::now(), Duration::from_secs(self.catch_up.seconds));
         loop {
             let order = AdminRequest { group: self.group, deed: AdminOp::Change(change.clone()) };
             let why = match chronon_client::order(&self.nodes.client(), order) {
@@ -372,7 +352,7 @@ impl Changing<'_> {
                 return Ok(Changed { group: self.group, change, op: 0 });
             }
             match why {
-                ClientError::TimedOut { last, .. } if start.elapsed() < patience => {
+                ClientError::TimedOut { last, .. } if start.elapsed() < timeout => {
                     note(format_args!("group {}, {change}: {last}", self.group));
                 }
                 why => return Err(why.into()),
@@ -392,38 +372,6 @@ impl Changing<'_> {
 /// Returns each group's primary, if it answers, and the newest report of the group. Queries the
 /// given nodes and the peers that they are connected to.
 fn groups(nodes: &NodesArgs) -> anyhow::Result<Vec<(Option<u64>, GroupReport)>> {
-    let mut last = None;
-    let mut reports: Vec<StatusReport> = Vec::new();
-    let mut addresses = nodes.nodes.clone();
-    let mut asked = 0;
-    while let Some(address) = addresses.get(asked) {
-        asked += 1;
-        match chronon_client::status(*address, nodes.timeout()) {
-            Ok(report) => {
-                let linked = report.peers.iter().filter(|peer| peer.linked);
-                let told = linked.filter_map(|peer| peer.requests.as_ref()?.parse().ok());
-                addresses.extend(told.filter(|told| !addresses.contains(told)).collect::<Vec<_>>());
-                reports.push(report);
-            }
-            Err(error) => last = Some(error),
-        }
-    }
-    if reports.is_empty() {
-        return Err(last.map_or_else(|| ClientError::NoAddress.into(), anyhow::Error::from));
-    }
-    let ids: BTreeSet<u32> =
-        reports.iter().flat_map(|report| report.groups.iter().map(|group| group.group)).collect();
-    let of = |id: u32| {
-        let said = reports.iter().flat_map(|report| {
-            let own = report.groups.iter().filter(move |group| group.group == id);
-            own.map(|group| (group.role == "primary").then_some(report.node))
-                .zip(report.groups.iter().filter(move |group| group.group == id).cloned())
-        });
-        said.max_by_key(|(primary, group)| (group.view, primary.is_some()))
-    };
-    Ok(ids.into_iter().filter_map(of).collect())
-}
-
-fn node(text: &str) -> Result<NodeId, String> {
-    parse_node(text.trim()).ok_or_else(|| "a node id is a whole number from 1".to_owned())
+    let survey = Survey::of_connected(nodes).require_an_answer()?;
+    Ok(survey.groups().into_iter().map(|(primary, group)| (primary, group.clone())).collect())
 }

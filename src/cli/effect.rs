@@ -8,21 +8,24 @@ use chronon_core::node::{AdminOp, AdminRequest};
 use chronon_core::types::GroupId;
 use chronon_text::escape_line;
 use clap::{Args, Subcommand};
-use comfy_table::Table;
-use comfy_table::presets::NOTHING;
 use serde_json::{Value, json};
 
 use super::events::{self, EndpointArgs, ServerArgs, effect};
-use super::output::cells;
 use super::work::{self, WorkArgs};
-use super::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
-use chronon_client;
+use crate::args::is_flag_given;
+use crate::args::{FreshnessArgs, NodesArgs, parse_group};
+use crate::output::{Answer, show};
+use crate::output::{counted, table, warn};
 
 /// Process events as a pull worker; manage the side effects of applications.
 ///
 /// Commands for a topic's events connect to --server. Commands for the side effects of an
 /// application, such as the `post` demo, connect to --nodes.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon effect claim jobs workers --within 30s\n\
+    chronon effect complete DELIVERY_ID\n\
+    chronon effect work mail --exec ./send-mail.sh")]
 pub(super) struct EffectArgs {
     #[command(subcommand)]
     verb: EffectVerb,
@@ -31,31 +34,46 @@ pub(super) struct EffectArgs {
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the application (side effects only).
-    #[arg(long, global = true, default_value = "2", value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum EffectVerb {
     /// Lease events of a topic; complete, fail or renew each before its lease expires.
+    #[command(after_help = "chronon effect claim jobs workers --count 10 --within 30s --lease 5m")]
     Claim(effect::ClaimArgs),
     /// Restart the lease of a claimed event.
+    #[command(after_help = "chronon effect renew DELIVERY_ID")]
     Renew(effect::DeliveryArgs),
     /// Acknowledge a claimed event as processed.
+    #[command(after_help = "chronon effect complete DELIVERY_ID")]
     Complete(effect::DeliveryArgs),
     /// Report that a claimed event failed, so that it is retried or dead-lettered.
+    #[command(after_help = "\
+        chronon effect fail DELIVERY_ID \"upstream is busy\" --retry-in 1m\n\
+        chronon effect fail DELIVERY_ID \"invalid order\" --give-up")]
     Fail(effect::FailArgs),
     /// Deliver dead letters of a consumer group again; the older form of `dlq redrive`.
+    #[command(hide = true)]
+    #[command(after_help = "chronon effect retry jobs workers 1000:7")]
     Retry(effect::RetryArgs),
     /// Delete dead letters of a consumer group; the older form of `dlq discard`.
+    #[command(hide = true)]
+    #[command(after_help = "chronon effect abandon jobs workers 1000:7")]
     Abandon(effect::AbandonArgs),
     /// The older form of `chronon endpoint`.
+    #[command(hide = true)]
     Endpoint(EndpointArgs),
     /// List a consumer group's unfinished deliveries, or an application's dead side effects.
     ///
     /// With a topic and a consumer group, lists the deliveries that are open, in backoff or dead.
     /// Without them, lists the side effects that were dead-lettered, oldest first.
+    #[command(after_help = "\
+        chronon effect list orders endpoint:shop\n\
+        chronon effect list")]
     List {
+        /// The topic.
         #[arg(requires = "consumer_group")]
         topic: Option<String>,
         /// The consumer group; an endpoint's is `endpoint:NAME`.
@@ -64,7 +82,10 @@ enum EffectVerb {
         freshness: FreshnessArgs,
     },
     /// Show a dead side effect in full.
+    #[command(after_help = "\
+        chronon effect show 9f2c41d07be3a856c1e0f47a3d92b6e85a17c3f9042de6b8917a5c3e0d4f6b21")]
     Show {
+        /// The id of the side effect, as `effect list` prints it.
         #[arg(value_parser = parse_id)]
         id: SideEffectId,
         #[command(flatten)]
@@ -74,23 +95,26 @@ enum EffectVerb {
     ///
     /// The side effect gets a full set of attempts and keeps its Idempotency-Key. Its application
     /// is notified of the new outcome, as it was of the failure.
+    #[command(after_help = "\
+        chronon effect redrive 9f2c41d07be3a856c1e0f47a3d92b6e85a17c3f9042de6b8917a5c3e0d4f6b21")]
     Redrive {
+        /// The id of the side effect, as `effect list` prints it.
         #[arg(value_parser = parse_id)]
         id: SideEffectId,
     },
     Work(WorkArgs),
     /// Delete a dead side effect for good (for a topic's dead letters, use `dlq discard`).
+    #[command(after_help = "\
+        chronon effect discard 9f2c41d07be3a856c1e0f47a3d92b6e85a17c3f9042de6b8917a5c3e0d4f6b21")]
     Discard {
+        /// The id of the side effect, as `effect list` prints it.
         #[arg(value_parser = parse_id)]
         id: SideEffectId,
     },
 }
 
-pub(super) fn run(mut args: EffectArgs, matches: &clap::ArgMatches) -> anyhow::Result<Answer> {
-    if let EffectVerb::Endpoint(endpoint) = &mut args.verb {
-        endpoint.forget_inherited_timeout(matches);
-    }
-    let args = &args;
+pub(super) fn run(args: &EffectArgs, given: &clap::ArgMatches) -> anyhow::Result<Answer> {
+    warn_of_unused_flags(&args.verb, given);
     match &args.verb {
         EffectVerb::Claim(claim) => effect::claim(claim, &args.server),
         EffectVerb::Renew(delivery) => effect::renew(delivery, &args.server),
@@ -100,13 +124,38 @@ pub(super) fn run(mut args: EffectArgs, matches: &clap::ArgMatches) -> anyhow::R
         EffectVerb::Abandon(abandon) => effect::abandon(abandon, &args.server),
         EffectVerb::Endpoint(endpoint) => events::endpoint(endpoint),
         EffectVerb::List { topic: Some(topic), consumer_group: Some(group), .. } => {
-            effect::unended((topic, group), &args.server)
+            effect::list_unfinished((topic, group), &args.server)
         }
         EffectVerb::List { freshness, .. } => list(args, *freshness),
         EffectVerb::Show { id, freshness } => show_one(args, *id, *freshness),
         EffectVerb::Work(work) => work::run(work, &args.nodes, args.group),
         EffectVerb::Redrive { id } => order(args, *id, AdminOp::Redrive(*id), "redriven"),
         EffectVerb::Discard { id } => order(args, *id, AdminOp::Discard(*id), "discarded"),
+    }
+}
+
+/// Warns of flags for the port that the subcommand does not use. `effect` accepts those of both.
+fn warn_of_unused_flags(verb: &EffectVerb, given: &clap::ArgMatches) {
+    let uses_requests_port = matches!(
+        verb,
+        EffectVerb::List { topic: None, .. }
+            | EffectVerb::Show { .. }
+            | EffectVerb::Work(_)
+            | EffectVerb::Redrive { .. }
+            | EffectVerb::Discard { .. }
+    );
+    let is_given = |id| is_flag_given(given, id);
+    if uses_requests_port {
+        if is_given("server") && !is_given("nodes") {
+            warn(format_args!("--server has no effect here: this command needs --nodes, the requests port"));
+        }
+        return;
+    }
+    if is_given("nodes") && !is_given("server") {
+        warn(format_args!("--nodes has no effect here: this command needs --server, the gRPC port"));
+    }
+    if is_given("group") {
+        warn(format_args!("--consensus-group has no effect here: it applies only to side effects"));
     }
 }
 
@@ -118,7 +167,7 @@ fn list(args: &EffectArgs, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
         let (op, view) =
             chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
         let DeadView::List(DeadPage { rows: page, next, count, bytes, dropped }) = view else {
-            anyhow::bail!("a list was asked for, and one side effect was shown");
+            anyhow::bail!("the node answered a list query with a single side effect");
         };
         rows.extend(page);
         if next.is_none() {
@@ -127,23 +176,20 @@ fn list(args: &EffectArgs, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
         after = next;
     };
     let (count, bytes, dropped) = last;
-    let mut table = Table::new();
-    table.load_style(NOTHING);
-    table.set_header(["id", "given up by", "attempts", "target", "last words"]);
-    for row in &rows {
-        let why: String = show(&row.why).chars().take(WHY_SHOWN).collect();
-        let id = row.id.to_string();
-        table.add_row(cells([
-            id,
+    let cells = |row: &DeadRow| {
+        let reason: String = show(&row.why).chars().take(WHY_SHOWN).collect();
+        [
+            row.id.to_string(),
             format!("op {}", row.since),
             row.attempts.to_string(),
             row.target.clone(),
-            why,
-        ]));
-    }
-    let mut text = if rows.is_empty() { "none".to_owned() } else { table.to_string() };
+            reason,
+        ]
+    };
+    let header = ["id", "dead since", "attempts", "target", "last error"];
+    let mut text = if rows.is_empty() { "none".to_owned() } else { table(header, rows.iter().map(cells)) };
     if dropped > 0 {
-        text.push_str(&format!("\n{dropped} more were dropped, for there were too many"));
+        text.push_str(&format!("\n{dropped} more dropped, because the list was full"));
     }
     let dead: Vec<Value> = rows.iter().map(json_of).collect();
     let json = json!({ "op": op.get(), "count": count, "bytes": bytes, "dropped": dropped, "dead": dead });
@@ -158,6 +204,7 @@ fn json_of(row: &DeadRow) -> Value {
         "attempts": row.attempts,
         "target": row.target,
         "why": show(&row.why),
+        "reason": show(&row.why),
     })
 }
 
@@ -166,20 +213,21 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
     let (op, view) =
         chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
     let DeadView::Show(found) = view else {
-        anyhow::bail!("one side effect was asked for, and a list was shown");
+        anyhow::bail!("the node answered a query for one side effect with a list");
     };
     let Some(Dead { place, since, side_effect, attempts, why, .. }) = found else {
         anyhow::bail!(
-            "no side effect {id} of group {} is dead; `chronon effect list` names those that are",
+            "group {} has no dead side effect {id}; `chronon effect list` shows the dead ones",
             args.group
         );
     };
     let (target, body, why) = (side_effect.target(), show(side_effect.body()), show(&why));
     let retry = side_effect.retry();
     let text = format!(
-        "emitted by op {}, to {}: {body:?}\ngiven up by op {since} after {attempts} attempts; the last that was said: {why:?}",
+        "emitted by op {}, to {}: {body:?}\ngiven up by op {since} after {}; last error: {why:?}",
         place.op,
-        escape_line(target)
+        escape_line(target),
+        counted(attempts, "attempt")
     );
     let json = json!({
         "op": op.get(),
@@ -191,6 +239,7 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
         "target": target,
         "body": body,
         "why": why,
+        "reason": why,
     });
     Ok(Answer { text, json })
 }

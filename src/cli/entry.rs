@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use anyhow::anyhow;
+use chronon_client::ClientError;
 use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op, Timestamp};
@@ -10,15 +12,18 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::times::{ZoneArgs, since_1970};
-use super::{Answer, NodesArgs, parse_group};
-use chronon_client;
+use crate::args::{NodesArgs, parse_group};
+use crate::output::Answer;
 use chronon_wire::protocol::LookUp;
 
 /// Show a committed log entry, fetched from a running node.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon log entry --consensus-group 4 --op 17\n\
+    chronon log entry --consensus-group 4 --time \"2027-01-05 09:00\"")]
 pub(super) struct EntryArgs {
     /// The number of the consensus group.
-    #[arg(long, value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
     #[command(flatten)]
     at: AtArgs,
@@ -59,28 +64,30 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
     };
     let nanos = match args.zone.instants([time])? {
         [Some(at)] => u64::try_from(since_1970(at)?.as_nanos())
-            .map_err(|_| anyhow::anyhow!("--time is too late: consensus time ends in the year 2554"))?,
+            .map_err(|_| anyhow!("--time is too late: consensus time ends in the year 2554"))?,
         [None] => nanos,
     };
     let at = args.at.op.map_or(At::Time(Timestamp::from_nanos(nanos)), |op| At::Op(Op::new(op)));
-    let mut why = String::from("no node was named");
+    let mut why = anyhow::Error::from(ClientError::NoAddress);
     for address in &args.nodes.nodes {
         let look_up = LookUp { group: args.group, sought: at.into() };
         why = match chronon_client::look_up(*address, args.nodes.timeout(), look_up) {
             Ok(LookupResult::Entries(entries)) => match entries.first() {
                 Some(entry) => return Ok(show(entry)),
-                None => format!("{address} has answered with no entry"),
+                None => anyhow!("{address} returned no entry"),
             },
-            Ok(LookupResult::Later) => format!("{address} has not applied any such entry yet"),
-            Ok(LookupResult::Gone) => format!("{address} does not keep it any more"),
-            Ok(LookupResult::Unreadable) => format!("{address} fetches it from its peers; ask again"),
-            Ok(LookupResult::Refused) => {
-                format!("{address} has no such group, is not ready, or is asked too much at once")
+            Ok(LookupResult::Later) => anyhow!("{address} has not applied such an entry yet"),
+            Ok(LookupResult::Gone) => anyhow!("{address} no longer retains the entry"),
+            Ok(LookupResult::Unreadable) => {
+                anyhow!("{address} is repairing the entry from its peers; try again")
             }
-            Err(error) => error.to_string(),
+            Ok(LookupResult::Refused) => {
+                anyhow!("{address} has no such group, is not ready, or is overloaded")
+            }
+            Err(error) => error.into(),
         };
     }
-    anyhow::bail!(why)
+    Err(why)
 }
 
 fn show(entry: &Entry) -> Answer {
@@ -94,7 +101,7 @@ fn show(entry: &Entry) -> Answer {
         && let Ok(commands) = commands(entry.payload()).collect::<Result<Vec<_>, _>>()
     {
         for command in commands {
-            let (client, number, body) = (command.client, command.number, super::show(&command.body));
+            let (client, number, body) = (command.client, command.number, crate::output::show(&command.body));
             let _ = write!(text, "\n  client {client} request {number}: {}", escape_line(&body));
             shown.push(json!({ "client": client.to_string(), "number": number.get(), "body": body }));
         }

@@ -1,33 +1,44 @@
 //! `chronon format`: creates a node's data directory. Custom applications reuse it.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chronon_core::types::{ARCHIVE_CHUNK_BYTES, Archiving, ClusterId, GroupId, NodeId};
 use clap::{Args, Command};
 use serde_json::json;
 
-use super::{Answer, Groups};
+use crate::args::Groups;
+use crate::args::parse_node_id;
+use crate::output::Answer;
 use chronon_server::bootstrap::{SESSIONS_MAX, identity};
-use chronon_server::config::{parse_cluster, parse_node};
+use chronon_server::config::{Given, ServeConfig, Source, flag, keys, parse_cluster, read_file};
 use chronon_server::disk::sync_disk;
 
 /// Create a node's data directory, once, before its first start.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon format --config /etc/chronon/chronon.toml\n\
+    chronon format --data-dir /var/lib/chronon --cluster prod --node 1 --voters 1,2,3\n\
+    # Prepare a fourth node for `chronon cluster add`\n\
+    chronon format --data-dir /var/lib/chronon --cluster prod --node 4 --voters 1,2,3 --join")]
 pub(super) struct FormatArgs {
+    /// Read `data_dir`, `cluster`, `node` and `peers` from the configuration file of `serve`. Flags
+    /// and variables override it.
+    #[arg(long, env = "CHRONON_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
     /// The directory to create; it must not exist or be empty (`lost+found` is ignored).
-    #[arg(long, env = "CHRONON_DATA_DIR")]
-    data_dir: PathBuf,
+    #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR", required_unless_present = "config")]
+    data_dir: Option<PathBuf>,
     /// The cluster's name or id, the same on all its nodes. Up to 32 hex digits are an id. Any
     /// other name stands for the first 128 bits of its BLAKE3 hash.
-    #[arg(long, env = "CHRONON_CLUSTER", value_parser = cluster)]
-    cluster: ClusterId,
+    #[arg(long, env = "CHRONON_CLUSTER", value_name = "NAME", required_unless_present = "config", value_parser = cluster)]
+    cluster: Option<ClusterId>,
     /// This node's id, a number from 1.
-    #[arg(long, env = "CHRONON_NODE", value_parser = node)]
-    node: NodeId,
+    #[arg(long, env = "CHRONON_NODE", value_name = "ID", required_unless_present = "config", value_parser = parse_node_id)]
+    node: Option<NodeId>,
     /// The ids of the cluster's initial nodes, separated by commas. They include this node, unless
     /// it has --join [default with --config: the nodes in `peers`].
-    #[arg(long, value_delimiter = ',', required = true, value_parser = node)]
+    #[arg(long, value_delimiter = ',', value_name = "ID,...", required_unless_present = "config", value_parser = parse_node_id)]
     voters: Vec<NodeId>,
     /// Prepare the node to join an existing cluster through `chronon cluster add`. Give the same
     /// --voters, --consensus-group, --sessions-max and --archive as for the initial nodes.
@@ -35,11 +46,11 @@ pub(super) struct FormatArgs {
     join: bool,
     /// A consensus group and its application, as in 4:events; may be repeated. A topic has up to
     /// one partition in each `events` group.
-    #[arg(long = "group", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER:KIND", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
     groups: Vec<(GroupId, String)>,
     /// Keep at most this many client sessions per group. Beyond that, or beyond 256 MiB of cached
     /// replies, the session that has been idle longest is evicted.
-    #[arg(long, default_value_t = SESSIONS_MAX, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = SESSIONS_MAX, value_parser = clap::value_parser!(u32).range(1..))]
     sessions_max: u32,
     /// Archive each group's committed entries; 4194304:256 keeps the last 256 chunks of 4 MiB. That
     /// is the default for `events` groups. By default other groups keep only their state and the
@@ -60,33 +71,75 @@ pub(super) fn command_of(command: Command, groups: Groups) -> Command {
 }
 
 pub(super) fn run(args: &FormatArgs) -> anyhow::Result<Answer> {
-    let founds = args.voters.contains(&args.node);
+    let Member { data_dir, cluster, node, voters } = args.member()?;
+    let is_voter = voters.contains(&node);
     anyhow::ensure!(
-        founds || args.join,
-        "--voters does not name node {}: name it, or give --join for a node that is to join a cluster",
-        args.node
+        is_voter || args.join,
+        "--voters does not include node {node}: add it, or give --join if it joins an existing cluster"
     );
     anyhow::ensure!(
-        !(founds && args.join),
-        "node {} is one of --voters: a node that is to --join is none of those that the cluster was founded with",
-        args.node
+        !(is_voter && args.join),
+        "node {node} is one of --voters, but has --join: list only the cluster's initial nodes in --voters"
     );
-    let identity =
-        identity(args.cluster, args.node, &args.voters, &args.groups, args.sessions_max, args.archive);
-    sync_disk::format(&args.data_dir, &identity)?;
-    let (path, cluster) = (args.data_dir.display(), format!("{:032x}", args.cluster.get()));
-    Ok(Answer {
-        text: format!("{path}: formatted for node {} of cluster {cluster}", args.node),
-        json: json!({ "data_dir": path.to_string(), "cluster": cluster, "node": args.node.get() }),
-    })
+    let identity = identity(cluster, node, &voters, &args.groups, args.sessions_max, args.archive);
+    sync_disk::format(&data_dir, &identity)?;
+    let (path, cluster) = (data_dir.display().to_string(), format!("{:032x}", cluster.get()));
+    let voters: Vec<u64> = voters.iter().map(|voter| voter.get()).collect();
+    let mut text = format!("{path}: formatted for node {node} of cluster {cluster}");
+    if args.voters.is_empty() {
+        text += &format!(", with voters {}", Vec::from_iter(voters.iter().map(u64::to_string)).join(","));
+    }
+    Ok(Answer::line(
+        text,
+        json!({ "data_dir": path, "cluster": cluster, "node": node.get(), "voters": voters }),
+    ))
+}
+
+/// The settings that come from either the flags or the configuration file.
+#[derive(Debug)]
+struct Member {
+    data_dir: PathBuf,
+    cluster: ClusterId,
+    node: NodeId,
+    voters: Vec<NodeId>,
+}
+
+impl FormatArgs {
+    fn member(&self) -> anyhow::Result<Member> {
+        let flags = [
+            ("data_dir", self.data_dir.as_ref().map(|dir| dir.display().to_string())),
+            ("cluster", self.cluster.map(|cluster| format!("{:x}", cluster.get()))),
+            ("node", self.node.map(|node| node.to_string())),
+        ];
+        // A command line that is complete does not depend on a CHRONON_CONFIG that is meant for `serve`.
+        let is_complete = flags.iter().all(|(_, text)| text.is_some()) && !self.voters.is_empty();
+        let is_ambient = |path: &Path| std::env::var_os("CHRONON_CONFIG").is_some_and(|named| named == path);
+        let config = self.config.as_deref().filter(|path| !(is_complete && is_ambient(path)));
+        let flags = flags.into_iter().filter_map(|(key, text)| {
+            Some((key, Given { text: text?, source: Source::Flag(format!("--{}", flag(key))) }))
+        });
+        let file = config.map(read_file).transpose()?.unwrap_or_default();
+        let ServeConfig { data_dir, cluster, node, peers, .. } = ServeConfig::resolve(flags.collect(), file)?;
+        let mut voters = self.voters.clone();
+        if voters.is_empty() {
+            // Guessing "this node alone" would make every node of the cluster a cluster of its own.
+            voters = peers.keys().copied().filter(|peer| *peer != node).collect();
+            anyhow::ensure!(
+                !peers.is_empty() && !(self.join && voters.is_empty()),
+                "the configuration file lists no `peers`: add them, or give --voters (for a single node, \
+                 --voters {node})"
+            );
+            voters.extend((!self.join).then_some(node));
+            voters.sort_unstable();
+        }
+        // The flag's path may not be UTF-8, and then its text is lossy.
+        Ok(Member { data_dir: self.data_dir.clone().unwrap_or(data_dir), cluster, node, voters })
+    }
 }
 
 fn cluster(text: &str) -> Result<ClusterId, String> {
-    parse_cluster(text).ok_or_else(|| "a cluster id is up to 32 hex digits".to_owned())
-}
-
-fn node(text: &str) -> Result<NodeId, String> {
-    parse_node(text.trim()).ok_or_else(|| "a node id is a whole number from 1".to_owned())
+    let allowed = keys().find(|(key, _)| *key == "cluster").map_or("", |(_, allowed)| allowed);
+    parse_cluster(text).ok_or_else(|| format!("expected {allowed}"))
 }
 
 fn archive(text: &str) -> Result<Archiving, String> {
@@ -141,8 +194,32 @@ mod tests {
         Ok(args.groups.into_iter().map(|(group, kind)| (group.get(), kind)).collect())
     }
 
+    /// Returns the directory, cluster, node and voters for a configuration file and flags.
+    fn configured(file: &str, flags: &str) -> Result<String, String> {
+        let config = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&config, format!("data_dir = 'd'\ncluster = 'c1'\nnode = 2\n{file}")).unwrap();
+        let words =
+            ["own", "--config", config.path().to_str().unwrap()].into_iter().chain(flags.split_whitespace());
+        let given = command_of(Command::new("own"), super::GROUPS).get_matches_from(words);
+        let member =
+            FormatArgs::from_arg_matches(&given).unwrap().member().map_err(|error| error.to_string())?;
+        let voters: Vec<u64> = member.voters.iter().map(|voter| voter.get()).collect();
+        Ok(format!("{} {:x} {} {voters:?}", member.data_dir.display(), member.cluster.get(), member.node))
+    }
+
     #[test]
-    fn a_program_of_ones_own_founds_groups_of_its_own_kinds() {
+    fn the_configuration_file_supplies_what_the_flags_omit() {
+        let all = "peers = { 1 = 'a:1', 2 = 'b:1', 3 = 'c:1' }";
+        assert_eq!(configured(all, "").unwrap(), "d c1 2 [1, 2, 3]");
+        assert_eq!(configured("peers = { 1 = 'a:1', 3 = 'c:1' }", "").unwrap(), "d c1 2 [1, 2, 3]");
+        assert_eq!(configured(all, "--join").unwrap(), "d c1 2 [1, 3]");
+        assert_eq!(configured(all, "--data-dir e --cluster c2 --node 1 --voters 1").unwrap(), "e c2 1 [1]");
+        assert!(configured("", "").unwrap_err().contains("--voters 2"));
+        assert!(configured("peers = 'x'", "").unwrap_err().contains(":4:9: key `peers`"));
+    }
+
+    #[test]
+    fn a_custom_application_formats_only_groups_of_its_own_kinds() {
         assert_eq!(groups(&[]), Ok(vec![(0, "seats".to_owned()), (3, "halls".to_owned())]));
         assert_eq!(groups(&["--group", "7:halls"]), Ok(vec![(7, "halls".to_owned())]));
         let refused = groups(&["--group", "0:bank"]).expect_err("a bank is not its own");

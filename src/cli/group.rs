@@ -6,24 +6,27 @@ use chronon_core::types::{GroupId, Op};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{Answer, NodesArgs, parse_group};
-use chronon_client;
+use crate::args::{NodesArgs, parse_group};
+use crate::output::Answer;
 
 /// Unblock a halted consensus group, or upgrade its application schema.
 ///
 /// For consumer groups, see `chronon consumers`.
 #[derive(Debug, Subcommand)]
+#[command(after_help = "chronon group skip --consensus-group 0 --op 1042 --event 0")]
 pub(super) enum GroupVerb {
     /// Skip the event that halted a consensus group because its application panicked.
+    #[command(after_help = "chronon group skip --consensus-group 0 --op 1042 --event 0")]
     Skip(SkipArgs),
     /// Activate a newer application schema; the build on every member must support it.
+    #[command(after_help = "chronon group activate --consensus-group 4 --schema 2")]
     Activate(ActivateArgs),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct SkipArgs {
     /// The number of the consensus group.
-    #[arg(long, value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
     /// The op of the log entry at which the group halted, as `chronon status` shows it.
     #[arg(long, value_name = "N")]
@@ -38,7 +41,7 @@ pub(super) struct SkipArgs {
 #[derive(Args, Debug)]
 pub(super) struct ActivateArgs {
     /// The number of the consensus group.
-    #[arg(long, value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", value_parser = parse_group)]
     group: GroupId,
     /// The schema version, which must be newer than the active one.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -74,7 +77,7 @@ fn activate(args: &ActivateArgs) -> anyhow::Result<Answer> {
         AdminRequest { group, deed: AdminOp::Activate(Schema(schema)) },
     )?;
     Ok(Answer {
-        text: format!("group {group} behaves as schema {schema} says, from op {at} on"),
+        text: format!("group {group} uses schema {schema} from op {at} on"),
         json: json!({ "group": group.get(), "schema": schema, "activated_by": at.get() }),
     })
 }

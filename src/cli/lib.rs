@@ -3,6 +3,7 @@
 //! Each command's module holds its arguments, help and examples. `args` has the options that
 //! commands share, and `output` prints their answers.
 
+mod args;
 mod chronosdb;
 mod cluster;
 mod demos;
@@ -11,9 +12,12 @@ mod entry;
 mod events;
 mod format;
 mod group;
+mod help;
 mod log;
 mod logging;
+mod man;
 mod output;
+mod ports;
 mod serve;
 mod status;
 mod times;
@@ -21,40 +25,49 @@ mod work;
 
 use std::ffi::OsString;
 use std::io::Write as _;
-use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::node::Freshness;
-use chronon_core::types::{Blob, GroupId};
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use tracing::level_filters::LevelFilter;
 
-use chronon_client::{ClientConfig, LastAnswered};
-use chronon_server::net::peer_resolver::{NoPlace, Place};
 use logging::start_logs;
 pub use output::print_error;
-use output::{exit_with_usage, print};
+use output::{Format, exit_with_usage, print, print_and_exit};
 
 /// Chronon is a replicated event database: schedule events and cron jobs, and have them delivered
 /// to consumers, workers and webhooks.
 #[derive(Debug, Parser)]
-#[command(name = "chronon", version, about, max_term_width = 110)]
+#[command(name = "chronon", version, max_term_width = help::WIDTH_MAX)]
+#[command(after_help = "\
+    # Start a node for trying things out\n\
+    chronon serve --dev\n\
+    # Schedule an event, and wait for it\n\
+    chronon publish reminders \"call Ada\" --in 10s\n\
+    chronon subscribe reminders --group phone --count 1\n\
+    # Post an event to a webhook every night\n\
+    chronon endpoint set reports mailer http://127.0.0.1:8000/hook\n\
+    chronon publish reports run --id nightly --cron \"30 2 * * *\"\n\
+    # Show the options and examples of a command\n\
+    chronon publish --help")]
 struct Cli {
     /// The output format; json prints one value per line.
-    #[arg(short, long, value_enum, default_value_t, global = true)]
+    #[arg(
+        short,
+        long,
+        value_enum,
+        value_name = "FORMAT",
+        default_value_t,
+        global = true,
+        display_order = 900
+    )]
     output: Format,
+    /// The same as `--output json`.
+    #[arg(long, global = true, conflicts_with = "output", display_order = 901)]
+    json: bool,
     #[command(subcommand)]
     verb: Verb,
-}
-
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
-enum Format {
-    #[default]
-    Text,
-    Json,
 }
 
 #[derive(Debug, Subcommand)]
@@ -75,6 +88,7 @@ enum Verb {
     Post(demos::post::PostArgs),
     Effect(effect::EffectArgs),
     Status(status::StatusArgs),
+    Health(status::health::HealthArgs),
     #[command(subcommand)]
     Group(group::GroupVerb),
     #[command(subcommand)]
@@ -88,79 +102,13 @@ enum Verb {
     #[cfg(feature = "lab")]
     Bench(chronon_lab::bench::BenchVerb),
     /// Print a tab-completion script for a shell.
+    #[command(after_help = "\
+        chronon completions bash > ~/.local/share/bash-completion/completions/chronon")]
     Completions {
         /// The shell.
         shell: Shell,
     },
-}
-
-/// An answer in both forms.
-#[derive(Debug)]
-struct Answer {
-    text: String,
-    json: serde_json::Value,
-}
-
-#[cfg(feature = "lab")]
-impl From<chronon_lab::report::Report> for Answer {
-    fn from(report: chronon_lab::report::Report) -> Self {
-        Self { text: report.text, json: report.json }
-    }
-}
-
-/// Whom to ask.
-#[derive(Args, Clone, Debug)]
-struct NodesArgs {
-    /// Where nodes listen for requests.
-    #[arg(
-        long,
-        global = true,
-        env = "CHRONON_NODES",
-        value_delimiter = ',',
-        default_value = "127.0.0.1:9100",
-        value_parser = found
-    )]
-    nodes: Vec<SocketAddr>,
-    /// How long to wait for an answer, as in 10s; a bare number is seconds.
-    #[arg(long, global = true, env = "CHRONON_TIMEOUT", default_value = "10", value_parser = times::up_to_an_hour(Duration::from_millis(1)))]
-    timeout: Duration,
-    /// Lasts over all that a verb asks.
-    #[arg(skip)]
-    last_answered: LastAnswered,
-}
-
-/// The address that a host and a port mean.
-fn found(text: &str) -> Result<SocketAddr, String> {
-    let place: Place = text.parse().map_err(|error: NoPlace| error.to_string())?;
-    place.find().map_err(|error| format!("{place} is not found: {error}"))
-}
-
-impl NodesArgs {
-    fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
-    fn client(&self) -> ClientConfig {
-        ClientConfig {
-            request_timeout: self.timeout(),
-            last_answered: self.last_answered.clone(),
-            ..ClientConfig::new(self.nodes.clone())
-        }
-    }
-}
-
-/// How new a state must be that is asked for.
-#[derive(Args, Clone, Copy, Debug)]
-struct FreshnessArgs {
-    /// Take what the node has, which may be behind; without, the answer shows everything that was acknowledged before.
-    #[arg(long)]
-    stale: bool,
-}
-
-impl FreshnessArgs {
-    fn freshness(self) -> Freshness {
-        if self.stale { Freshness::Stale } else { Freshness::Linearizable }
-    }
+    Man(man::ManArgs),
 }
 
 /// Runs the command that `arguments` name. The first argument is the program's name.
@@ -172,42 +120,54 @@ impl FreshnessArgs {
 /// The reason why the command failed, worded for [`print_error`].
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
     let Some(arguments) = chronosdb::serve_if_meant(arguments)? else { return Ok(()) };
-    let matches =
-        Cli::command().try_get_matches_from(arguments).unwrap_or_else(|error| exit_with_usage(error));
+    let matches = help::lay_out(Cli::command())
+        .try_get_matches_from(&arguments)
+        .unwrap_or_else(|error| exit_with_usage(help::with_tip(error, &Cli::command(), &arguments)));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let is_server = matches!(cli.verb, Verb::Serve(_));
     start_logs(if is_server { LevelFilter::INFO } else { LevelFilter::WARN })?;
-    let answer = match cli.verb {
+    let output = if cli.json { Format::Json } else { cli.output };
+    dispatch(cli.verb, &matches, output).map_err(|error| ports::explain(error, &matches))
+}
+
+fn dispatch(verb: Verb, matches: &ArgMatches, output: Format) -> anyhow::Result<()> {
+    let given = args::innermost(matches);
+    let answer = match verb {
         Verb::Format(args) => format::run(&args)?,
-        Verb::Serve(args) => {
-            let Some((_, given)) = matches.subcommand() else { anyhow::bail!("no verb was given") };
-            serve::run(serve::BUILTIN, &args, given, cli.output)?
-        }
+        Verb::Serve(args) => serve::run(serve::BUILTIN, &args, given, output)?,
         Verb::Publish(args) => events::publish(&args)?,
-        Verb::Subscribe(args) => events::subscribe(&args, cli.output)?,
-        Verb::Replay(args) => events::replay(&args, cli.output)?,
+        Verb::Subscribe(args) => events::subscribe(&args, output)?,
+        Verb::Replay(args) => events::replay(&args, output)?,
         Verb::Topic(args) => events::topic(&args)?,
         Verb::Consumers(args) => events::consumers(&args)?,
-        Verb::Event(args) => events::event(&args, cli.output)?,
+        Verb::Event(args) => events::event(&args, output)?,
         Verb::Schedule(args) => events::schedule(&args)?,
         Verb::Endpoint(args) => events::endpoint(&args)?,
         Verb::Dlq(args) => events::dlq(&args)?,
         Verb::Kv(args) => demos::kv::run(&args)?,
         Verb::Bank(args) => demos::bank::run(&args)?,
         Verb::Post(args) => demos::post::run(&args)?,
-        Verb::Effect(args) => effect::run(args, &matches)?,
+        Verb::Effect(args) => effect::run(&args, given)?,
         Verb::Status(args) => {
-            let (answer, is_reached) = status::run(&args)?;
-            print(cli.output, &answer);
-            anyhow::ensure!(is_reached, "no node has answered");
+            let (answer, is_reached) = status::run(&args);
+            print(output, &answer);
+            anyhow::ensure!(is_reached, "no node answered; check --nodes, and that a node is running");
             return Ok(());
         }
+        Verb::Health(args) => {
+            let (answer, status) = status::health::run(&args);
+            if status != 0 {
+                print_and_exit(output, &answer, status);
+            }
+            answer
+        }
+        Verb::Man(args) => man::run(&args, Cli::command())?,
         Verb::Group(verb) => group::run(&verb)?,
-        Verb::Cluster(verb) => cluster::run(&verb)?,
+        Verb::Cluster(verb) => cluster::run(&verb, output)?,
         Verb::Log(verb) => {
             let (answer, is_sound) = log::run(&verb)?;
-            print(cli.output, &answer);
-            anyhow::ensure!(is_sound, "the data directory has lost something that was durable");
+            print(output, &answer);
+            anyhow::ensure!(is_sound, "the data directory has lost durable data");
             return Ok(());
         }
         #[cfg(feature = "lab")]
@@ -217,16 +177,13 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> 
         Verb::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "chronon", &mut script);
-            std::io::stdout().write_all(&script).context("standard output takes nothing")?;
+            std::io::stdout().write_all(&script).context("cannot write to standard output")?;
             return Ok(());
         }
     };
-    print(cli.output, &answer);
+    print(output, &answer);
     Ok(())
 }
-
-/// The groups of a program, each with its kind.
-type Groups = &'static [(u32, &'static str)];
 
 /// Runs `format` for a custom application. Call it from the application's `main`.
 ///
@@ -242,7 +199,7 @@ pub fn format_own(
     arguments: impl IntoIterator<Item = OsString>,
     groups: &'static [(u32, &'static str)],
 ) -> anyhow::Result<()> {
-    let command = format::command_of(clap::Command::new(program), groups);
+    let command = without_examples(format::command_of(clap::Command::new(program), groups));
     let given = command.get_matches_from(std::iter::once(program.into()).chain(arguments));
     let args = format::FormatArgs::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
     print(Format::Text, &format::run(&args)?);
@@ -266,25 +223,20 @@ pub fn serve_own<A: ChrApplication>(
     application: A,
     groups: &'static [(u32, &'static str)],
 ) -> anyhow::Result<()> {
-    let command = serve::ServeArgs::augment_args(clap::Command::new(program));
+    let command = without_examples(serve::ServeArgs::augment_args(clap::Command::new(program)));
     let given = command.get_matches_from(std::iter::once(program.into()).chain(arguments));
     let args = serve::ServeArgs::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
     start_logs(LevelFilter::INFO)?;
-    let served = serve::Served { application, groups, invitation: "" };
+    let served = serve::Served { application, groups, banner: "" };
     let answer = serve::run(served, &args, &given, Format::Text)?;
     print(Format::Text, &answer);
     Ok(())
 }
 
-/// A group by number.
-fn parse_group(text: &str) -> Result<GroupId, String> {
-    text.parse().map(GroupId::new).map_err(|_| "a group is a whole number from 0".to_owned())
+/// Prepares a command for a custom application, to which the examples of `chronon` do not apply.
+fn without_examples(command: clap::Command) -> clap::Command {
+    command.after_help(None::<&str>).max_term_width(help::WIDTH_MAX)
 }
 
-/// A value for a person: text as it is, anything else in hex.
-fn show(value: &Blob) -> String {
-    match std::str::from_utf8(value.as_slice()) {
-        Ok(text) => text.to_owned(),
-        Err(_) => value.as_slice().iter().map(|byte| format!("{byte:02x}")).collect(),
-    }
-}
+#[cfg(test)]
+mod tests;

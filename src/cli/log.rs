@@ -10,19 +10,25 @@ use chronon_core::types::GroupId;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::Answer;
 use super::entry::{self, EntryArgs};
+use crate::output::Answer;
+use crate::output::counted;
 use chronon_server::disk::inspect;
 
 /// Verify or dump a stopped node's data directory; show a committed log entry.
 #[derive(Debug, Subcommand)]
+#[command(after_help = "\
+    chronon log verify /var/lib/chronon\n\
+    chronon log entry --consensus-group 4 --op 17")]
 pub(super) enum LogVerb {
     /// Check a stopped node's data directory for torn, corrupt or missing data.
     ///
     /// Reads the directory as a restart would, and changes nothing. Exits with 1 if durable data is
     /// lost.
+    #[command(after_help = "chronon log verify /var/lib/chronon")]
     Verify(LogArgs),
     /// List every journal flush, record and archive chunk in a stopped node's data directory.
+    #[command(after_help = "chronon log dump /var/lib/chronon | less")]
     Dump(LogArgs),
     Entry(EntryArgs),
 }
@@ -48,9 +54,9 @@ pub(super) fn run(verb: &LogVerb) -> anyhow::Result<(Answer, bool)> {
 }
 
 fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
-    let mut text = whose(inspection);
+    let mut text = summary(inspection);
     let copy = |offset| {
-        format!("manifest offset {offset}: this copy is torn or rotten; the next start writes it again")
+        format!("manifest offset {offset}: this copy is torn or corrupt; the next start rewrites it")
     };
     let copies = inspection.damaged_copies.iter().map(copy);
     let findings: Vec<String> = copies.chain(inspection.findings.iter().map(ToString::to_string)).collect();
@@ -58,18 +64,17 @@ fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
         let _ = write!(text, "\n{finding}");
     }
     for segment in inspection.segments.iter().filter(|segment| !segment.is_there) {
-        let _ =
-            write!(text, "\nsegment {}: the file is missing, or not as long as it should be", segment.slot);
+        let _ = write!(text, "\nsegment {}: the file is missing or has the wrong length", segment.slot);
     }
     for snapshot in inspection.snapshots.iter().filter(|snapshot| !snapshot.is_whole) {
         let (slot, group, op) = (snapshot.slot, snapshot.group, snapshot.op);
-        let _ = write!(text, "\nsnapshot {slot} of group {group} at op {op} is rotten");
+        let _ = write!(text, "\nsnapshot {slot} of group {group} at op {op} is corrupt");
     }
     for chunk in inspection.chunks.iter().filter(|chunk| chunk.holds.is_none()) {
         let InspectedChunk { group, number, .. } = chunk;
         let _ = write!(
             text,
-            "\nchunk {number} of the archive of group {group} is rotten, missing, or named by none"
+            "\nchunk {number} of the archive of group {group} is corrupt, missing or unreferenced"
         );
     }
     let mut groups = Vec::new();
@@ -77,19 +82,15 @@ fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
         Ok(logs) => {
             for (group, log) in logs {
                 let faulty = faulty(log);
-                let _ = write!(text, "\ngroup {group}: {}", in_words(log, &faulty));
+                let _ = write!(text, "\ngroup {group}: {}", describe_log(log, &faulty));
                 groups.push(group_json(*group, log, &faulty));
             }
         }
         Err(refusal) => {
-            let _ = write!(text, "\na start would refuse: {refusal}");
+            let _ = write!(text, "\nthe node would refuse to start: {refusal}");
         }
     }
-    text.push_str(if is_sound {
-        "\nnothing that was durable is lost"
-    } else {
-        "\nsomething that was durable is lost"
-    });
+    text.push_str(if is_sound { "\nno durable data is lost" } else { "\ndurable data is lost" });
     let refusal = inspection.logs.as_ref().err();
     let json = json!({ "sound": is_sound, "findings": findings, "groups": groups, "refusal": refusal });
     Answer { text, json }
@@ -104,17 +105,18 @@ fn is_sound(inspection: &Inspection) -> bool {
         && inspection.segments.iter().all(|segment| segment.is_there)
 }
 
-fn whose(inspection: &Inspection) -> String {
+fn summary(inspection: &Inspection) -> String {
     let identity = &inspection.identity;
     format!(
-        "node {} of cluster {:032x}: {} starts, {} segments, {} flushes, {} snapshots, {} chunks of archives",
+        "node {} of cluster {:032x}: {}, {}, {} {}, {}, {}",
         identity.node,
         identity.cluster.get(),
-        inspection.boot.incarnation.get(),
-        inspection.segments.len(),
+        counted(inspection.boot.incarnation.get(), "boot"),
+        counted(inspection.segments.len(), "segment"),
         inspection.flushes.len(),
-        inspection.snapshots.len(),
-        inspection.chunks.len()
+        if inspection.flushes.len() == 1 { "flush" } else { "flushes" },
+        counted(inspection.snapshots.len(), "snapshot"),
+        counted(inspection.chunks.len(), "archive chunk")
     )
 }
 
@@ -124,16 +126,16 @@ fn faulty(log: &RecoveredLog) -> Vec<u64> {
     faulty.map(|(op, _)| op.get()).collect()
 }
 
-fn in_words(log: &RecoveredLog, faulty: &[u64]) -> String {
+fn describe_log(log: &RecoveredLog, faulty: &[u64]) -> String {
     let ops = match (log.entries.first_key_value(), log.entries.last_key_value()) {
         (Some((first, _)), Some((last, _))) => format!("ops {first} to {last}"),
         _ => "no entries".to_owned(),
     };
-    let promise = if log.hard_state.is_some() { "a promise" } else { "no promise" };
-    let mut text = format!("{ops}, {promise}, committed at least to {}", log.commit);
+    let hard_state = if log.hard_state.is_some() { "hard state" } else { "no hard state" };
+    let mut text = format!("{ops}, {hard_state}, committed at least to {}", log.commit);
     if !faulty.is_empty() {
         let ops: Vec<String> = faulty.iter().map(ToString::to_string).collect();
-        let _ = write!(text, "; faulty, to be repaired from peers: op {}", ops.join(", "));
+        let _ = write!(text, "; corrupt, to be repaired from peers: op {}", ops.join(", "));
     }
     text
 }
@@ -149,7 +151,7 @@ fn group_json(group: GroupId, log: &RecoveredLog, faulty: &[u64]) -> Value {
 }
 
 fn dump(inspection: &Inspection) -> Answer {
-    let mut text = whose(inspection);
+    let mut text = summary(inspection);
     for flush in &inspection.flushes {
         let InspectedFlush { slot, offset, number, barrier, .. } = flush;
         let _ = write!(text, "\nsegment {slot} offset {offset}: flush {number}, durable to {barrier}");
@@ -195,7 +197,8 @@ fn flush_json(flush: &InspectedFlush) -> Value {
             RecordName::Promise(group) => ("promise", group, None),
         };
         json!({
-            "ordinal": record.ordinal.get(), "kind": kind, "group": group.get(), "op": op, "whole": record.is_whole
+            "ordinal": record.ordinal.get(), "kind": kind, "group": group.get(), "op": op, "whole": record.is_whole,
+            "intact": record.is_whole
         })
     };
     json!({

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use chronon_text::{Span, Time, TimeZone, format_span, format_time_seconds, parse_span_or_number};
 use clap::Args;
 
-use super::output::warn;
+use crate::output::warn;
 use chronon_client::events::Due;
 
 /// The `--zone` flag.
@@ -26,7 +26,7 @@ impl ZoneArgs {
         let zone = chronon_text::zone(name)?;
         if ["EST", "MST", "HST"].iter().any(|fixed| name.trim().eq_ignore_ascii_case(fixed)) {
             warn(format_args!(
-                "--zone {name} is a fixed offset without daylight saving time; a place, such as America/New_York, follows clock changes"
+                "--zone {name} is a fixed offset without daylight saving time; a region, such as America/New_York, follows clock changes"
             ));
         }
         if !is_needed {

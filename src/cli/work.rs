@@ -12,12 +12,15 @@ use clap::Args;
 use serde_json::json;
 
 use super::times::up_to_an_hour;
-use super::{Answer, NodesArgs};
+use crate::args::NodesArgs;
+use crate::output::Answer;
 use chronon_client::{ClientError, Worker};
 
 /// Run a shell command for each side effect whose target is `worker:QUEUE`, one at a time.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon effect work mail --exec ./send-mail.sh --lease 1m")]
 pub(super) struct WorkArgs {
+    /// The name of the queue.
     queue: String,
     /// The command, run by `sh` with the body on standard input.
     ///
@@ -25,14 +28,14 @@ pub(super) struct WorkArgs {
     /// and CHRONON_ATTEMPT. Exit status 0 completes the side effect, with the standard output as
     /// its result. Status 65 dead-letters it. Any other status causes a retry. The command is
     /// killed if the lease is lost.
-    #[arg(long)]
+    #[arg(long, value_name = "COMMAND")]
     exec: String,
     /// Other workers may take unfinished work after this time. The worker renews the lease while
     /// the command runs.
-    #[arg(long, default_value = "30", value_parser = up_to_an_hour(Duration::from_secs(1)))]
+    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = up_to_an_hour(Duration::from_secs(1)))]
     lease: Duration,
     /// Exit after this many side effects.
-    #[arg(long)]
+    #[arg(long, value_name = "N")]
     count: Option<u64>,
 }
 
@@ -88,7 +91,7 @@ fn work(
     tally: &mut Tally,
 ) -> anyhow::Result<()> {
     let (id, number) = (attempt.id, attempt.number);
-    let told = match execute(worker, attempt, args, group)? {
+    let reported = match execute(worker, attempt, args, group)? {
         None => Err(ClientError::Stale { what: "its command was killed".to_owned() }),
         Some((status, answer)) if status.success() => {
             worker.complete(attempt, answer).map(|()| tally.done += 1)
@@ -101,11 +104,11 @@ fn work(
             worker.fail(attempt, why, Duration::ZERO).map(|()| tally.failed += 1)
         }
     };
-    match told {
+    match reported {
         Ok(()) => Ok(()),
         Err(error @ (ClientError::Stale { .. } | ClientError::TimedOut { .. })) => {
             tally.lost += 1;
-            tracing::warn!(%id, number, "an attempt is not recorded as this worker's: {error}");
+            tracing::warn!(%id, number, "the outcome of an attempt may not have been recorded: {error}");
             Ok(())
         }
         Err(error) => Err(error.into()),
@@ -144,14 +147,14 @@ fn execute(
             match worker.renew(attempt) {
                 Ok(()) => renewed = Instant::now(),
                 Err(ClientError::Stale { what }) => {
-                    tracing::warn!(id = %attempt.id, "the lease is lost: {what}");
+                    tracing::warn!(id = %attempt.id, "lost the lease: {what}");
                     end(&mut child);
                     return Ok(None);
                 }
-                Err(error) => tracing::warn!(id = %attempt.id, "the lease is not renewed: {error}"),
+                Err(error) => tracing::warn!(id = %attempt.id, "cannot renew the lease: {error}"),
             }
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     };
     let answer = reading.join().unwrap_or_else(|_| Ok(Vec::new()));
     Ok(Some((status, answer?)))
@@ -177,4 +180,4 @@ const REFUSED: i32 = 65;
 /// The pause between claims while the queue is empty.
 const IDLE: Duration = Duration::from_millis(200);
 /// The interval at which the worker checks whether the command has exited.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

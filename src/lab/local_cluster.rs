@@ -249,7 +249,7 @@ impl LocalCluster {
     /// [`LocalClusterError::Io`] if the signal or the wait fails.
     pub fn terminate(&mut self, index: usize) -> Result<Option<ExitStatus>, LocalClusterError> {
         let Some(mut child) = self.nodes[index].process.take() else { return Ok(None) };
-        let io = |cause| LocalClusterError::Io { what: format!("end node {}", index + 1), cause };
+        let io = |cause| LocalClusterError::Io { what: format!("stop node {}", index + 1), cause };
         kill_process(Pid::from_child(&child), Signal::TERM).map_err(|error| io(error.into()))?;
         child.wait().map(Some).map_err(io)
     }
@@ -274,7 +274,7 @@ impl LocalCluster {
                         reports.push(report);
                         break;
                     }
-                    Ok(report) => format!("it is {}", report.phase),
+                    Ok(report) => format!("its phase is {}", report.phase),
                     Err(error) => error.to_string(),
                 };
                 if start.elapsed() > patience {

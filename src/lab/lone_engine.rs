@@ -155,12 +155,12 @@ impl LoneEngine {
                 )
                 | None => {}
             }
-            self.hand_over();
+            self.queue_ops();
         }
         while self.seal() {
             self.submit();
         }
-        self.let_go()?;
+        self.free_old_entries()?;
         self.submit();
         if self.engine.wants_flush() {
             // A flush was waiting for a segment.
@@ -189,7 +189,7 @@ impl LoneEngine {
     }
 
     /// Lets the journal free its oldest segment, as a snapshot of a small state would.
-    fn let_go(&mut self) -> Result<(), LoneEngineError> {
+    fn free_old_entries(&mut self) -> Result<(), LoneEngineError> {
         if self.engine.pins().is_some() && self.engine.can_save_snapshot() {
             let durable = self.durable();
             let out = &mut DiskOut { ops: &mut self.ops, marks: &mut NoMarks };
@@ -229,11 +229,11 @@ impl LoneEngine {
     }
 
     fn submit(&mut self) {
-        self.hand_over();
+        self.queue_ops();
         self.disk.kick();
     }
 
-    fn hand_over(&mut self) {
+    fn queue_ops(&mut self) {
         self.ops.drain(..).for_each(|op| self.disk.submit(op));
     }
 

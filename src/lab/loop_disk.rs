@@ -25,14 +25,14 @@ pub struct LoopDisk {
     top: PathBuf,
     /// A helper process that unmounts the filesystem when its standard input closes, on drop or
     /// when this process dies.
-    keeper: Child,
+    unmounter: Child,
 }
 
 /// A failure to create, cut or restore a [`LoopDisk`].
 #[derive(Debug, thiserror::Error)]
 pub enum LoopDiskError {
     /// These prerequisites are missing.
-    #[error("a filesystem whose power can be cut takes what is not to be had here: {}", .0.join(", "))]
+    #[error("cannot simulate power cuts, because these are missing: {}", .0.join(", "))]
     Lacking(Vec<String>),
     /// An external program failed.
     #[error("`{command}` failed: {words}")]
@@ -53,7 +53,7 @@ pub enum LoopDiskError {
         cause: io::Error,
     },
     /// The filesystem is still readable after a cut.
-    #[error("{}: it is read although its power was cut", .0.display())]
+    #[error("{}: the filesystem is still readable after the simulated power cut", .0.display())]
     NotCut(PathBuf),
 }
 
@@ -68,7 +68,7 @@ impl LoopDisk {
         if !lacking.is_empty() {
             return Err(LoopDiskError::Lacking(lacking));
         }
-        fs::create_dir(folder).map_err(io("make", folder))?;
+        fs::create_dir(folder).map_err(io("create", folder))?;
         let made = Self::make_in(folder);
         if made.is_err() {
             // Best effort: the first error is the one to report.
@@ -79,11 +79,11 @@ impl LoopDisk {
 
     fn make_in(folder: &Path) -> Result<Self, LoopDiskError> {
         let (image, top) = (folder.join("image"), folder.join("top"));
-        fs::create_dir(&top).map_err(io("make", &top))?;
-        let file = File::create_new(&image).map_err(io("make", &image))?;
-        file.set_len(IMAGE_BYTES).map_err(io("lengthen", &image))?;
+        fs::create_dir(&top).map_err(io("create", &top))?;
+        let file = File::create_new(&image).map_err(io("create", &image))?;
+        file.set_len(IMAGE_BYTES).map_err(io("resize", &image))?;
         run(Command::new("mkfs.xfs").arg("-q").arg(&image))?;
-        let keeper = Command::new("sh")
+        let unmounter = Command::new("sh")
             .args(["-c", "read -r _; umount --lazy \"$0\""])
             .arg(&top)
             .stdin(Stdio::piped())
@@ -92,8 +92,8 @@ impl LoopDisk {
             // A separate process group keeps Ctrl-C from killing the helper along with the test.
             .process_group(0)
             .spawn()
-            .map_err(io("watch over", &top))?;
-        let disk = Self { image, top, keeper };
+            .map_err(io("start the unmount helper for", &top))?;
+        let disk = Self { image, top, unmounter };
         disk.mount()?;
         Ok(disk)
     }
@@ -144,15 +144,15 @@ impl LoopDisk {
 
 impl Drop for LoopDisk {
     fn drop(&mut self) {
-        drop(self.keeper.stdin.take());
+        drop(self.unmounter.stdin.take());
         // Best effort: the helper exits on its own, and `drop` cannot report an error.
-        let _ = self.keeper.wait();
+        let _ = self.unmounter.wait();
     }
 }
 
 /// Returns the missing prerequisites.
 fn lacking() -> Vec<String> {
-    let not_root = (!rustix::process::geteuid().is_root()).then(|| "the rights of root".to_owned());
+    let not_root = (!rustix::process::geteuid().is_root()).then(|| "root privileges".to_owned());
     let is_missing = |program: &str| {
         let tried = Command::new(program).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status();
         tried.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)

@@ -7,34 +7,57 @@ use chronon_core::types::GroupId;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::{Answer, FreshnessArgs, NodesArgs, parse_group};
+use crate::args::{FreshnessArgs, NodesArgs, parse_group};
+use crate::output::Answer;
+use crate::output::counted;
 use chronon_client::{self, Client};
 
 /// A replicated bank with accounts and atomic transfers.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon bank open 1 100\n\
+    chronon bank open 2 0\n\
+    chronon bank transfer 1 2 30")]
 pub(crate) struct BankArgs {
     #[command(subcommand)]
     verb: BankVerb,
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the bank.
-    #[arg(long, global = true, default_value = "0", value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "0", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum BankVerb {
     /// Open an account with an initial balance.
-    Open { account: u64, balance: u64 },
+    #[command(after_help = "chronon bank open 1 100")]
+    Open {
+        /// The number of the new account.
+        account: u64,
+        /// The initial balance.
+        balance: u64,
+    },
     /// Transfer money between two accounts.
-    Transfer { from: u64, to: u64, amount: u64 },
+    #[command(after_help = "chronon bank transfer 1 2 30")]
+    Transfer {
+        /// The account to debit.
+        from: u64,
+        /// The account to credit.
+        to: u64,
+        /// The amount.
+        amount: u64,
+    },
     /// Show the balance of an account.
+    #[command(after_help = "chronon bank balance 1")]
     Balance {
+        /// The number of the account.
         account: u64,
         #[command(flatten)]
         freshness: FreshnessArgs,
     },
     /// Show the number of accounts and the sum of their balances.
+    #[command(after_help = "chronon bank audit")]
     Audit,
 }
 
@@ -54,9 +77,9 @@ pub(crate) fn run(args: &BankArgs) -> anyhow::Result<Answer> {
         BankAnswer::Transferred => {
             Answer { text: "transferred".to_owned(), json: json!({ "transferred": true }) }
         }
-        BankAnswer::Balance(_) => anyhow::bail!("a transfer was answered like a question"),
+        BankAnswer::Balance(_) => anyhow::bail!("the node answered a command with a balance"),
         BankAnswer::Audit { accounts, total } => Answer {
-            text: format!("{accounts} accounts hold {total} in all"),
+            text: format!("{}, with a total balance of {total}", counted(accounts, "account")),
             json: json!({ "accounts": accounts, "total": total }),
         },
     })
@@ -65,7 +88,12 @@ pub(crate) fn run(args: &BankArgs) -> anyhow::Result<Answer> {
 fn balance(args: &BankArgs, account: u64, freshness: Freshness) -> anyhow::Result<Answer> {
     let question = BuiltinQuery::Balance { account };
     let (op, view) = chronon_client::query(&args.nodes.client(), args.group, &question, freshness)?;
-    let BuiltinView::Balance(balance) = view else { anyhow::bail!("group {} is no bank", args.group) };
+    let BuiltinView::Balance(balance) = view else {
+        anyhow::bail!(
+            "group {} does not run the bank demo; choose another with --consensus-group",
+            args.group
+        )
+    };
     let balance = balance.ok_or(BankError::NoAccount { account })?;
     Ok(Answer { text: balance.to_string(), json: json!({ "balance": balance, "op": op.get() }) })
 }

@@ -7,37 +7,52 @@ use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
+use crate::args::{FreshnessArgs, NodesArgs, parse_group};
+use crate::output::{Answer, show};
 use chronon_client::{self, Client};
 
 /// A linearizable key-value store.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon kv set greeting hello\n\
+    chronon kv get greeting")]
 pub(crate) struct KvArgs {
     #[command(subcommand)]
     verb: KvVerb,
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the store.
-    #[arg(long, global = true, default_value = "1", value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "1", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum KvVerb {
     /// Show the value of a key.
+    #[command(after_help = "chronon kv get greeting")]
     Get {
+        /// The key.
         key: String,
         #[command(flatten)]
         freshness: FreshnessArgs,
     },
     /// Set the value of a key.
-    Set { key: String, value: String },
-    /// Set a key only if it has the expected value (compare and set).
-    Cas {
+    #[command(after_help = "chronon kv set greeting hello")]
+    Set {
+        /// The key.
         key: String,
+        /// The new value.
+        value: String,
+    },
+    /// Set a key only if it has the expected value (compare and set).
+    #[command(after_help = "chronon kv cas greeting goodbye --expected hello")]
+    Cas {
+        /// The key.
+        key: String,
+        /// The new value.
         value: String,
         /// The value that the key must have [default: the key must not be set].
-        #[arg(long)]
+        #[arg(long, value_name = "VALUE")]
         expected: Option<String>,
     },
 }
@@ -50,7 +65,10 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
             let question = BuiltinQuery::Value { key: blob(key) };
             let (op, view) = chronon_client::query(&config, args.group, &question, freshness)?;
             let BuiltinView::Value(value) = view else {
-                anyhow::bail!("group {} holds no registers", args.group);
+                anyhow::bail!(
+                    "group {} holds no registers; choose another with --consensus-group",
+                    args.group
+                );
             };
             let value = value.as_ref().map(show);
             let text = value.clone().unwrap_or_else(|| format!("{} is not set", escape_line(key)));
@@ -64,15 +82,15 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
     };
     let answer = Client::new(args.nodes.client()).register(args.group, &command)?;
     Ok(match answer {
-        RegisterAnswer::Value(_) => anyhow::bail!("a write was answered like a read"),
+        RegisterAnswer::Value(_) => anyhow::bail!("the node answered a write with a value"),
         RegisterAnswer::Written | RegisterAnswer::Swapped => {
             Answer::line(format!("{key} is set"), json!({ "key": key, "written": true }))
         }
         RegisterAnswer::Mismatch { found: None } => {
-            anyhow::bail!("{} was left as it was: it is not set", escape_line(key))
+            anyhow::bail!("{} was not changed: it is not set", escape_line(key))
         }
         RegisterAnswer::Mismatch { found: Some(found) } => {
-            anyhow::bail!("{} was left as it was: it is {:?}", escape_line(key), show(&found))
+            anyhow::bail!("{} was not changed: its value is {:?}", escape_line(key), show(&found))
         }
     })
 }

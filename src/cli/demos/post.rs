@@ -7,34 +7,42 @@ use chronon_core::types::{Blob, GroupId};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::{Answer, FreshnessArgs, NodesArgs, parse_group, show};
+use crate::args::{FreshnessArgs, NodesArgs, parse_group};
+use crate::output::counted;
+use crate::output::{Answer, show};
 use chronon_client::{self, Client};
 
 /// Send "letters": HTTP POSTs that are retried under one idempotency key.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon post send http://127.0.0.1:8000/hook hello")]
 pub(crate) struct PostArgs {
     #[command(subcommand)]
     verb: PostVerb,
     #[command(flatten)]
     nodes: NodesArgs,
     /// The number of the consensus group that runs the post office.
-    #[arg(long, global = true, default_value = "2", value_parser = parse_group)]
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER", global = true, default_value = "2", value_parser = parse_group)]
     group: GroupId,
 }
 
 #[derive(Debug, Subcommand)]
 enum PostVerb {
     /// Send a letter and print its id, which is the Idempotency-Key of every attempt.
+    #[command(after_help = "chronon post send http://127.0.0.1:8000/hook hello --max-attempts 5")]
     Send {
         /// The receiver's URL, which the nodes' --webhooks setting must allow, or `worker:QUEUE`.
         url: String,
+        /// The request body.
         body: String,
         /// Dead-letter the letter after this many failed attempts.
-        #[arg(long, default_value_t = Retry::default().attempts_max, value_parser = clap::value_parser!(u32).range(1..=i64::from(ATTEMPTS_MAX)))]
+        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = Retry::default().attempts_max, value_parser = clap::value_parser!(u32).range(1..=i64::from(ATTEMPTS_MAX)))]
         attempts: u32,
     },
     /// Show the delivery state of a letter.
+    #[command(after_help = "\
+        chronon post show 9f2c41d07be3a856c1e0f47a3d92b6e85a17c3f9042de6b8917a5c3e0d4f6b21")]
     Show {
+        /// The id that `post send` printed.
         #[arg(value_parser = parse_letter)]
         letter: SideEffectId,
         #[command(flatten)]
@@ -60,9 +68,16 @@ fn show_letter(args: &PostArgs, letter: SideEffectId, freshness: FreshnessArgs) 
     let question = BuiltinQuery::Letter { letter };
     let (op, view) =
         chronon_client::query(&args.nodes.client(), args.group, &question, freshness.freshness())?;
-    let BuiltinView::Letter(found) = view else { anyhow::bail!("group {} is no post office", args.group) };
+    let BuiltinView::Letter(found) = view else {
+        anyhow::bail!(
+            "group {} does not run the post demo; choose another with --consensus-group",
+            args.group
+        )
+    };
     let (text, mut json) = match found {
-        None => anyhow::bail!("there is no letter {letter}; ended ones are kept for some time alone"),
+        None => anyhow::bail!(
+            "there is no letter {letter}; finished letters are retained only for a limited time"
+        ),
         Some(Letter::UnderWay) => ("under way".to_owned(), json!({ "state": "under_way" })),
         Some(Letter::Delivered { answer }) => {
             let answer = show(&answer);
@@ -73,8 +88,8 @@ fn show_letter(args: &PostArgs, letter: SideEffectId, freshness: FreshnessArgs) 
         }
         Some(Letter::GivenUp { attempts, why }) => {
             let why = show(&why);
-            let text = format!("given up after {attempts} attempts; the last that was said: {why:?}");
-            (text, json!({ "state": "given_up", "attempts": attempts, "why": why }))
+            let text = format!("given up after {}; last error: {why:?}", counted(attempts, "attempt"));
+            (text, json!({ "state": "given_up", "attempts": attempts, "why": why, "reason": why }))
         }
     };
     json["op"] = op.get().into();
@@ -82,5 +97,5 @@ fn show_letter(args: &PostArgs, letter: SideEffectId, freshness: FreshnessArgs) 
 }
 
 fn parse_letter(text: &str) -> Result<SideEffectId, String> {
-    text.parse().map_err(|_| "a letter is 64 hex digits".to_owned())
+    text.parse().map_err(|_| "a letter id is 64 hex digits".to_owned())
 }

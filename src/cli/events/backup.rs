@@ -20,9 +20,9 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::progress::Progress;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
-use crate::Answer;
+use crate::output::Answer;
+use crate::output::{counted, progress};
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::cluster_service_client::ClusterServiceClient;
 use chronon_wire::proto::ext::{
@@ -61,22 +61,22 @@ pub(crate) fn backup(args: &BackupArgs) -> anyhow::Result<Answer> {
     })?;
     std::fs::rename(&partial, &args.file)
         .with_context(|| format!("cannot rename {} to {}", partial.display(), args.file.display()))?;
-    let text = format!("{events} events in {}", args.file.display());
+    let text = format!("{} in {}", counted(events, "event"), args.file.display());
     Ok(Answer::line(text, json!({ "file": args.file, "events": events, "records": records })))
 }
 
 fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
     let cannot = || format!("cannot write {}", path.display());
-    let mut file = Written::create(path).with_context(cannot)?;
-    let mut progress = Progress::default();
+    let mut file = BackupWriter::create(path).with_context(cannot)?;
+    let progress = progress("events written");
     block_on(async {
         let channel = connect(&args.server).await?.channel().await?;
         let mut client = ClusterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         let request = BackupRequest { topics: args.topics.clone() };
-        let told = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
-        let mut records = client.backup(request).await.map_err(told)?.into_inner();
+        let to_error = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
+        let mut records = client.backup(request).await.map_err(to_error)?.into_inner();
         let (mut count, mut events) = (0, Latest::default());
-        while let Some(record) = records.message().await.map_err(told)? {
+        while let Some(record) = records.message().await.map_err(to_error)? {
             file.record(&record.encode_to_vec()).with_context(cannot)?;
             events.note(&record);
             count += 1;
@@ -84,9 +84,9 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
                 file.end().with_context(cannot)?;
                 return Ok((count, events.count()));
             }
-            progress.tell(format_args!("{} events", events.count()));
+            progress.set_position(events.count());
         }
-        bail!("the cluster broke off after {count} records")
+        bail!("the cluster ended the backup early, after {}", counted(count, "record"))
     })
 }
 
@@ -103,22 +103,21 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         let channel = connect(&args.server).await?.channel().await?;
         let (sender, records) = mpsc::channel(RECORDS_AHEAD);
         let reading = tokio::task::spawn_blocking(move || {
-            let mut progress = Progress::default();
-            let (mut events, mut told, mut added) = (0, 0, 0);
+            let progress = progress("events restored");
+            let (mut number, mut added) = (0, 0);
             read(&path, |record| {
                 let pause = match &record.what {
                     Some(What::Topic(topic)) if paused => Some(topic.topic.clone()),
                     _ => None,
                 };
                 if let Some(What::Event(_)) = record.what {
-                    told += 1;
-                    if !latest.is_latest(&record, told) {
+                    number += 1;
+                    if !latest.is_latest(&record, number) {
                         added -= 1;
                         return Ok(());
                     }
-                    events += 1;
+                    progress.inc(1);
                 }
-                progress.tell(format_args!("{events} events"));
                 let record = match record.what {
                     Some(What::End(end)) => {
                         let records = end.records.saturating_add_signed(added);
@@ -142,10 +141,13 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
         Ok(answer.into_inner())
     })
     .with_context(cannot)?;
-    let late = if expired == 0 { String::new() } else { format!("; {expired} were of no use any more") };
+    let late = if expired == 0 { String::new() } else { format!("; {expired} had expired") };
     Ok(Answer {
         text: format!(
-            "{topics} topics, {events} events{late}; {names} message ids of earlier ones are known again"
+            "{}, {}{late}; {} of earlier events restored for deduplication",
+            counted(topics, "topic"),
+            counted(events, "event"),
+            counted(names, "message id")
         ),
         json: json!({ "topics": topics, "events": events, "expired": expired, "names": names }),
     })
@@ -155,21 +157,21 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<Answer> {
 /// again with its new state. Event records are numbered from 1.
 #[derive(Default)]
 struct Latest {
-    told: u64,
+    number: u64,
     /// The number of the latest record, by partition and offset.
     of: HashMap<(i32, i64), u64>,
 }
 
 impl Latest {
     fn note(&mut self, record: &BackupRecord) {
-        if let Some(What::Event(told)) = &record.what {
-            self.told += 1;
-            self.of.insert(place(told), self.told);
+        if let Some(What::Event(event)) = &record.what {
+            self.number += 1;
+            self.of.insert(position(event), self.number);
         }
     }
 
     fn is_latest(&self, record: &BackupRecord, number: u64) -> bool {
-        !matches!(&record.what, Some(What::Event(told)) if self.of.get(&place(told)) != Some(&number))
+        !matches!(&record.what, Some(What::Event(event)) if self.of.get(&position(event)) != Some(&number))
     }
 
     fn count(&self) -> u64 {
@@ -177,17 +179,17 @@ impl Latest {
     }
 }
 
-fn place(told: &BackedUpEvent) -> (i32, i64) {
-    told.event.as_ref().map_or((0, 0), |event| (event.partition_id, event.offset))
+fn position(backed_up: &BackedUpEvent) -> (i32, i64) {
+    backed_up.event.as_ref().map_or((0, 0), |event| (event.partition_id, event.offset))
 }
 
 /// A backup file that is being written.
-struct Written {
+struct BackupWriter {
     file: BufWriter<File>,
     hasher: Hasher,
 }
 
-impl Written {
+impl BackupWriter {
     fn create(path: &Path) -> std::io::Result<Self> {
         use std::os::unix::fs::OpenOptionsExt as _;
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -220,12 +222,15 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
     let mut file = BufReader::new(File::open(path)?);
     let mut hasher = Hasher::default();
     let mut next = |bytes: &mut [u8]| {
-        file.read_exact(bytes).context("it is cut short")?;
+        file.read_exact(bytes).context("the file is truncated")?;
         hasher.update(bytes);
         anyhow::Ok(hasher.finish())
     };
     let mut magic = [0; MAGIC.len()];
-    ensure!(next(&mut magic).is_ok() && magic == *MAGIC, "it is no backup, or one of another version");
+    ensure!(
+        next(&mut magic).is_ok() && magic == *MAGIC,
+        "the file is not a Chronon backup, or has an unsupported version"
+    );
     loop {
         let mut length = [0; 4];
         let before = next(&mut length)?;
@@ -233,14 +238,14 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
         if length == 0 {
             let mut hash = [0; 32];
             next(&mut hash)?;
-            ensure!(hash == *before.as_bytes(), "it is not as it was written: its hash is another one");
+            ensure!(hash == *before.as_bytes(), "the file is corrupt: its checksum does not match");
             return Ok(());
         }
-        ensure!(length <= ANSWER_BYTES_MAX, "it is not as it was written: a record has {length} bytes");
+        ensure!(length <= ANSWER_BYTES_MAX, "the file is corrupt: a record claims to have {length} bytes");
         let mut record = vec![0; length];
         next(&mut record)?;
         let record = BackupRecord::decode(&record[..]);
-        take(record.context("it is not as it was written: a record cannot be read")?)?;
+        take(record.context("the file is corrupt: a record cannot be decoded")?)?;
     }
 }
 
@@ -254,12 +259,12 @@ mod tests {
     use chronon_wire::proto::cronos_db::Event;
 
     #[test]
-    fn of_an_event_that_is_told_twice_the_last_word_counts() {
-        let told = |partition_id, offset| {
+    fn the_last_record_of_an_event_counts() {
+        let event_at = |partition_id, offset| {
             let event = Some(Event { partition_id, offset, ..Event::default() });
             BackupRecord::from(What::Event(BackedUpEvent { event, ..BackedUpEvent::default() }))
         };
-        let records = [told(1, 7), told(1, 8), told(2, 7), told(1, 7)];
+        let records = [event_at(1, 7), event_at(1, 8), event_at(2, 7), event_at(1, 7)];
         let mut latest = Latest::default();
         records.iter().for_each(|record| latest.note(record));
         let kept: Vec<bool> =

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use chronon_text::{Time, escape_line, format_span_ms};
 use clap::{ArgGroup, Args, Subcommand};
-use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect};
-use crate::Answer;
+use crate::output::Answer;
+use crate::output::{counted, table};
 use crate::times::{ZoneArgs, fixed_span, refuse_unix_time, span_ms, span_ms_or_unset};
 use chronon_client::events::Events;
 use chronon_wire::proto::cronos_db as pb;
@@ -21,6 +21,9 @@ use chronon_wire::proto::ext::seek_group_request::To;
 
 /// Create, inspect, pause, rewind and delete consumer groups.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon consumers list\n\
+    chronon consumers describe orders billing")]
 pub(crate) struct ConsumersArgs {
     #[command(subcommand)]
     verb: ConsumersVerb,
@@ -31,19 +34,26 @@ pub(crate) struct ConsumersArgs {
 #[derive(Debug, Subcommand)]
 enum ConsumersVerb {
     /// List all consumer groups, or those of one topic.
-    List { topic: Option<String> },
+    #[command(after_help = "chronon consumers list orders")]
+    List {
+        /// List only those of this topic.
+        topic: Option<String>,
+    },
     /// Create a consumer group ahead of its consumers, so that it misses no event.
+    #[command(after_help = "\
+        chronon consumers create orders billing --max-attempts 5 --ack-timeout 1m\n\
+        chronon consumers create orders eu-mail --ordered --filter region=eu")]
     Create {
         #[command(flatten)]
-        of: Of,
+        of: GroupName,
         /// Deliver events with the same ordering key one at a time, in order.
         #[arg(long)]
         ordered: bool,
         /// Start with the events that become ready from now on, not with the oldest retained event.
         #[arg(long)]
         latest: bool,
-        /// Dead-letter an event after this many attempts; 0 is unlimited.
-        #[arg(long, value_name = "N", default_value_t = 0)]
+        /// Dead-letter an event after this many attempts; 0 is unlimited [default: unlimited].
+        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
         max_deliver: u32,
         /// Treat a delivery as failed if it is not acknowledged within this time [default: 30s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
@@ -53,18 +63,24 @@ enum ConsumersVerb {
         filters: Vec<(String, String)>,
     },
     /// Show a consumer group's lag in each partition.
-    Describe(Of),
+    #[command(after_help = "chronon consumers describe orders billing")]
+    Describe(GroupName),
     /// Stop deliveries to a consumer group; open deliveries can still be acknowledged.
-    Pause(Of),
+    #[command(after_help = "chronon consumers pause orders billing")]
+    Pause(GroupName),
     /// Resume deliveries to a paused consumer group.
-    Resume(Of),
+    #[command(after_help = "chronon consumers resume orders billing")]
+    Resume(GroupName),
     /// Move a consumer group to another position, to rewind or to skip events.
     ///
     /// Open deliveries are closed. Every event from the new position on is delivered, even if it
     /// was acknowledged before.
+    #[command(after_help = "\
+        chronon consumers seek orders billing --to beginning\n\
+        chronon consumers seek orders billing --to 2026-12-24T18:00:00Z")]
     Seek {
         #[command(flatten)]
-        of: Of,
+        of: GroupName,
         /// The new position: the beginning, the end, a time at which events became ready, or an
         /// offset in each partition's sequence of ready events.
         #[arg(long, value_name = "beginning|end|TIME|OFFSET", value_parser = target)]
@@ -77,11 +93,12 @@ enum ConsumersVerb {
     },
     /// Change a consumer group's retry settings; omitted settings keep their values.
     #[command(group = ArgGroup::new("change").required(true).multiple(true))]
+    #[command(after_help = "chronon consumers alter orders billing --backoff 5s --backoff-max 10m")]
     Alter {
         #[command(flatten)]
-        of: Of,
+        of: GroupName,
         /// Dead-letter an event after this many attempts; 0 is unlimited.
-        #[arg(long, group = "change", value_name = "N")]
+        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", group = "change")]
         max_deliver: Option<u32>,
         /// Treat a delivery as failed if it is not acknowledged within this time.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
@@ -96,9 +113,10 @@ enum ConsumersVerb {
     /// Delete a consumer group and its dead letters.
     ///
     /// Events that no other consumer group has acknowledged stay in the topic for a future group.
+    #[command(after_help = "chronon consumers delete orders billing")]
     Delete {
         #[command(flatten)]
-        of: Of,
+        of: GroupName,
         /// Delete the group even if it has members; their subscriptions end.
         #[arg(long)]
         force: bool,
@@ -107,14 +125,14 @@ enum ConsumersVerb {
 
 /// The topic and name that identify a consumer group.
 #[derive(Args, Clone, Debug)]
-pub(super) struct Of {
+pub(super) struct GroupName {
     /// The topic.
     topic: String,
     /// The consumer group.
     group: String,
 }
 
-impl Of {
+impl GroupName {
     pub(super) fn names(&self) -> (&str, &str) {
         (&self.topic, &self.group)
     }
@@ -170,22 +188,22 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 let create = |channel, request| async move {
                     GroupServiceClient::new(channel).create_group(request).await
                 };
-                Ok(behaves(&events.call(request, create).await?))
+                Ok(settings_answer(&events.call(request, create).await?))
             }
             ConsumersVerb::Describe(of) => describe(&events, of.clone()).await,
             ConsumersVerb::Pause(of) => {
                 let pause = |channel, request| async move {
                     GroupServiceClient::new(channel).pause_group(request).await
                 };
-                Ok(behaves(&events.call(request(of), pause).await?))
+                Ok(settings_answer(&events.call(request(of), pause).await?))
             }
             ConsumersVerb::Resume(of) => {
                 let resume = |channel, request| async move {
                     GroupServiceClient::new(channel).resume_group(request).await
                 };
-                Ok(behaves(&events.call(request(of), resume).await?))
+                Ok(settings_answer(&events.call(request(of), resume).await?))
             }
-            ConsumersVerb::Seek { of: Of { topic, group }, to, zone, partition } => {
+            ConsumersVerb::Seek { of: GroupName { topic, group }, to, zone, partition } => {
                 let to = match to {
                     Target::Place(place) => zone.find(false).map(|_| Some(*place))?,
                     Target::Time(time) => zone.millis([Some(time)])?[0].map(To::ReadyTs),
@@ -195,7 +213,7 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 let seek = |channel, request| async move {
                     GroupServiceClient::new(channel).seek_group(request).await
                 };
-                Ok(sought(group, &events.call(request, seek).await?.partitions))
+                Ok(seek_answer(group, &events.call(request, seek).await?.partitions))
             }
             ConsumersVerb::Alter { of, max_deliver, ack_timeout, backoff, backoff_max } => {
                 let ms = |flag, span: &Option<Duration>| span.map(|span| span_ms(flag, span)).transpose();
@@ -210,9 +228,9 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 let alter = |channel, request| async move {
                     GroupServiceClient::new(channel).alter_group(request).await
                 };
-                Ok(behaves(&events.call(request, alter).await?))
+                Ok(settings_answer(&events.call(request, alter).await?))
             }
-            ConsumersVerb::Delete { of: Of { topic, group }, force } => {
+            ConsumersVerb::Delete { of: GroupName { topic, group }, force } => {
                 let (topic, consumer_group) = (topic.clone(), group.clone());
                 let request = ext::DeleteGroupRequest { topic, consumer_group, force: *force };
                 let delete = |channel, request| async move {
@@ -220,8 +238,9 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
                 };
                 let gone = events.call(request, delete).await?;
                 let text = format!(
-                    "consumer group {group} is deleted: {} deliveries are over, {} dead letters are gone",
-                    gone.closed, gone.dead
+                    "consumer group {group} is deleted: {} closed, {} removed",
+                    counted(gone.closed, "delivery"),
+                    counted(gone.dead, "dead letter")
                 );
                 Ok(Answer::line(text, json!({ "group": group, "closed": gone.closed, "dead": gone.dead })))
             }
@@ -230,14 +249,14 @@ fn run(args: &ConsumersArgs) -> anyhow::Result<Answer> {
 }
 
 /// Describes a consumer group and its lag.
-pub(super) async fn describe(events: &Events, of: Of) -> anyhow::Result<Answer> {
+pub(super) async fn describe(events: &Events, of: GroupName) -> anyhow::Result<Answer> {
     let request = ext::DescribeGroupRequest { topic: of.topic, consumer_group: of.group };
     let describe =
         |channel, request| async move { GroupServiceClient::new(channel).describe_group(request).await };
     Ok(lag(&events.call(request, describe).await?))
 }
 
-fn request(of: &Of) -> ext::GroupRequest {
+fn request(of: &GroupName) -> ext::GroupRequest {
     ext::GroupRequest { topic: of.topic.clone(), consumer_group: of.group.clone() }
 }
 
@@ -251,7 +270,7 @@ fn target(text: &str) -> Result<Target, String> {
         text => text
             .parse()
             .map(Target::Time)
-            .map_err(|error| format!("neither beginning, end, an offset nor a time: {error}")),
+            .map_err(|error| format!("expected `beginning`, `end`, an offset or a time: {error}")),
     }
 }
 
@@ -259,14 +278,18 @@ fn word(info: &ext::GroupInfo) -> &'static str {
     if info.mode() == GroupMode::Ordered { "ordered" } else { "shared" }
 }
 
-fn behaves(info: &ext::GroupInfo) -> Answer {
+fn settings_answer(info: &ext::GroupInfo) -> Answer {
     let span = |ms: u32| format_span_ms(ms.into());
     let text = format!(
-        "consumer group {} is {}{}: {} attempts, {} to settle, rests {} to {}",
+        "consumer group {} is {}{}: {}, ack timeout {}, backoff {} to {}",
         info.consumer_group,
         word(info),
-        if info.paused { ", and pauses" } else { "" },
-        if info.max_deliver == 0 { "any number of".to_owned() } else { info.max_deliver.to_string() },
+        if info.paused { " and paused" } else { "" },
+        if info.max_deliver == 0 {
+            "unlimited attempts".to_owned()
+        } else {
+            counted(info.max_deliver, "attempt")
+        },
         span(info.ack_timeout_ms),
         span(info.backoff_ms),
         span(info.backoff_max_ms),
@@ -278,39 +301,30 @@ fn json_of(info: &ext::GroupInfo) -> Value {
     let row = |row: &ext::GroupPartition| {
         json!({
             "partition": row.partition_id, "committed": row.committed_offset, "lag": row.lag, "open": row.open,
-            "resting": row.resting, "dead": row.dead, "dead_dropped": row.dead_dropped, "expired": row.expired,
+            "resting": row.resting, "backoff": row.resting,
+            "dead": row.dead, "dead_dropped": row.dead_dropped, "expired": row.expired,
             "members": row.members,
         })
     };
     let total: i64 = info.partitions.iter().map(|row| row.lag).sum();
     json!({
         "topic": info.topic, "group": info.consumer_group, "mode": word(info), "paused": info.paused,
-        "max_deliver": info.max_deliver, "ack_timeout_ms": info.ack_timeout_ms, "backoff_ms": info.backoff_ms,
+        "max_deliver": info.max_deliver, "max_attempts": info.max_deliver,
+        "ack_timeout_ms": info.ack_timeout_ms, "backoff_ms": info.backoff_ms,
         "backoff_max_ms": info.backoff_max_ms, "filter": info.filter, "lag": total,
         "partitions": info.partitions.iter().map(row).collect::<Vec<Value>>(),
     })
 }
 
 fn listed(groups: &[ext::GroupInfo]) -> Answer {
-    let mut table = Table::new();
-    table.set_header([
-        "topic",
-        "consumer group",
-        "mode",
-        "lag",
-        "open",
-        "resting",
-        "dead",
-        "expired",
-        "members",
-        "pauses",
-    ]);
-    for info in groups {
+    let header =
+        ["topic", "consumer group", "mode", "lag", "open", "backoff", "dead", "expired", "members", "paused"];
+    let cells = |info: &ext::GroupInfo| {
         let sum =
             |of: fn(&ext::GroupPartition) -> i64| info.partitions.iter().map(of).sum::<i64>().to_string();
-        table.add_row([
-            escape_line(&info.topic).into_owned(),
-            escape_line(&info.consumer_group).into_owned(),
+        [
+            info.topic.clone(),
+            info.consumer_group.clone(),
             word(info).to_owned(),
             sum(|row| row.lag),
             sum(|row| row.open),
@@ -319,17 +333,19 @@ fn listed(groups: &[ext::GroupInfo]) -> Answer {
             sum(|row| row.expired),
             info.partitions.iter().map(|row| row.members).max().unwrap_or_default().to_string(),
             if info.paused { "yes" } else { "no" }.to_owned(),
-        ]);
+        ]
+    };
+    Answer {
+        text: table(header, groups.iter().map(cells)),
+        json: json!(groups.iter().map(json_of).collect::<Vec<Value>>()),
     }
-    Answer { text: table.to_string(), json: json!(groups.iter().map(json_of).collect::<Vec<Value>>()) }
 }
 
 fn lag(info: &ext::GroupInfo) -> Answer {
-    let mut table = Table::new();
-    table.set_header(["partition", "committed", "lag", "open", "resting", "dead", "expired", "members"]);
-    for row in &info.partitions {
+    let header = ["partition", "committed", "lag", "open", "backoff", "dead", "expired", "members"];
+    let cells = |row: &ext::GroupPartition| {
         let ext::GroupPartition { committed_offset, lag, open, resting, dead, expired, .. } = *row;
-        table.add_row([
+        [
             i64::from(row.partition_id),
             committed_offset,
             lag,
@@ -338,21 +354,23 @@ fn lag(info: &ext::GroupInfo) -> Answer {
             dead,
             expired,
             i64::from(row.members),
-        ]);
-    }
+        ]
+    };
+    let table = table(header, info.partitions.iter().map(cells));
     let total: i64 = info.partitions.iter().map(|row| row.lag).sum();
-    let pauses = if info.paused { ", and pauses" } else { "" };
-    let text = format!("{} is {total} events behind{pauses}\n{table}", escape_line(&info.consumer_group));
+    let pauses = if info.paused { " and paused" } else { "" };
+    let text = format!(
+        "{} is {} behind{pauses}\n{table}",
+        escape_line(&info.consumer_group),
+        counted(total, "event")
+    );
     Answer { text, json: json_of(info) }
 }
 
-fn sought(group: &str, partitions: &[ext::SoughtPartition]) -> Answer {
-    let mut table = Table::new();
-    table.set_header(["partition", "begins with", "deliveries over"]);
-    for row in partitions {
-        table.add_row([i64::from(row.partition_id), row.ready_seq, row.closed]);
-    }
+fn seek_answer(group: &str, partitions: &[ext::SoughtPartition]) -> Answer {
+    let cells = |row: &ext::SoughtPartition| [i64::from(row.partition_id), row.ready_seq, row.closed];
+    let table = table(["partition", "new offset", "closed deliveries"], partitions.iter().map(cells));
     let row = |row: &ext::SoughtPartition| json!({ "partition": row.partition_id, "ready_seq": row.ready_seq, "closed": row.closed });
     let json = json!({ "group": group, "partitions": partitions.iter().map(row).collect::<Vec<Value>>() });
-    Answer { text: format!("consumer group {} begins anew\n{table}", escape_line(group)), json }
+    Answer { text: format!("consumer group {} has moved\n{table}", escape_line(group)), json }
 }

@@ -8,7 +8,8 @@ use super::hint::with_endpoint_hint;
 use super::letters::{check_found, letter_name};
 use super::redrive::{RedriveArgs, redrive};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
-use crate::Answer;
+use crate::output::Answer;
+use crate::output::counted;
 use crate::output::rows;
 use chronon_client::events::Events;
 use chronon_wire::proto::cronos_db as pb;
@@ -19,6 +20,9 @@ use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClien
 ///
 /// Dead letters belong to a consumer group. The group of a webhook endpoint is `endpoint:NAME`.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon dlq list orders billing\n\
+    chronon dlq redrive orders endpoint:shop")]
 pub(crate) struct DlqArgs {
     #[command(subcommand)]
     verb: DlqVerb,
@@ -29,26 +33,39 @@ pub(crate) struct DlqArgs {
 #[derive(Debug, Subcommand)]
 enum DlqVerb {
     /// List the dead letters of a consumer group; --json includes their payloads.
+    #[command(after_help = "chronon dlq list orders billing --limit 20")]
     List {
+        /// The topic.
         topic: String,
+        /// The consumer group; an endpoint's is `endpoint:NAME`.
         group: String,
         /// List at most this many [default: all].
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
     /// Show one dead letter with its metadata and payload.
+    #[command(after_help = "chronon dlq show orders billing 1000:7")]
     Show {
+        /// The topic.
         topic: String,
+        /// The consumer group; an endpoint's is `endpoint:NAME`.
         group: String,
         /// The dead letter, as the PARTITION:SEQUENCE that `dlq list` prints.
         letter: String,
     },
     /// Deliver dead letters again: all of them, the named ones, or those that match.
+    #[command(after_help = "\
+        chronon dlq redrive orders billing 1000:7\n\
+        chronon dlq redrive orders endpoint:shop --reason 503 --rate 50")]
     Redrive(RedriveArgs),
     /// Delete dead letters for good, without delivering them.
+    #[command(after_help = "chronon dlq discard orders billing 1000:7 1000:8")]
     Discard {
+        /// The topic.
         topic: String,
+        /// The consumer group; an endpoint's is `endpoint:NAME`.
         group: String,
+        /// The dead letters, as the PARTITION:SEQUENCE that `dlq list` prints.
         #[arg(required = true)]
         letters: Vec<String>,
     },
@@ -90,7 +107,7 @@ fn run(args: &DlqArgs) -> anyhow::Result<Answer> {
                         .await?
                 };
                 check_found(letters, revived.count)?;
-                let text = format!("{} are forgotten", revived.count);
+                let text = format!("{} discarded", counted(revived.count, "dead letter"));
                 Ok(Answer { text, json: json!({ "discarded": revived.count }) })
             }
         }
@@ -133,14 +150,19 @@ fn name(letter: &ext::DeadLetter) -> (String, pb::Event) {
 fn line(letter: &ext::DeadLetter) -> String {
     let ext::DeadLetter { attempts, died_ts, why, .. } = letter;
     let (place, event) = name(letter);
-    format!("{place} {} died {} after {attempts} attempts: {why}", event.message_id, time(*died_ts))
+    format!(
+        "{place} {} died {} after {}: {why}",
+        event.message_id,
+        time(*died_ts),
+        counted(attempts, "attempt")
+    )
 }
 
 fn row(letter: &ext::DeadLetter) -> Value {
     let (place, event) = name(letter);
     let mut row = json!({
         "letter": place, "id": event.message_id, "attempts": letter.attempts, "died": letter.died_ts, "why": letter.why,
-        "meta": event.meta,
+        "reason": letter.why, "meta": event.meta,
     });
     put_payload(&event.payload, &mut row);
     row

@@ -9,7 +9,8 @@ use serde_json::json;
 use super::hint::{warn_of_new_group, with_endpoint_hint};
 use super::letters::{check_found, letter_name};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, put_payload, text, time};
-use crate::Answer;
+use crate::output::Answer;
+use crate::output::counted;
 use crate::output::{hanging, rows};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_wire::proto::cronos_db as pb;
@@ -19,14 +20,15 @@ use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 /// The arguments of `effect claim`.
 #[derive(Args, Debug)]
 pub(crate) struct ClaimArgs {
+    /// The topic.
     topic: String,
     /// The consumer group, which is created if it does not exist; an endpoint's is `endpoint:NAME`.
     consumer_group: String,
     /// The worker's name. Leases belong to this name, not to a connection.
-    #[arg(long, default_value = "cli")]
+    #[arg(long, value_name = "NAME", default_value = "cli")]
     worker: String,
     /// Claim at most this many events, up to 1,000.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     count: u32,
     /// Wait this long for an event if none is ready, up to 1m [default: do not wait].
     #[arg(long = "within", value_name = "SPAN", value_parser = fixed_span)]
@@ -37,7 +39,7 @@ pub(crate) struct ClaimArgs {
     lease: Option<Duration>,
     /// For a new consumer group: dead-letter an event after this many attempts [default:
     /// unlimited].
-    #[arg(long, default_value_t = 0, hide_default_value = true)]
+    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
     attempts: u32,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct FailArgs {
     /// The delivery id that `chronon effect claim` printed.
     delivery: String,
     /// The reason for the failure, which `event show` and `dlq list` display.
-    #[arg(default_value = "")]
+    #[arg(default_value = "", hide_default_value = true)]
     error: String,
     /// Dead-letter the event now instead of retrying it.
     #[arg(long, conflicts_with = "retry_in")]
@@ -67,7 +69,9 @@ pub(crate) struct FailArgs {
 /// The arguments of `effect retry`.
 #[derive(Args, Debug)]
 pub(crate) struct RetryArgs {
+    /// The topic.
     topic: String,
+    /// The consumer group; an endpoint's is `endpoint:NAME`.
     consumer_group: String,
     /// Dead letters, as PARTITION:SEQUENCE [default: all].
     letters: Vec<String>,
@@ -76,7 +80,9 @@ pub(crate) struct RetryArgs {
 /// The arguments of `effect abandon`.
 #[derive(Args, Debug)]
 pub(crate) struct AbandonArgs {
+    /// The topic.
     topic: String,
+    /// The consumer group; an endpoint's is `endpoint:NAME`.
     consumer_group: String,
     /// Dead letters, as PARTITION:SEQUENCE.
     #[arg(required = true)]
@@ -96,7 +102,7 @@ pub(crate) fn claim(args: &ClaimArgs, server: &ServerArgs) -> anyhow::Result<Ans
         ..ext::ClaimRequest::default()
     };
     // The server may hold the request for `--within`, so the timeout must cover that too.
-    let server = ServerArgs { wait: server.wait.saturating_add(within), ..server.clone() };
+    let server = ServerArgs { timeout: server.timeout.extended(within), ..server.clone() };
     let claimed = block_on(async {
         let events = connect(&server).await?;
         warn_of_new_group(&events, &args.topic, &args.consumer_group).await;
@@ -160,16 +166,19 @@ pub(crate) fn fail(args: &FailArgs, server: &ServerArgs) -> anyhow::Result<Answe
     settled(
         delivery,
         if *give_up {
-            "is given up"
+            "is dead-lettered"
         } else {
-            "has failed, and is tried again unless that was its last attempt"
+            "has failed, and will be retried unless that was its last attempt"
         },
         failed,
     )
 }
 
 /// Lists the deliveries of a consumer group that are open, in backoff or dead.
-pub(crate) fn unended((topic, consumer_group): (&str, &str), server: &ServerArgs) -> anyhow::Result<Answer> {
+pub(crate) fn list_unfinished(
+    (topic, consumer_group): (&str, &str),
+    server: &ServerArgs,
+) -> anyhow::Result<Answer> {
     let list = |channel, request| async move {
         EffectServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).list(request).await
     };
@@ -198,9 +207,9 @@ pub(crate) fn unended((topic, consumer_group): (&str, &str), server: &ServerArgs
     let row = |listed: &ext::ListedEvent| {
         let ((place, id), fate) = (place(listed), listed.delivery.clone().unwrap_or_default());
         let ext::DeliveryFate { state, attempts, until_ts, why, .. } = fate;
-        json!({ "letter": place, "id": id, "state": state, "attempts": attempts, "ts": until_ts, "why": why })
+        json!({ "letter": place, "id": id, "state": state, "attempts": attempts, "ts": until_ts, "why": why, "reason": why })
     };
-    let text = if listed.is_empty() { "none".to_owned() } else { rows(listed.iter().map(line)) };
+    let text = rows(listed.iter().map(line));
     Ok(Answer { text, json: listed.iter().map(row).collect() })
 }
 
@@ -213,7 +222,7 @@ pub(crate) fn retry(args: &RetryArgs, server: &ServerArgs) -> anyhow::Result<Ans
     });
     let revived = with_endpoint_hint(server, Some((topic, consumer_group)), revived)?;
     check_found(letters, revived.count)?;
-    let text = format!("{} are delivered again", revived.count);
+    let text = format!("{} redriven", counted(revived.count, "dead letter"));
     Ok(Answer { text, json: json!({ "retried": revived.count }) })
 }
 
@@ -226,7 +235,7 @@ pub(crate) fn abandon(args: &AbandonArgs, server: &ServerArgs) -> anyhow::Result
     });
     let revived = with_endpoint_hint(server, Some((topic, consumer_group)), revived)?;
     check_found(letters, revived.count)?;
-    let text = format!("{} are forgotten", revived.count);
+    let text = format!("{} discarded", counted(revived.count, "dead letter"));
     Ok(Answer { text, json: json!({ "abandoned": revived.count }) })
 }
 

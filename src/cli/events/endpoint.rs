@@ -5,14 +5,13 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chronon_text::format_span;
-use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, Subcommand};
-use comfy_table::Table;
+use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::{ServerArgs, block_on, connect};
-use crate::Answer;
-use crate::output::{cells, warn};
+use crate::args::Timeout;
+use crate::output::Answer;
+use crate::output::{counted, table, warn};
 use crate::times::{fixed_span, span_ms_or_unset};
 use chronon_client::events::EventsError;
 use chronon_wire::proto::ext;
@@ -21,6 +20,9 @@ use chronon_wire::proto::ext::endpoint_breaker::State;
 
 /// Post a topic's events to a webhook URL, or forward them to another topic.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon endpoint set orders shop https://shop.example.com/hooks/orders\n\
+    chronon endpoint list")]
 pub(crate) struct EndpointArgs {
     #[command(subcommand)]
     verb: EndpointVerb,
@@ -31,22 +33,38 @@ pub(crate) struct EndpointArgs {
 #[derive(Debug, Subcommand)]
 enum EndpointVerb {
     /// Create or change an endpoint; omitted settings keep their values.
+    #[command(
+        arg = Arg::new("timeout").long("timeout").hide(true).value_parser(fixed_span).conflicts_with("post_timeout"),
+        arg = Timeout::wait_arg().hide(false).help(
+            "Time to wait for a node and for its answer. Other commands call this --timeout, which here is the \
+             older name of --post-timeout [default: 10s]"
+        )
+    )]
+    #[command(after_help = "\
+        chronon endpoint set orders shop https://shop.example.com/hooks/orders\n\
+        # Change it: at most 50 posts a second, and 5 attempts for each event\n\
+        chronon endpoint set orders shop https://shop.example.com/hooks/orders \\\n\
+        --rate 50 --max-attempts 5\n\
+        # Forward events to another topic\n\
+        chronon endpoint set orders copy topic:audit")]
     Set {
+        /// The topic.
         topic: String,
+        /// The endpoint's name, unique within the topic.
         name: String,
         /// A URL, which the nodes' --webhooks setting must allow, or `topic:NAME`.
         target: String,
         /// Post at most this many events of a partition at once [default: 8].
-        #[arg(long, default_value_t = 0, hide_default_value = true)]
+        #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         concurrency: u32,
         /// Treat a post as failed if the target does not answer within this time [default: 10s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
-        timeout: Option<Duration>,
+        post_timeout: Option<Duration>,
         /// Post events with the same ordering key one at a time, in order.
         #[arg(long)]
         ordered: bool,
         /// Dead-letter an event after this many attempts [default: 20].
-        #[arg(long, default_value_t = 0, hide_default_value = true)]
+        #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
         attempts: u32,
         /// The delay before the first retry; it doubles after each further failure [default: 1s].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
@@ -71,32 +89,35 @@ enum EndpointVerb {
         secrets: Vec<String>,
     },
     /// Remove an endpoint; unposted events stay in its consumer group, `endpoint:NAME`.
-    Remove { topic: String, name: String },
+    #[command(after_help = "chronon endpoint remove orders shop")]
+    Remove {
+        /// The topic.
+        topic: String,
+        /// The endpoint's name, unique within the topic.
+        name: String,
+    },
     /// List all endpoints, or those of one topic.
-    List { topic: Option<String> },
+    #[command(after_help = "chronon endpoint list orders")]
+    List {
+        /// List only those of this topic.
+        topic: Option<String>,
+    },
     /// Generate a signing secret for `endpoint set --secret`; needs no node.
+    #[command(after_help = "chronon endpoint secret")]
     Secret,
 }
 
-impl EndpointArgs {
-    /// Resolves the two meanings of `--timeout` on `endpoint set`.
-    ///
-    /// The flag has always set the post timeout there. clap shares a global argument's value
-    /// between all levels, so the flag must be removed from the connection timeout, and the default
-    /// and variable of the connection timeout from the post timeout.
-    pub(crate) fn forget_inherited_timeout(&mut self, matches: &ArgMatches) {
-        let set = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1)).last();
-        if let EndpointVerb::Set { timeout, .. } = &mut self.verb
-            && set.and_then(|set| set.value_source("timeout")) != Some(ValueSource::CommandLine)
-        {
-            *timeout = None;
-        }
-    }
-}
-
 pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
+    // On `set`, `--timeout` has always been the post timeout. clap copies its value to the global
+    // argument with the same id, so it is taken out of the connection timeout here.
+    let mut server = args.server.clone();
+    let timeout_flag =
+        if matches!(args.verb, EndpointVerb::Set { .. }) { server.timeout.take_flag() } else { None };
+    if timeout_flag.is_some() {
+        warn(format_args!("--timeout means --post-timeout here; --wait sets the time to wait for the node"));
+    }
     block_on(async {
-        let events = connect(&args.server);
+        let events = connect(&server);
         match &args.verb {
             EndpointVerb::Secret => secret(),
             EndpointVerb::Set {
@@ -104,7 +125,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 name,
                 target,
                 concurrency,
-                timeout,
+                post_timeout,
                 ordered,
                 attempts,
                 backoff,
@@ -117,7 +138,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     name: name.clone(),
                     target: target.clone(),
                     concurrency: *concurrency,
-                    timeout_ms: span_ms_or_unset("--timeout", *timeout)?,
+                    timeout_ms: span_ms_or_unset("--post-timeout", post_timeout.or(timeout_flag))?,
                     ordered: ordered.then_some(true),
                     attempts_max: *attempts,
                     backoff_ms: span_ms_or_unset("--backoff", *backoff)?,
@@ -147,7 +168,7 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                         EffectServiceClient::new(channel).remove_endpoint(request).await
                     })
                     .await?;
-                let text = format!("events of {topic} are posted to endpoint {name} no more");
+                let text = format!("events of {topic} are no longer posted to endpoint {name}");
                 Ok(Answer::line(text, json!({ "topic": topic, "name": name })))
             }
             EndpointVerb::List { topic } => {
@@ -162,10 +183,8 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     })
                     .await?
                     .endpoints;
-                let mut table = Table::new();
-                table.set_header([
-                    "topic", "endpoint", "target", "at once", "a second", "attempts", "breaker",
-                ]);
+                let header = ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker"];
+                let mut rows = Vec::new();
                 for endpoint in &endpoints {
                     warn_if_forbidden(endpoint);
                     let (concurrency, attempts) =
@@ -176,10 +195,18 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     };
                     let ext::Endpoint { topic, name, target, .. } = endpoint;
                     let breaker = breaker(endpoint);
-                    table.add_row(cells([topic, name, target, &concurrency, &rate, &attempts, &breaker]));
+                    rows.push([
+                        topic.clone(),
+                        name.clone(),
+                        target.clone(),
+                        concurrency,
+                        rate,
+                        attempts,
+                        breaker,
+                    ]);
                 }
                 let json = endpoints.iter().map(row).collect();
-                Ok(Answer { text: table.to_string(), json })
+                Ok(Answer { text: table(header, rows), json })
             }
         }
     })
@@ -204,7 +231,7 @@ fn with_secret_hint(error: EventsError) -> anyhow::Error {
 fn warn_if_forbidden(ext::Endpoint { forbidden, name, target, .. }: &ext::Endpoint) {
     if *forbidden {
         warn(format_args!(
-            "posts of endpoint {name} fail until the nodes may post to {target}: add it to their key `webhooks` (`serve --webhooks`)"
+            "the nodes are not allowed to post to {target}, so the posts of endpoint {name} will fail: add it to their `webhooks` setting (`serve --webhooks`)"
         ));
     }
 }
@@ -213,7 +240,8 @@ fn row(endpoint: &ext::Endpoint) -> Value {
     json!({
         "topic": endpoint.topic, "name": endpoint.name, "target": endpoint.target, "forbidden": endpoint.forbidden,
         "concurrency": endpoint.concurrency, "timeout_ms": endpoint.timeout_ms, "ordered": endpoint.ordered,
-        "attempts_max": endpoint.attempts_max, "backoff_ms": endpoint.backoff_ms,
+        "attempts_max": endpoint.attempts_max, "max_attempts": endpoint.attempts_max,
+        "backoff_ms": endpoint.backoff_ms,
         "rate_per_s": endpoint.rate_per_s, "breaker_failures": endpoint.breaker_failures,
         "breaker": endpoint.breaker.as_ref().map(|breaker| json!({
             "state": breaker.state().as_str_name().to_lowercase(), "node": breaker.node,
@@ -228,10 +256,10 @@ fn breaker(endpoint: &ext::Endpoint) -> String {
     match breaker.state() {
         State::Unknown => "unknown".to_owned(),
         State::Closed => "closed".to_owned(),
-        State::HalfOpen => format!("half-open after {} failures", breaker.failures),
+        State::HalfOpen => format!("half-open after {}", counted(breaker.failures, "failure")),
         State::Open => {
             let rest = Duration::from_secs(breaker.open_ms.div_ceil(1000));
-            format!("open for {} after {} failures", format_span(rest), breaker.failures)
+            format!("open for {} after {}", format_span(rest), counted(breaker.failures, "failure"))
         }
     }
 }

@@ -8,14 +8,18 @@ use tonic::Code;
 use super::fate::{self, delivery, key_flags};
 use super::hint::with_endpoint_hint;
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, pages, time};
+use crate::output::counted;
 use crate::output::rows;
-use crate::{Answer, Format, print};
+use crate::output::{Answer, Format, print};
 use chronon_client::events::{EventId, Events};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 
 /// Show the delivery state of an event, or list events by state.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon event show orders order-1\n\
+    chronon event list orders --state dead --group billing")]
 pub(crate) struct EventArgs {
     #[command(subcommand)]
     verb: EventVerb,
@@ -26,20 +30,26 @@ pub(crate) struct EventArgs {
 #[derive(Debug, Subcommand)]
 enum EventVerb {
     /// Show an event's state in each consumer group, and the reason for it.
+    #[command(after_help = "chronon event show orders order-1")]
     Show(NameArgs),
     /// Print an event's state whenever it changes, until the state is final.
+    #[command(after_help = "chronon event watch orders order-1")]
     Watch(NameArgs),
     /// List the events of a topic that are in a given state.
+    #[command(after_help = "\
+        chronon event list orders --state scheduled --limit 20\n\
+        chronon event list orders --state backoff --group endpoint:shop")]
     List {
+        /// The topic.
         topic: String,
         /// The state to list. Buffered, open, backoff and dead need --group.
         #[arg(long, value_enum, ignore_case = true)]
         state: State,
         /// The name of the consumer group.
-        #[arg(long, default_value = "", required_if_eq_any(NEED_A_GROUP.map(|state| ("state", state))))]
+        #[arg(long, default_value = "", hide_default_value = true, required_if_eq_any(NEED_A_GROUP.map(|state| ("state", state))))]
         group: String,
         /// List at most this many [default: all].
-        #[arg(long)]
+        #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
 }
@@ -47,7 +57,9 @@ enum EventVerb {
 /// The arguments that identify an event.
 #[derive(Args, Debug)]
 pub(super) struct NameArgs {
+    /// The topic.
     pub(super) topic: String,
+    /// The event's message id.
     pub(super) id: String,
     /// The event's `partition_key` metadata, if it was published with one.
     #[arg(long, value_name = "KEY")]
@@ -66,7 +78,7 @@ enum State {
     #[value(alias = "processing")]
     Open,
     /// Failed, and waiting for a retry; `event show` calls this `resting`.
-    #[value(aliases = ["failed-retryable", "failed_retryable"])]
+    #[value(name = "backoff", aliases = ["resting", "failed-retryable", "failed_retryable"])]
     Resting,
     /// Failed for good: a dead letter.
     #[value(aliases = ["failed-terminal", "failed_terminal"])]
@@ -100,7 +112,7 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
     block_on(async {
         let events = connect(server).await?;
         let unknown =
-            format!("no event {} of topic {} is remembered", escape_line(&name.id), escape_line(&name.topic));
+            format!("no event {} is known in topic {}", escape_line(&name.id), escape_line(&name.topic));
         let Some(description) = events.describe(&name.topic, name.event()).await? else {
             let found = events.fate(&name.topic, name.event()).await?;
             return found.map(|found| fate::of_event(&found)).ok_or_else(|| anyhow::anyhow!(unknown));
@@ -109,9 +121,9 @@ fn show(name: &NameArgs, server: &ServerArgs) -> anyhow::Result<Answer> {
             (false, _) => Ok(fate::of_id(&description)),
             (true, []) if name.partition_key.is_some() => anyhow::bail!(unknown),
             (true, []) => anyhow::bail!(
-                "{unknown}; if it was published with the meta partition_key, add --partition-key"
+                "{unknown}; if it was published with `partition_key` metadata, add --partition-key"
             ),
-            (true, keys) => anyhow::bail!("{unknown} by that name alone; add {}", key_flags(keys)),
+            (true, keys) => anyhow::bail!("{unknown} without a partition key; add {}", key_flags(keys)),
         }
     })
 }
@@ -133,12 +145,7 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
                     Err(status) if LOST.contains(&status.code()) => break true,
                     Err(status) => anyhow::bail!("{}", status.message()),
                 };
-                anyhow::ensure!(
-                    fate.found,
-                    "no event {} of topic {} is remembered any more",
-                    name.id,
-                    name.topic
-                );
+                anyhow::ensure!(fate.found, "event {} is no longer known in topic {}", name.id, name.topic);
                 if last.as_ref() != Some(&fate) {
                     print(output, &fate::of_event(&fate));
                     count += 1;
@@ -149,7 +156,10 @@ fn watch(name: &NameArgs, server: &ServerArgs, output: Format) -> anyhow::Result
                 break;
             }
         }
-        Ok(Answer { text: format!("it has ended, in {count} steps"), json: json!({ "steps": count }) })
+        Ok(Answer {
+            text: format!("the state is final, after {}", counted(count, "step")),
+            json: json!({ "steps": count }),
+        })
     })
 }
 
@@ -248,10 +258,11 @@ impl State {
     }
 }
 
-const NEED_A_GROUP: [&str; 9] = [
+const NEED_A_GROUP: [&str; 10] = [
     "buffered",
     "open",
     "processing",
+    "backoff",
     "resting",
     "failed-retryable",
     "failed_retryable",

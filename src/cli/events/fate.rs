@@ -4,7 +4,7 @@ use chronon_text::escape_line;
 use serde_json::{Value, json};
 
 use super::time;
-use crate::Answer;
+use crate::output::Answer;
 use chronon_wire::proto::ext;
 
 /// Shows every event of an id. The JSON is that of the first, with the rest under `others`.
@@ -55,7 +55,8 @@ pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
         text.push_str(&word_suffix(delivery));
     }
     let json = json!({
-        "state": fate.state, "why": fate.why, "offset": fate.offset, "partition": fate.partition_id,
+        "state": fate.state, "why": fate.why, "reason": fate.why,
+        "offset": fate.offset, "partition": fate.partition_id,
         "accepted": fate.accepted_ts, "due": fate.schedule_ts,
         "deliveries": fate.deliveries.iter().map(delivery).collect::<Vec<Value>>(),
     });
@@ -65,7 +66,7 @@ pub(super) fn of_event(fate: &ext::EventFate) -> Answer {
 pub(super) fn delivery(delivery: &ext::DeliveryFate) -> Value {
     json!({
         "group": delivery.consumer_group, "state": delivery.state, "attempts": delivery.attempts,
-        "until": delivery.until_ts, "why": delivery.why,
+        "until": delivery.until_ts, "why": delivery.why, "reason": delivery.why,
     })
 }
 

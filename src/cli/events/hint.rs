@@ -34,7 +34,7 @@ pub(super) fn with_endpoint_hint<T>(
 /// Warns if a command is about to make a new consumer group with an endpoint's name.
 pub(super) async fn warn_of_new_group(events: &Events, topic: &str, group: &str) {
     if or_no_hint(is_endpoint_only(events, topic, group).await) {
-        warn(format_args!("this makes a new consumer group {group}; did you mean endpoint:{group}?"));
+        warn(format_args!("this creates a new consumer group {group}; did you mean endpoint:{group}?"));
     }
 }
 

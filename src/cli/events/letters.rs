@@ -9,7 +9,7 @@ pub(super) fn check_found(letters: &[String], found: u32) -> anyhow::Result<()> 
     let named = letters.len();
     anyhow::ensure!(
         named <= found as usize,
-        "of the {named} letters that were named {found} were dead letters of this group, and that was done with these"
+        "of the {named} named, {found} were dead letters of this group, and the command applied only to those; see `chronon dlq list`"
     );
     Ok(())
 }
@@ -18,5 +18,5 @@ pub(super) fn letter_name(text: &str) -> anyhow::Result<ext::LetterName> {
     let parts = text.split_once(':').and_then(|(partition, seq)| {
         Some(ext::LetterName { partition_id: partition.parse().ok()?, ready_seq: seq.parse().ok()? })
     });
-    parts.with_context(|| format!("a letter is PARTITION:SEQUENCE, as in 1000:7, and not {text:?}"))
+    parts.with_context(|| format!("{text:?} is not a dead letter; expected PARTITION:SEQUENCE, as in 1000:7"))
 }

@@ -10,7 +10,7 @@ mod fate;
 mod hint;
 mod letters;
 mod pairs;
-mod progress;
+
 mod publish;
 mod recurring;
 mod redrive;
@@ -29,9 +29,12 @@ use chronon_text::{escape_line, format_span, format_time_ms as time};
 use clap::Args;
 use serde_json::Value;
 
-use super::output::{note, rows};
-use super::times::fixed_span;
+use crate::args::{CONNECTION, Timeout};
+use crate::output::text_or_hex as text;
+use crate::output::{note, rows};
+use crate::ports::GrpcFailure;
 use chronon_client::events::{Events, EventsError};
+use chronon_server::net::peer_resolver::Place;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::tls;
 
@@ -56,40 +59,61 @@ pub(super) struct ServerArgs {
         global = true,
         env = "CHRONON_SERVER",
         value_delimiter = ',',
-        default_value = "http://127.0.0.1:9000"
+        value_name = "ADDRESS",
+ default_value = "127.0.0.1:9000",
+ help_heading = CONNECTION
     )]
     server: Vec<String>,
     /// Connect over TLS, and trust this CA certificate (PEM).
-    #[arg(long, global = true, env = "CHRONON_TLS_CA", value_name = "FILE")]
+    #[arg(long, global = true, env = "CHRONON_TLS_CA", value_name = "FILE", help_heading = CONNECTION)]
     tls_ca: Option<PathBuf>,
     /// The client certificate (PEM), for nodes that require one.
-    #[arg(long, global = true, env = "CHRONON_TLS_CERTIFICATE", value_name = "FILE")]
+    #[arg(long, global = true, env = "CHRONON_TLS_CERTIFICATE", value_name = "FILE", help_heading = CONNECTION)]
     tls_certificate: Option<PathBuf>,
     /// The private key of the client certificate (PEM).
-    #[arg(long, global = true, env = "CHRONON_TLS_KEY", value_name = "FILE")]
+    #[arg(long, global = true, env = "CHRONON_TLS_KEY", value_name = "FILE", help_heading = CONNECTION)]
     tls_key: Option<PathBuf>,
-    #[arg(long, global = true, env = "CHRONON_WAIT", default_value = "10s", value_parser = fixed_span)]
-    wait: Duration,
+    #[command(flatten)]
+    timeout: Timeout,
+}
+
+impl ServerArgs {
+    /// Returns the addresses as URLs. One without a scheme uses TLS if `--tls-ca` is given.
+    fn urls(&self) -> impl Iterator<Item = String> {
+        let scheme = if self.tls_ca.is_some() { "https" } else { "http" };
+        self.server.iter().map(move |address| match address.parse::<Place>() {
+            Ok(_) => format!("{scheme}://{address}"),
+            Err(_) => address.clone(),
+        })
+    }
 }
 
 /// Runs a command that talks to a server. Escapes its error to one line, because a server's errors
 /// quote users' text.
 fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let result = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work);
-    result.map_err(|error| anyhow::anyhow!("{}", escape_line(&format!("{error:#}"))))
+    result.map_err(|error| {
+        let line = escape_line(&format!("{error:#}")).into_owned();
+        match error.downcast_ref() {
+            None | Some(EventsError::Unreachable { .. } | EventsError::TimedOut { .. }) => {
+                GrpcFailure(line).into()
+            }
+            Some(_) => anyhow::anyhow!(line),
+        }
+    })
 }
 
 /// Connects to a node. Retries until the timeout, because the node may still be starting.
 async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
-    let start = Instant::now();
+    let (start, timeout) = (Instant::now(), args.timeout.for_grpc());
     let mut is_announced = !std::io::stderr().is_terminal();
     loop {
         let error = match connect_once(args).await {
             Err(error) if matches!(error.downcast_ref(), Some(EventsError::Unreachable { .. })) => error,
             other => return other,
         };
-        let wait = format_span(args.wait);
-        anyhow::ensure!(start.elapsed() < args.wait, "{error}; gave up after {wait} (--wait)");
+        let wait = format_span(timeout);
+        anyhow::ensure!(start.elapsed() < timeout, "{error}; gave up after {wait}");
         if !std::mem::replace(&mut is_announced, true) {
             note(format_args!("waiting up to {wait} for a node at {} ...", args.server.join(", ")));
         }
@@ -98,15 +122,15 @@ async fn connect(args: &ServerArgs) -> anyhow::Result<Events> {
 }
 
 async fn connect_once(args: &ServerArgs) -> anyhow::Result<Events> {
-    let addresses = args.server.iter().cloned();
+    let (addresses, timeout) = (args.urls(), args.timeout.for_grpc());
     let (ca, shown) = match (&args.tls_ca, &args.tls_certificate, &args.tls_key) {
-        (None, None, None) => return Ok(Events::connect(addresses, args.wait).await?),
+        (None, None, None) => return Ok(Events::connect(addresses, timeout).await?),
         (Some(ca), None, None) => (ca, None),
         (Some(ca), Some(certificate), Some(key)) => (ca, Some((certificate.as_path(), key.as_path()))),
-        _ => anyhow::bail!("--tls-certificate and --tls-key belong together, and to --tls-ca"),
+        _ => anyhow::bail!("--tls-certificate and --tls-key must be given together, and need --tls-ca"),
     };
     let tls = tls::client(tls::authorities(ca)?, shown)?;
-    Ok(Events::connect_over_tls(addresses, tls, args.wait).await?)
+    Ok(Events::connect_over_tls(addresses, tls, timeout).await?)
 }
 
 /// Collects up to `limit` rows of a paginated call. `ask` receives the number of rows still wanted
@@ -126,14 +150,6 @@ async fn pages<T>(
         }
     }
     Ok(rows)
-}
-
-/// Formats a payload for display: UTF-8 as it is, anything else in hex.
-fn text(payload: &[u8]) -> String {
-    match std::str::from_utf8(payload) {
-        Ok(text) => text.to_owned(),
-        Err(_) => payload.iter().map(|byte| format!("{byte:02x}")).collect(),
-    }
 }
 
 /// Formats an event for display: one line per metadata pair, then the payload.

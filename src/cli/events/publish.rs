@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::pairs::{pair, warn_of_overridden_meta};
 use super::{ServerArgs, block_on, connect, recurring, time};
-use crate::Answer;
+use crate::output::Answer;
 use crate::times::{ZoneArgs, fixed_length, span_ms, span_ms_or_unset};
 use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
 
@@ -23,6 +23,12 @@ use chronon_client::events::{Due, EventId, Events, NewEvent, draw_name};
         "The time zone of --at, --cron, and days or longer units in --in, as in Europe/Berlin [default: UTC]"
     ))
 )]
+#[command(after_help = "\
+    chronon publish orders '{\"order\": 1}' --id order-1\n\
+    chronon publish reminders \"call Ada\" --in 2h\n\
+    chronon publish reminders dinner --at \"2026-12-24 18:00\" --zone Europe/Berlin\n\
+    chronon publish reports run --id nightly --cron \"30 2 * * *\"\n\
+    chronon publish uploads - < payload.bin")]
 pub(crate) struct PublishArgs {
     /// The topic.
     topic: String,
@@ -53,10 +59,10 @@ pub(crate) struct PublishArgs {
     #[arg(long, requires = "id", conflicts_with_all = ["cron", "every"])]
     replace: bool,
     /// The ordering key. Ordered consumer groups get events with the same key one at a time.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", hide_default_value = true)]
     key: String,
     /// Metadata for consumers and filters, as in colour=red; may be repeated.
-    #[arg(long = "meta", value_name = "K=V", value_parser = pair)]
+    #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = pair)]
     meta: Vec<(String, String)>,
     #[command(flatten)]
     server: ServerArgs,
@@ -128,7 +134,7 @@ async fn publish_one(
 fn read_payload() -> anyhow::Result<Vec<u8>> {
     let mut payload = Vec::new();
     let mut input = std::io::stdin().lock().take(PAYLOAD_BYTES_MAX as u64 + 1);
-    input.read_to_end(&mut payload).context("standard input cannot be read")?;
+    input.read_to_end(&mut payload).context("cannot read standard input")?;
     anyhow::ensure!(
         payload.len() <= PAYLOAD_BYTES_MAX,
         "standard input has more than {PAYLOAD_BYTES_MAX} bytes, the limit of a payload; store the data elsewhere and publish a reference"
@@ -148,7 +154,7 @@ fn every_ms(every: Span, zone: &ZoneArgs) -> anyhow::Result<u64> {
             "--every {every} is a fixed length and cannot follow the clock changes of --zone; use --cron, as in --cron '0 9 * * *'"
         );
     }
-    anyhow::ensure!(!period.is_zero(), "--every 0s never ends a period; use a longer span, as in 15m");
+    anyhow::ensure!(!period.is_zero(), "--every 0s is not a valid interval; use a longer span, as in 15m");
     span_ms("--every", period).map(i64::unsigned_abs)
 }
 

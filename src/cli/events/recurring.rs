@@ -4,7 +4,8 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use super::{connect, time};
-use crate::Answer;
+use crate::output::Answer;
+use crate::output::counted;
 use chronon_client::events::{Events, NewEvent};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
@@ -13,19 +14,45 @@ use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 #[derive(Debug, Subcommand)]
 pub(super) enum RecurringVerb {
     /// List the recurring schedules of a topic.
-    Recurring { topic: String },
+    #[command(after_help = "chronon schedule recurring reports")]
+    Recurring {
+        /// The topic.
+        topic: String,
+    },
     /// Pause a recurring schedule, and cancel its planned occurrences.
-    Pause { topic: String, name: String },
+    #[command(after_help = "chronon schedule pause reports nightly")]
+    Pause {
+        /// The topic.
+        topic: String,
+        /// The schedule's name: the --id that it was published with.
+        name: String,
+    },
     /// Resume a paused schedule from now on; missed occurrences are not published.
-    Resume { topic: String, name: String },
+    #[command(after_help = "chronon schedule resume reports nightly")]
+    Resume {
+        /// The topic.
+        topic: String,
+        /// The schedule's name: the --id that it was published with.
+        name: String,
+    },
     /// Publish one extra occurrence of a recurring schedule now.
     ///
     /// The planned occurrences do not change. To deliver an event that is already scheduled early,
     /// use `schedule run-now`.
-    Run { topic: String, name: String },
-    /// Publish the missed occurrences of a past period now; existing ones are skipped.
-    Backfill {
+    #[command(name = "trigger", alias = "run")]
+    #[command(after_help = "chronon schedule trigger reports nightly")]
+    Run {
+        /// The topic.
         topic: String,
+        /// The schedule's name: the --id that it was published with.
+        name: String,
+    },
+    /// Publish the missed occurrences of a past period now; existing ones are skipped.
+    #[command(after_help = "chronon schedule backfill reports nightly --from 2026-12-01 --to 2026-12-08")]
+    Backfill {
+        /// The topic.
+        topic: String,
+        /// The schedule's name: the --id that it was published with.
         name: String,
         #[command(flatten)]
         window: crate::times::WindowArgs,
@@ -33,7 +60,13 @@ pub(super) enum RecurringVerb {
     /// Delete a recurring schedule, and cancel its planned occurrences.
     ///
     /// To cancel a single scheduled event, use `schedule cancel`.
-    Delete { topic: String, name: String },
+    #[command(after_help = "chronon schedule delete reports nightly")]
+    Delete {
+        /// The topic.
+        topic: String,
+        /// The schedule's name: the --id that it was published with.
+        name: String,
+    },
 }
 
 /// The requested definition of a recurring schedule.
@@ -105,7 +138,8 @@ pub(super) async fn run(server: &super::ServerArgs, verb: &RecurringVerb) -> any
             };
             let filled = events.call(request, backfill).await?;
             let (published, duplicates) = (filled.published_count, filled.duplicate_count);
-            let text = format!("{published} occurrences are published, {duplicates} were there");
+            let text =
+                format!("{} published, {duplicates} already existed", counted(published, "occurrence"));
             Ok(Answer { text, json: json!({ "published": published, "duplicates": duplicates }) })
         }
         RecurringVerb::Delete { topic, name } => {
@@ -132,7 +166,7 @@ fn line(schedule: &ext::Recurring) -> String {
     };
     let state = match next_ts.as_slice() {
         [] if *paused => "paused".to_owned(),
-        [] => "never again".to_owned(),
+        [] => "no further occurrences".to_owned(),
         next => format!("next at {}", next.iter().map(|at| time(*at)).collect::<Vec<_>>().join(", ")),
     };
     chronon_text::escape_line(&format!("{name}: {rule}, {state}")).into_owned()

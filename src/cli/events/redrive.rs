@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::letters::{check_found, letter_name};
 use super::pairs::{self, pair};
-use super::progress::Progress;
-use crate::Answer;
+use crate::output::Answer;
+use crate::output::{counted, progress};
 use crate::times::ZoneArgs;
 use chronon_client::events::Events;
 use chronon_wire::proto::ext;
@@ -16,7 +16,9 @@ use chronon_wire::proto::ext::dead_letter_service_client::DeadLetterServiceClien
 /// The selection of dead letters, and the rate limit.
 #[derive(Args, Debug)]
 pub(super) struct RedriveArgs {
+    /// The topic.
     pub(super) topic: String,
+    /// The consumer group; an endpoint's is `endpoint:NAME`.
     pub(super) group: String,
     /// Dead letters, as the PARTITION:SEQUENCE that `dlq list` prints [default: all].
     #[arg(conflicts_with_all = ["filters", "why", "from", "before"])]
@@ -25,7 +27,7 @@ pub(super) struct RedriveArgs {
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
     filters: Vec<(String, String)>,
     /// Select only dead letters whose last error contains this text.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long = "reason", alias = "why", value_name = "TEXT")]
     why: Option<String>,
     /// Select only events dead-lettered at or after this time, as in 2026-12-24T18:00:00Z.
     #[arg(long, value_name = "TIME")]
@@ -49,7 +51,7 @@ pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Resu
     };
     let mut steps = events.call(args.request()?, ask).await?;
     let (mut matched, mut redriven, mut names) = (0, 0, Vec::new());
-    let mut progress = Progress::default();
+    let progress = progress(if args.dry_run { "dead letters selected" } else { "dead letters redriven" });
     loop {
         let step = match steps.message().await {
             Ok(Some(step)) => step,
@@ -58,25 +60,28 @@ pub(super) async fn redrive(events: &Events, args: &RedriveArgs) -> anyhow::Resu
             // Do not retry on another gateway: it would also redrive events that have failed again
             // since the start.
             Err(status) => anyhow::bail!(
-                "{}; at least {redriven} of {matched} are delivered again, and `chronon dlq list` tells the rest",
+                "{}; at least {redriven} of {matched} were redriven, and `chronon dlq list` shows the rest",
                 status.message()
             ),
         };
         (matched, redriven) = (step.matched, step.redriven);
-        progress.tell(format_args!("{matched} match, {redriven} are delivered again"));
+        progress.set_position(if args.dry_run { matched } else { redriven });
         if args.dry_run {
             names.extend(step.letters.iter().map(|name| format!("{}:{}", name.partition_id, name.ready_seq)));
         }
     }
     if args.dry_run {
         let json = json!({ "matched": matched, "redriven": redriven, "letters": names });
-        names.push(format!("{matched} match; nothing was changed"));
+        names.push(format!("{} selected; nothing was changed", counted(matched, "dead letter")));
         return Ok(Answer { text: names.join("\n"), json });
     }
     check_found(&args.letters, u32::try_from(redriven).unwrap_or(u32::MAX))?;
     let text = match matched.saturating_sub(redriven) {
-        0 => format!("{redriven} are delivered again"),
-        left => format!("{redriven} are delivered again; {left} had expired, or were dead no more"),
+        0 => format!("{} redriven", counted(redriven, "dead letter")),
+        left => format!(
+            "{} redriven; {left} skipped (expired or no longer dead)",
+            counted(redriven, "dead letter")
+        ),
     };
     Ok(Answer { text, json: json!({ "matched": matched, "redriven": redriven }) })
 }

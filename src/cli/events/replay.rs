@@ -6,9 +6,10 @@ use serde_json::json;
 use tokio_stream::StreamExt as _;
 
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, put_payload, text, time};
+use crate::output::counted;
 use crate::output::hanging;
+use crate::output::{Answer, Format, print};
 use crate::times::ZoneArgs;
-use crate::{Answer, Format, print};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
@@ -16,6 +17,9 @@ use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 ///
 /// Events appear as they were published, in the order in which they became ready.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon replay orders --count 10\n\
+    chronon replay orders --from \"2026-12-24 18:00\" --to \"2026-12-24 19:00\" --json")]
 pub(crate) struct ReplayArgs {
     /// The topic.
     topic: String,
@@ -83,7 +87,7 @@ pub(crate) fn replay(args: &ReplayArgs, output: Format) -> anyhow::Result<Answer
             print(output, &shown(&replayed));
             count += 1;
         }
-        Ok(Answer { text: format!("{count} events"), json: json!({ "events": count }) })
+        Ok(Answer { text: counted(count, "event"), json: json!({ "events": count }) })
     })
 }
 
@@ -107,5 +111,5 @@ fn from(text: &str) -> Result<From, String> {
         return crate::times::refuse_unix_time(text).map(|()| From::Offset(offset));
     }
     let time = text.parse::<Time>();
-    time.map(From::Time).map_err(|error| format!("neither an offset nor a time: {error}"))
+    time.map(From::Time).map_err(|error| format!("expected an offset or a time: {error}"))
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::event::NameArgs;
 use super::recurring::{self, RecurringVerb};
 use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect, contents, pages, put_payload, time};
-use crate::Answer;
+use crate::output::Answer;
 use crate::output::rows;
 use crate::times::ZoneArgs;
 use chronon_client::events::{Changed, Events};
@@ -22,6 +22,10 @@ use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 /// Create both with `chronon publish`: a scheduled event with --in or --at, a recurring schedule
 /// with --cron or --every.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon schedule list reminders\n\
+    chronon schedule cancel reminders call-ada\n\
+    chronon schedule recurring reports")]
 pub(crate) struct ScheduleArgs {
     #[command(subcommand)]
     verb: ScheduleVerb,
@@ -32,19 +36,26 @@ pub(crate) struct ScheduleArgs {
 #[derive(Debug, Subcommand)]
 enum ScheduleVerb {
     /// List the scheduled events of a topic, soonest first.
+    #[command(after_help = "chronon schedule list reminders --limit 20")]
     List {
+        /// The topic.
         topic: String,
         /// List at most this many [default: all].
         #[arg(long, value_name = "N")]
         limit: Option<usize>,
     },
     /// Show a scheduled event with its metadata and payload.
+    #[command(after_help = "chronon schedule show reminders call-ada")]
     Show(NameArgs),
     /// Cancel a scheduled event, and any other scheduled event with its id.
     ///
     /// To stop a recurring schedule, use `schedule pause` or `schedule delete`.
+    #[command(after_help = "chronon schedule cancel reminders call-ada")]
     Cancel(NameArgs),
     /// Change the time at which a scheduled event is due.
+    #[command(after_help = "\
+        chronon schedule reschedule reminders call-ada --in 1h\n\
+        chronon schedule reschedule reminders call-ada --at 2026-12-24T18:00:00Z")]
     Reschedule {
         #[command(flatten)]
         name: NameArgs,
@@ -60,6 +71,7 @@ enum ScheduleVerb {
     /// Make a scheduled event due now, instead of at its time.
     ///
     /// To publish an extra occurrence of a recurring schedule, use `schedule trigger`.
+    #[command(after_help = "chronon schedule run-now reminders call-ada")]
     RunNow(NameArgs),
     #[command(flatten)]
     Recurring(RecurringVerb),

@@ -9,13 +9,17 @@ use serde_json::json;
 
 use super::pairs::{self, pair};
 use super::{ServerArgs, block_on, connect, put_payload, text, time};
+use crate::output::counted;
+use crate::output::{Answer, Format, print};
 use crate::output::{hanging, note};
-use crate::{Answer, Format, print};
 use chronon_client::events::Subscribe;
 use chronon_wire::proto::cronos_db as pb;
 
 /// Receive and print a topic's events as a member of a consumer group.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon subscribe orders --group billing\n\
+    chronon subscribe orders --group audit --count 10 --json")]
 pub(crate) struct SubscribeArgs {
     /// The topic.
     topic: String,
@@ -26,10 +30,10 @@ pub(crate) struct SubscribeArgs {
     #[arg(long, value_enum, default_value_t = Acks::Auto)]
     ack: Acks,
     /// Allow this many unacknowledged deliveries at once.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=10_000))]
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     credits: i32,
     /// Exit after this many deliveries.
-    #[arg(long)]
+    #[arg(long, value_name = "N")]
     count: Option<u64>,
     /// For a new consumer group: deliver events with the same ordering key one at a time.
     #[arg(long)]
@@ -39,7 +43,7 @@ pub(crate) struct SubscribeArgs {
     latest: bool,
     /// For a new consumer group: dead-letter an event after this many attempts [default:
     /// unlimited].
-    #[arg(long, default_value_t = 0)]
+    #[arg(long = "max-attempts", aliases = ["attempts", "max-deliver"], value_name = "N", default_value_t = 0, hide_default_value = true)]
     max_deliver: u32,
     /// Deliver only events with this metadata to the group; may be repeated, and all must match.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = pair)]
@@ -68,7 +72,7 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         let mut deliveries = connect(&args.server).await?.subscribe(wanted)?;
         if std::io::stderr().is_terminal() && output == Format::Text {
             note(format_args!(
-                "waiting for events of {} as a member of {}; Ctrl-C ends it",
+                "waiting for events of {} as a member of {}; press Ctrl-C to stop",
                 args.topic, args.group
             ));
         }
@@ -80,10 +84,10 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
             if args.ack == Acks::Auto
                 && let Err(error) = delivered.ack().await
             {
-                note(format_args!("not acknowledged: {error}"));
+                note(format_args!("the delivery was not acknowledged: {error}"));
             }
         }
-        Ok(Answer { text: format!("{count} deliveries"), json: json!({ "deliveries": count }) })
+        Ok(Answer { text: counted(count, "delivery"), json: json!({ "deliveries": count }) })
     })
 }
 

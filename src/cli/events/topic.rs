@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use chronon_text::{escape_line, format_span};
+use chronon_text::format_span;
 use clap::{Args, Subcommand};
-use comfy_table::Table;
 use serde_json::json;
 
-use super::consumers::{Of, describe};
+use super::consumers::{GroupName, describe};
 use super::hint::with_endpoint_hint;
 use super::{ServerArgs, block_on, connect};
-use crate::Answer;
+use crate::output::Answer;
 use crate::output::rows;
 use crate::output::warn;
+use crate::output::{counted, table};
 use crate::times::{fixed_span, span_ms, span_ms_or_unset};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::consumer_group_service_client::ConsumerGroupServiceClient;
@@ -21,6 +21,9 @@ use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
 /// Create, inspect, change, pause and delete topics.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon topic create orders\n\
+    chronon topic describe orders")]
 pub(crate) struct TopicArgs {
     #[command(subcommand)]
     verb: TopicVerb,
@@ -31,23 +34,27 @@ pub(crate) struct TopicArgs {
 #[derive(Debug, Subcommand)]
 enum TopicVerb {
     /// Create a topic; an existing topic is left unchanged.
+    #[command(after_help = "\
+        chronon topic create orders\n\
+        chronon topic create clicks --partitions 1 --retain-age 7d")]
     Create {
+        /// The topic.
         topic: String,
         /// The number of partitions, which cannot be changed later [default: one for each `events`
         /// group of the cluster].
-        #[arg(long, default_value_t = 0)]
+        #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         partitions: u32,
         /// Remember message ids for this long, to detect duplicates [default: 7d].
-        #[arg(long, value_parser = fixed_span)]
+        #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
         dedup_window: Option<Duration>,
         /// Remember at most this many message ids per partition [default: 20000000].
-        #[arg(long, default_value_t = 0)]
+        #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         dedup_ids: u64,
         /// Refuse events when --dedup-ids is reached, instead of forgetting the oldest id.
         #[arg(long)]
         strict: bool,
         /// Allow at most this many scheduled events per partition [default: 20000000].
-        #[arg(long, default_value_t = 0)]
+        #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
         pending: u64,
         /// Delete acknowledged events this long after they became ready [default: no age limit].
         #[arg(long, value_name = "SPAN", value_parser = fixed_span)]
@@ -62,34 +69,41 @@ enum TopicVerb {
         expire_unsettled: bool,
     },
     /// List the names of all topics.
+    #[command(after_help = "chronon topic list")]
     List,
     /// Show a topic's limits, partitions and consumer groups.
-    Describe { topic: String },
+    #[command(after_help = "chronon topic describe orders")]
+    Describe {
+        /// The topic.
+        topic: String,
+    },
     /// Change a topic's limits; omitted settings keep their values.
     #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
+    #[command(after_help = "chronon topic alter orders --dedup-window 1d --retained 10000")]
     Alter {
+        /// The topic.
         topic: String,
         /// The largest payload that the topic accepts.
-        #[arg(long, group = "change")]
+        #[arg(long, group = "change", value_name = "BYTES")]
         payload_bytes: Option<u32>,
         /// Remember message ids for this long, to detect duplicates.
-        #[arg(long, group = "change", value_parser = fixed_span)]
+        #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
         dedup_window: Option<Duration>,
         /// Remember at most this many message ids per partition.
-        #[arg(long, group = "change")]
+        #[arg(long, group = "change", value_name = "N")]
         dedup_ids: Option<u64>,
         /// Refuse events when --dedup-ids is reached, instead of forgetting the oldest id.
-        #[arg(long, group = "change")]
+        #[arg(long, group = "change", value_name = "BOOL")]
         strict: Option<bool>,
         /// Allow at most this many scheduled events per partition.
-        #[arg(long, group = "change")]
+        #[arg(long, group = "change", value_name = "N")]
         pending: Option<u64>,
         /// Retain this many events per partition, for future consumer groups, after every existing
         /// group has acknowledged them.
-        #[arg(long, group = "change")]
+        #[arg(long = "retained", alias = "kept", group = "change", value_name = "N")]
         kept: Option<u64>,
         /// Keep at most this many dead letters per consumer group and partition.
-        #[arg(long, group = "change")]
+        #[arg(long, group = "change", value_name = "N")]
         dead: Option<u32>,
         /// Delete acknowledged events this long after they became ready; 0s removes the limit.
         #[arg(long, group = "change", value_name = "SPAN", value_parser = fixed_span)]
@@ -100,17 +114,28 @@ enum TopicVerb {
         retain_bytes: Option<u64>,
         /// Apply --retain-age and --retain-bytes to unacknowledged events too. They may be deleted
         /// before delivery.
-        #[arg(long, group = "change")]
+        #[arg(long, group = "change", value_name = "BOOL")]
         expire_unsettled: Option<bool>,
     },
     /// Show a consumer group's lag in each partition, like `consumers describe`.
-    Lag(Of),
+    #[command(after_help = "chronon topic lag orders billing")]
+    Lag(GroupName),
     /// Stop all deliveries of a topic; it still accepts and stores new events.
-    Pause { topic: String },
+    #[command(after_help = "chronon topic pause orders")]
+    Pause {
+        /// The topic.
+        topic: String,
+    },
     /// Resume the deliveries of a paused topic.
-    Resume { topic: String },
+    #[command(after_help = "chronon topic resume orders")]
+    Resume {
+        /// The topic.
+        topic: String,
+    },
     /// Delete a topic with its events, recurring schedules, consumer groups and endpoints.
+    #[command(after_help = "chronon topic delete orders --confirm orders")]
     Delete {
+        /// The topic.
         topic: String,
         /// The topic's name again, to confirm the deletion.
         #[arg(long, value_name = "TOPIC")]
@@ -177,7 +202,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                     })
                     .await?;
                 warn_of_unapplied(&request, &made);
-                Ok(Answer::line(format!("topic {} is there", made.topic), json!({ "topic": made.topic })))
+                Ok(Answer::line(format!("topic {} exists", made.topic), json!({ "topic": made.topic })))
             }
             TopicVerb::List => {
                 let request = ext::ListTopicsRequest {};
@@ -239,7 +264,7 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 let alter = |channel, request| async move {
                     TopicServiceClient::new(channel).alter_topic(request).await
                 };
-                Ok(behaves(&events.call(request, alter).await?))
+                Ok(settings_answer(&events.call(request, alter).await?))
             }
             TopicVerb::Lag(of) => describe(&events, of.clone()).await,
             TopicVerb::Pause { topic } => {
@@ -247,14 +272,14 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 let pause = |channel, request| async move {
                     TopicServiceClient::new(channel).pause_topic(request).await
                 };
-                Ok(behaves(&events.call(request, pause).await?))
+                Ok(settings_answer(&events.call(request, pause).await?))
             }
             TopicVerb::Resume { topic } => {
                 let request = ext::PauseTopicRequest { topic: topic.clone() };
                 let resume = |channel, request| async move {
                     TopicServiceClient::new(channel).resume_topic(request).await
                 };
-                Ok(behaves(&events.call(request, resume).await?))
+                Ok(settings_answer(&events.call(request, resume).await?))
             }
             TopicVerb::Delete { topic, confirm } => {
                 let request = ext::DeleteTopicRequest { topic: topic.clone(), confirm: confirm.clone() };
@@ -263,8 +288,10 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
                 };
                 let gone = events.call(request, delete).await?;
                 let text = format!(
-                    "topic {topic} is deleted, with {} events that were not due, {} that were ready and {} dead letters",
-                    gone.scheduled, gone.ready, gone.dead
+                    "topic {topic} is deleted, with {}, {} and {}",
+                    counted(gone.scheduled, "scheduled event"),
+                    counted(gone.ready, "ready event"),
+                    counted(gone.dead, "dead letter")
                 );
                 let json = json!({
                     "topic": topic, "scheduled": gone.scheduled, "ready": gone.ready, "dead": gone.dead,
@@ -276,29 +303,30 @@ fn run(args: &TopicArgs) -> anyhow::Result<Answer> {
 }
 
 /// Describes a topic's settings and limits.
-fn behaves(info: &ext::TopicInfo) -> Answer {
+fn settings_answer(info: &ext::TopicInfo) -> Answer {
     let window = Duration::from_millis(u64::try_from(info.dedup_window_ms).unwrap_or_default());
     let age = Duration::from_millis(u64::try_from(info.retain_age_ms).unwrap_or_default());
     let text = format!(
-        "topic {}, revision {}{}: payloads of {} bytes, {} message ids for {}{}, {} pending, {} kept{}{}{}, {} dead letters",
+        "topic {}, revision {}{}: payloads up to {} bytes; per partition up to {} for {}{}, {} scheduled, {} \
+         retained{}{}{}, {}",
         info.topic,
         info.revision,
-        if info.paused { ", which pauses" } else { "" },
+        if info.paused { ", paused" } else { "" },
         info.payload_bytes_max,
-        info.dedup_ids_max,
+        counted(info.dedup_ids_max, "message id"),
         format_span(window),
-        if info.strict { ", strictly" } else { "" },
+        if info.strict { " (strict)" } else { "" },
         info.pending_max,
         info.kept_max,
         if age.is_zero() { String::new() } else { format!(" for {}", format_span(age)) },
-        if info.retain_bytes == 0 { String::new() } else { format!(" of {} bytes", info.retain_bytes) },
-        if info.expires_unsettled { ", settled or not" } else { "" },
-        info.dead_max,
+        if info.retain_bytes == 0 { String::new() } else { format!(" within {} bytes", info.retain_bytes) },
+        if info.expires_unsettled { " (unacknowledged events expire too)" } else { "" },
+        counted(info.dead_max, "dead letter"),
     );
     let json = json!({
         "topic": info.topic, "revision": info.revision, "payload_bytes": info.payload_bytes_max,
         "dedup_window_ms": info.dedup_window_ms, "dedup_ids": info.dedup_ids_max, "strict": info.strict,
-        "pending": info.pending_max, "kept": info.kept_max, "dead": info.dead_max,
+        "pending": info.pending_max, "kept": info.kept_max, "retained": info.kept_max, "dead": info.dead_max,
         "retain_age_ms": info.retain_age_ms, "retain_bytes": info.retain_bytes,
         "expires_unsettled": info.expires_unsettled, "paused": info.paused,
     });
@@ -306,27 +334,25 @@ fn behaves(info: &ext::TopicInfo) -> Answer {
 }
 
 fn described(info: &ext::TopicInfo, groups: &[pb::ConsumerGroupMetadata]) -> Answer {
-    let mut partitions = Table::new();
-    partitions.set_header(["partition", "published", "became ready", "scheduled", "ready", "ids"]);
-    for row in &info.partitions {
-        let cells = [
+    let cells = |row: &ext::PartitionState| {
+        [
             i64::from(row.partition_id),
             row.next_offset,
             row.next_ready_seq,
             row.scheduled,
             row.ready,
             row.message_ids,
-        ];
-        partitions.add_row(cells);
-    }
-    let mut consumers = Table::new();
-    consumers.set_header(["consumer group", "lag", "open", "resting", "dead", "expired", "members"]);
-    for group in groups {
+        ]
+    };
+    let header = ["partition", "published", "became ready", "scheduled", "ready", "ids"];
+    let partitions = table(header, info.partitions.iter().map(cells));
+    let cells = |group: &pb::ConsumerGroupMetadata| {
         let counts =
             [group.lag, group.open, group.resting, group.dead, group.expired, i64::from(group.members)];
-        let cells = counts.iter().map(ToString::to_string);
-        consumers.add_row(std::iter::once(escape_line(&group.group_id).into_owned()).chain(cells));
-    }
+        std::iter::once(group.group_id.clone()).chain(counts.map(|count| count.to_string()))
+    };
+    let header = ["consumer group", "lag", "open", "backoff", "dead", "expired", "members"];
+    let consumers = table(header, groups.iter().map(cells));
     let row = |row: &ext::PartitionState| {
         json!({
             "partition": row.partition_id, "published": row.next_offset, "became_ready": row.next_ready_seq,
@@ -336,11 +362,11 @@ fn described(info: &ext::TopicInfo, groups: &[pb::ConsumerGroupMetadata]) -> Ans
     let group = |group: &pb::ConsumerGroupMetadata| {
         json!({
             "group": group.group_id, "lag": group.lag, "open": group.open, "resting": group.resting,
-            "dead": group.dead, "expired": group.expired, "members": group.members,
+            "backoff": group.resting, "dead": group.dead, "expired": group.expired, "members": group.members,
         })
     };
-    let Answer { text, mut json } = behaves(info);
+    let Answer { text, mut json } = settings_answer(info);
     json["partitions"] = info.partitions.iter().map(row).collect();
     json["groups"] = groups.iter().map(group).collect();
-    Answer { text: format!("{text}\n{partitions}\n{consumers}"), json }
+    Answer { text: format!("{text}\n\n{partitions}\n\n{consumers}"), json }
 }

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::within_reach;
-use crate::Answer;
+use super::reachable;
+use crate::output::Answer;
 use chronon_server::config::TlsFiles;
 
 /// The addresses and settings of a started node that the banner shows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Invitation<'a> {
+pub(super) struct Banner<'a> {
     /// Commands to try. `{grpc}` and `{nodes}` become the flags that reach the node, `{http}` its
     /// HTTP address.
     pub commands: &'a str,
@@ -23,7 +23,7 @@ pub(super) struct Invitation<'a> {
     pub is_temporary: bool,
 }
 
-impl Invitation<'_> {
+impl Banner<'_> {
     pub(super) fn answer(&self) -> Answer {
         let Self { commands, requests, http, grpc, data_dir, is_temporary, .. } = *self;
         let data_dir = data_dir.display().to_string();
@@ -37,12 +37,12 @@ impl Invitation<'_> {
         };
         let nodes = match requests.port() {
             9100 => String::new(),
-            _ => format!(" --nodes {}", within_reach(requests)),
+            _ => format!(" --nodes {}", reachable(requests)),
         };
         let commands = format!("{commands}{HEALTH}")
             .replace("{grpc}", &self.server_flags())
             .replace("{nodes}", &nodes)
-            .replace("{http}", &within_reach(http).to_string());
+            .replace("{http}", &reachable(http).to_string());
         let json = json!({
             "requests": requests.to_string(),
             "http": http.to_string(),
@@ -62,7 +62,7 @@ impl Invitation<'_> {
             Some(TlsFiles { client_ca: None, .. }) => ("https", " --tls-ca AUTHORITY.pem"),
             Some(_) => ("https", " --tls-ca AUTHORITY.pem --tls-certificate YOURS.pem --tls-key YOURS.key"),
         };
-        match self.grpc.map(within_reach) {
+        match self.grpc.map(reachable) {
             Some(grpc) if grpc.port() != 9000 || scheme != "http" => {
                 format!(" --server {scheme}://{grpc}{tls}")
             }

@@ -2,6 +2,7 @@
 //! node.
 
 mod banner;
+pub(super) mod chronosdb_layout;
 pub(super) mod shutdown;
 mod temporary;
 
@@ -20,9 +21,11 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use serde_json::json;
 
-use super::{Answer, Format, Groups, chronosdb};
-use crate::serve::shutdown::Ending;
-use banner::Invitation;
+use crate::args::Groups;
+use crate::output::print;
+use crate::output::{Answer, Format};
+use crate::serve::shutdown::Shutdown;
+use banner::Banner;
 use chronon_frontend::grpc::{self, NodeHandle};
 use chronon_frontend::http;
 use chronon_frontend::tls::ServerTls;
@@ -47,9 +50,15 @@ use temporary::Temporary;
 ///
 /// A flag overrides its environment variable, which overrides the configuration file.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon serve --dev\n\
+    chronon serve --config /etc/chronon/chronon.toml\n\
+    chronon serve --data-dir /var/lib/chronon --cluster prod --node 1 \\\n\
+    --peers 1=10.0.0.1:9200,2=10.0.0.2:9200,3=10.0.0.3:9200 \\\n\
+    --peers-listen 10.0.0.1:9200 --requests 10.0.0.1:9100 --grpc 10.0.0.1:9000")]
 pub(super) struct ServeArgs {
     /// A TOML configuration file; its keys are the flags below, with `_` for `-`.
-    #[arg(long, env = "CHRONON_CONFIG")]
+    #[arg(long, env = "CHRONON_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Run a single node for trying things out, and print commands to try. Its data is temporary unless you give
     /// --data-dir, which is formatted on first use.
@@ -66,62 +75,62 @@ pub(super) struct ServeArgs {
     )]
     chronosdb: Option<String>,
     /// The node's data directory, created by `chronon format`.
-    #[arg(long, env = "CHRONON_DATA_DIR")]
+    #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR")]
     data_dir: Option<String>,
     /// The disk backend: io_uring or sync. io_uring falls back to sync if the kernel refuses it
     /// [default: io_uring].
-    #[arg(long, env = "CHRONON_DISK")]
+    #[arg(long, env = "CHRONON_DISK", value_name = "BACKEND")]
     disk: Option<String>,
     /// The cluster's name or hex id, as given to `chronon format`.
-    #[arg(long, env = "CHRONON_CLUSTER")]
+    #[arg(long, env = "CHRONON_CLUSTER", value_name = "NAME")]
     cluster: Option<String>,
     /// This node's id, as given to `chronon format`.
-    #[arg(long, env = "CHRONON_NODE")]
+    #[arg(long, env = "CHRONON_NODE", value_name = "ID")]
     node: Option<String>,
     /// The address of the requests port, which serves other nodes' gateways and the commands that
     /// take --nodes [default: 127.0.0.1:9100].
-    #[arg(long, env = "CHRONON_REQUESTS")]
+    #[arg(long, env = "CHRONON_REQUESTS", value_name = "ADDRESS")]
     requests: Option<String>,
     /// The address for replication traffic from other nodes [default: 127.0.0.1:9200].
-    #[arg(long, env = "CHRONON_PEERS_LISTEN")]
+    #[arg(long, env = "CHRONON_PEERS_LISTEN", value_name = "ADDRESS")]
     peers_listen: Option<String>,
     /// The address for HTTP health checks and metrics [default: 127.0.0.1:8080].
-    #[arg(long, env = "CHRONON_HTTP")]
+    #[arg(long, env = "CHRONON_HTTP", value_name = "ADDRESS")]
     http: Option<String>,
     /// The address for gRPC clients and the commands that take --server; used only if the cluster
     /// has `events` groups [default: 127.0.0.1:9000].
-    #[arg(long, env = "CHRONON_GRPC")]
+    #[arg(long, env = "CHRONON_GRPC", value_name = "ADDRESS")]
     grpc: Option<String>,
     /// Serve gRPC over TLS with this certificate, followed by any intermediates (PEM).
-    #[arg(long, env = "CHRONON_GRPC_CERTIFICATE")]
+    #[arg(long, env = "CHRONON_GRPC_CERTIFICATE", value_name = "FILE")]
     grpc_certificate: Option<String>,
     /// The private key of --grpc-certificate (PEM).
-    #[arg(long, env = "CHRONON_GRPC_KEY")]
+    #[arg(long, env = "CHRONON_GRPC_KEY", value_name = "FILE")]
     grpc_key: Option<String>,
     /// Require gRPC clients to present a certificate signed by this CA (PEM).
-    #[arg(long, env = "CHRONON_GRPC_CLIENT_CA")]
+    #[arg(long, env = "CHRONON_GRPC_CLIENT_CA", value_name = "FILE")]
     grpc_client_ca: Option<String>,
     /// The requests addresses of other nodes, as in 1=10.0.0.1:9100,2=10.0.0.2:9100. Needed only if
     /// they differ from the addresses that those nodes announce.
-    #[arg(long, env = "CHRONON_PEERS_REQUESTS")]
+    #[arg(long, env = "CHRONON_PEERS_REQUESTS", value_name = "ID=ADDRESS,...")]
     peers_requests: Option<String>,
     /// The --peers-listen addresses of the cluster's nodes, as in 1=10.0.0.1:9200,2=10.0.0.2:9200.
-    #[arg(long, env = "CHRONON_PEERS")]
+    #[arg(long, env = "CHRONON_PEERS", value_name = "ID=ADDRESS,...")]
     peers: Option<String>,
     /// URL prefixes that webhooks and side effects may post to, as in
     /// https://hooks.example.com/,http://127.0.0.1:*/in/ [default: none; with --dev, this machine].
-    #[arg(long, env = "CHRONON_WEBHOOKS")]
+    #[arg(long, env = "CHRONON_WEBHOOKS", value_name = "URL,...")]
     webhooks: Option<String>,
     /// An additional CA certificate to trust for https:// webhooks (PEM).
-    #[arg(long, env = "CHRONON_WEBHOOK_CA")]
+    #[arg(long, env = "CHRONON_WEBHOOK_CA", value_name = "FILE")]
     webhook_ca: Option<String>,
     /// The largest error allowed in a node's wall clock, in milliseconds or as a span. A majority
     /// of clocks must agree within twice this [default: 500].
-    #[arg(long, env = "CHRONON_CLOCK_TOLERANCE_MS")]
+    #[arg(long, env = "CHRONON_CLOCK_TOLERANCE_MS", value_name = "MS")]
     clock_tolerance_ms: Option<String>,
     /// The number of small journal flushes that may be in flight at once, up to 16; large flushes
     /// always overlap [default: 1].
-    #[arg(long, env = "CHRONON_FLUSHES_IN_FLIGHT")]
+    #[arg(long, env = "CHRONON_FLUSHES_IN_FLIGHT", value_name = "N")]
     flushes_in_flight: Option<String>,
 }
 
@@ -132,15 +141,15 @@ pub(super) struct Served<A> {
     pub application: A,
     /// The groups of a `--dev` node, each with its kind. The application supports no other kinds.
     pub groups: Groups,
-    /// The commands that `--dev` suggests, with the placeholders of [`Invitation::commands`].
-    pub invitation: &'static str,
+    /// The commands that `--dev` suggests, with the placeholders of [`Banner::commands`].
+    pub banner: &'static str,
 }
 
 /// The built-in applications of the `chronon` binary.
 pub(super) const BUILTIN: Served<Builtin> = Served {
     application: Builtin,
     groups: &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events")],
-    invitation: banner::COMMANDS,
+    banner: banner::COMMANDS,
 };
 
 /// The settings with which a node starts.
@@ -165,7 +174,7 @@ pub(super) fn run<A: ChrApplication>(
     let settings = settings(args, given)?;
     anyhow::ensure!(
         args.dev || args.config.is_some() || !settings.is_empty(),
-        "nothing says what to serve: give --dev to try things out, --config FILE, or flags"
+        "no configuration was given: use --dev to try things out, --config FILE, or flags (see `chronon serve --help`)"
     );
     launch(served, Launch { settings, dev: args.dev, ..Launch::default() }, output)
 }
@@ -178,12 +187,12 @@ pub(super) fn launch<A: ChrApplication>(
 ) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
-    let (mut temporary, mut ending) = (None, None);
+    let (mut temporary, mut shutdown) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
         let (directory, signals) = Temporary::create()?;
         let text = directory.path().display().to_string();
         launch.settings.insert("data_dir", Given { text, source: Source::Default });
-        (temporary, ending) = (Some(directory), Some(signals));
+        (temporary, shutdown) = (Some(directory), Some(signals));
     }
     let is_member = ["cluster", "node", "peers"].iter().any(|key| launch.settings.contains_key(key));
     let is_alone = launch.dev || (for_chronosdb && !is_member);
@@ -196,13 +205,15 @@ pub(super) fn launch<A: ChrApplication>(
         config.grpc_tls.as_ref().map(ServerTls::read).transpose().context("cannot serve gRPC over TLS")?;
     let mut webhooks = Receivers::new(config.webhooks);
     if let Some(path) = &config.webhook_ca {
-        webhooks.authorities = tls::authorities(path).context("cannot trust receivers of webhooks")?;
+        webhooks.authorities =
+            tls::authorities(path).context("cannot load the CA certificate for webhooks")?;
     }
     let directory = DataDirectory::open_to_serve(&config.data_dir)?;
     let groups = directory.identity()?.groups;
-    knows(served.groups, &groups).with_context(|| format!("data directory {}", config.data_dir.display()))?;
+    check_kinds(served.groups, &groups)
+        .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     if for_chronosdb {
-        chronosdb::check_layout(&groups, launch.partitions, is_alone)
+        chronosdb_layout::check(&groups, launch.partitions, is_alone)
             .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     }
     // ChronosDB has no requests port, so its command lines never set one. Two nodes on one machine
@@ -211,7 +222,7 @@ pub(super) fn launch<A: ChrApplication>(
     let listeners = Listeners {
         requests: match bind("requests", config.requests) {
             Err(error) if may_move => {
-                tracing::warn!("the requests port moves to a free one: {error}");
+                tracing::warn!("using a free requests port instead: {error}");
                 bind("requests", SocketAddr::new(config.requests.ip(), 0))?
             }
             bound => bound?,
@@ -221,7 +232,7 @@ pub(super) fn launch<A: ChrApplication>(
     let http_listener = bind("http", config.http)?;
     let requests = listeners.requests.local_addr().context("cannot listen for requests")?;
     let mut nodes = config.peers_requests;
-    nodes.insert(config.node, within_reach(requests));
+    nodes.insert(config.node, reachable(requests));
     let nodes = AddressBook::new(nodes);
     let gateway = ClusterMap { local: config.node, nodes: nodes.clone(), groups };
     let grpc = grpc::is_wanted(&gateway).then(|| bind("grpc", config.grpc)).transpose()?;
@@ -254,8 +265,8 @@ pub(super) fn launch<A: ChrApplication>(
         grpc::start_with(listener, tls, gateway, policy, poster, beside).context("cannot serve gRPC")
     });
     let serving = serving.transpose()?;
-    let ending = ending.map_or_else(Ending::new, Ok);
-    let told = ending.and_then(|ending| ending.in_order_when_told(runtime.stop(), serving));
+    let shutdown = shutdown.map_or_else(Shutdown::new, Ok);
+    let told = shutdown.and_then(|shutdown| shutdown.drain_on_signal(runtime.stop(), serving));
     told.context("cannot listen for signals")?;
     tracing::info!(
         node = %config.node,
@@ -264,12 +275,12 @@ pub(super) fn launch<A: ChrApplication>(
         %requests,
         http = %http_address,
         grpc = grpc_address.map(tracing::field::display),
-        grpc_over = grpc_address.map(|_| spoken_over(config.grpc_tls.as_ref())),
+        grpc_over = grpc_address.map(|_| transport_security(config.grpc_tls.as_ref())),
         "serving"
     );
     if launch.dev {
-        let invitation = Invitation {
-            commands: served.invitation,
+        let banner = Banner {
+            commands: served.banner,
             requests,
             http: http_address,
             grpc: grpc_address,
@@ -277,18 +288,18 @@ pub(super) fn launch<A: ChrApplication>(
             data_dir: &config.data_dir,
             is_temporary: temporary.is_some(),
         };
-        super::print(output, &invitation.answer());
+        print(output, &banner.answer());
     }
     match runtime.run() {
         RuntimeError::Stopped => {
-            Ok(Answer { text: "The node has ended.".to_owned(), json: json!({ "ended": true }) })
+            Ok(Answer { text: "The node has stopped.".to_owned(), json: json!({ "ended": true }) })
         }
         error => Err(error).with_context(|| format!("data directory {}", config.data_dir.display())),
     }
 }
 
 /// Describes the transport security of the gRPC port, for the log.
-fn spoken_over(tls: Option<&TlsFiles>) -> &'static str {
+fn transport_security(tls: Option<&TlsFiles>) -> &'static str {
     match tls {
         None => "plain TCP",
         Some(TlsFiles { client_ca: None, .. }) => "TLS",
@@ -297,7 +308,7 @@ fn spoken_over(tls: Option<&TlsFiles>) -> &'static str {
 }
 
 /// Fails if one of `groups` has a kind that is not among the application's `own`.
-fn knows(own: Groups, groups: &[GroupInit]) -> anyhow::Result<()> {
+fn check_kinds(own: Groups, groups: &[GroupInit]) -> anyhow::Result<()> {
     let Some(other) = groups.iter().find(|init| own.iter().all(|(_, kind)| *kind != init.kind)) else {
         return Ok(());
     };
@@ -342,7 +353,7 @@ fn lone_config(launch: &Launch, groups: Groups, for_chronosdb: bool) -> anyhow::
     let identity = match (for_chronosdb, launch.dev) {
         (false, _) => lone_node(&config.data_dir, groups)?,
         (true, true) => lone_chronosdb_node(&config.data_dir, groups)?,
-        (true, false) => chronosdb::found(&config.data_dir, groups, launch.partitions)?,
+        (true, false) => chronosdb_layout::open_or_format(&config.data_dir, groups, launch.partitions)?,
     };
     config.cluster = identity.cluster;
     Ok(config)
@@ -361,7 +372,7 @@ fn bind(key: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
 }
 
 /// Returns an address at which this machine reaches a listener: a wildcard becomes loopback.
-fn within_reach(mut address: SocketAddr) -> SocketAddr {
+fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(match address.ip() {
             IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),

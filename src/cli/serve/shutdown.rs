@@ -14,15 +14,15 @@ use signal_hook::low_level::emulate_default_handler;
 use chronon_frontend::grpc::Serving;
 use chronon_server::stop::Stop;
 
-/// The handler of termination signals. A signal that arrives before [`Ending::in_order_when_told`]
+/// The handler of termination signals. A signal that arrives before [`Shutdown::drain_on_signal`]
 /// is held until that call.
-pub(crate) struct Ending {
+pub(crate) struct Shutdown {
     signals: Signals,
     /// Runs before a second signal ends the process.
     clean_up: Box<dyn FnOnce() + Send>,
 }
 
-impl Ending {
+impl Shutdown {
     /// Installs the handlers. A second signal ends the process from within its handler, even if
     /// every thread is blocked.
     pub(crate) fn new() -> io::Result<Self> {
@@ -42,16 +42,18 @@ impl Ending {
 
     /// Starts the shutdown threads. On the first signal the node transfers leadership of its
     /// groups, sends its clients to other nodes, and stops. The second signal ends it at once.
-    pub(crate) fn in_order_when_told(self, stop: Stop, serving: Option<Serving>) -> io::Result<()> {
+    pub(crate) fn drain_on_signal(self, stop: Stop, serving: Option<Serving>) -> io::Result<()> {
         let Self { mut signals, clean_up } = self;
         let (tell, told) = mpsc::channel();
         thread::Builder::new().name("ending".to_owned()).spawn(move || {
             if told.recv().is_err() {
                 return;
             }
-            tracing::info!("the node hands over what it leads, and ends; another signal ends it at once");
-            if !stop.leave(OTHERS_LEAD_WITHIN) {
-                tracing::warn!("nobody takes over what this node leads");
+            tracing::info!(
+                "transferring leadership and shutting down; a second signal stops the node at once"
+            );
+            if !stop.leave(DRAIN_TIMEOUT) {
+                tracing::warn!("no other node took over this node's groups; stopping anyway");
             }
             drop(serving);
             stop.stop();
@@ -74,4 +76,4 @@ impl Ending {
 /// SIGHUP is left out: a handler would override `nohup`, which makes the process ignore it.
 const TERMINATION: [i32; 2] = [SIGTERM, SIGINT];
 /// Time that a draining node waits for other nodes to take over its groups.
-const OTHERS_LEAD_WITHIN: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-use crate::serve::shutdown::Ending;
+use crate::serve::shutdown::Shutdown;
 
 /// A new directory, which is removed when this is dropped.
 #[derive(Debug)]
@@ -19,11 +19,13 @@ pub(super) struct Temporary(PathBuf);
 impl Temporary {
     /// Creates the directory. The signal handlers are installed first, so that no Ctrl-C can leave
     /// it behind.
-    pub(super) fn create() -> anyhow::Result<(Self, Ending)> {
-        let random = getrandom::u64().map_err(|error| anyhow::anyhow!("no random bytes: {error}"))?;
+    pub(super) fn create() -> anyhow::Result<(Self, Shutdown)> {
+        let random = getrandom::u64()
+            .map_err(|error| anyhow::anyhow!("cannot get random bytes from the system: {error}"))?;
         let path = std::env::temp_dir().join(format!("chronon-dev-{}-{random:016x}", std::process::id()));
         let doomed = path.clone();
-        let ending = Ending::with_clean_up(move || remove(&doomed)).context("cannot listen for signals")?;
+        let shutdown =
+            Shutdown::with_clean_up(move || remove(&doomed)).context("cannot listen for signals")?;
         let create = || {
             fs::create_dir_all(std::env::temp_dir())?;
             // Not recursive: a directory that exists already is an error.
@@ -31,7 +33,7 @@ impl Temporary {
         };
         create()
             .with_context(|| format!("cannot create {}; set TMPDIR or give --data-dir", path.display()))?;
-        Ok((Self(path), ending))
+        Ok((Self(path), shutdown))
     }
 
     pub(super) fn path(&self) -> &Path {

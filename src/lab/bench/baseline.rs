@@ -11,10 +11,10 @@ use super::closed_loop::Figure;
 
 /// Runs the four processes and reads the figure that the client prints.
 pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) -> anyhow::Result<Figure> {
-    let named = || format!("yardstick {}", program.display());
+    let named = || format!("baseline program {}", program.display());
     let first = crate::local_cluster::adjacent_ports(3).with_context(named)?;
     let server = |role: &str, port: u16| {
-        let file = folder.join(format!("yardstick-{port}"));
+        let file = folder.join(format!("baseline-{port}"));
         let child =
             Command::new(program).args([role, &port.to_string()]).arg(file).stderr(Stdio::null()).spawn();
         child.map(Server).with_context(named)
@@ -25,7 +25,7 @@ pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) 
     let client = ["c", &first.to_string(), &window.to_string(), &seconds.to_string()];
     let output = Command::new(program).args(client).output().with_context(named)?;
     let line = String::from_utf8_lossy(&output.stdout);
-    parse(&line).with_context(|| format!("{}: cannot read {:?}", named(), line.trim()))
+    parse(&line).with_context(|| format!("{}: cannot parse its output {:?}", named(), line.trim()))
 }
 
 /// Parses a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.

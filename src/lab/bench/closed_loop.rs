@@ -59,11 +59,11 @@ pub(super) fn measure(
             .collect();
         for thread in threads {
             let histogram = thread.join().map_err(|_| anyhow::anyhow!("a client's thread panicked"))??;
-            total.add(&histogram).context("histograms do not fit")?;
+            total.add(&histogram).context("cannot merge the latency histograms")?;
         }
         anyhow::Ok(())
     })?;
-    Figure::of(&total, span).context("nothing was answered")
+    Figure::of(&total, span).context("no operation completed during the measurement")
 }
 
 impl Share {

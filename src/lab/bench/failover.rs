@@ -20,6 +20,9 @@ use chronon_wire::status::StatusReport;
 
 /// Measure the time from killing a primary to the next acknowledged write.
 #[derive(Args, Debug)]
+#[command(after_help = "\
+    chronon bench failover --kills 5\n\
+    chronon bench failover --silent --quiet 10m")]
 pub struct FailoverArgs {
     /// The number of times to kill the primary.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -37,17 +40,18 @@ pub struct FailoverArgs {
 
 pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
-    let program = std::env::current_exe().context("cannot find this program")?;
+    let program = std::env::current_exe().context("cannot find the path of the running program")?;
     let mut cluster = LocalCluster::format(&program, &folder.0, 3)?;
     cluster.start_all()?;
     if let Some(span) = args.quiet {
         let writes = write_without_election(&cluster, span)?;
-        eprintln!("no election in {}, and {writes} writes", chronon_text::format_span(span));
+        eprintln!("no view change in {}; writes: {writes}", chronon_text::format_span(span));
     }
     let mut histogram = Histogram::<u64>::new(3)?;
     for kill in 1..=args.kills {
         let reports = cluster.wait_ready(READY_WAIT)?;
-        let primary = reports.iter().position(leads).context("every node is ready, and none leads")?;
+        let primary =
+            reports.iter().position(leads).context("all nodes are ready, but none is the primary")?;
         let silence = silence_after_killing(&mut cluster, primary, args.silent)?;
         histogram.record(u64::try_from(silence.as_micros())?)?;
         cluster.start(primary)?;
@@ -59,7 +63,7 @@ pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
     let (p50, p95, max) = (ms(0.5), ms(0.95), ms(1.0));
     Ok(Report {
         text: format!(
-            "{} primaries of three killed; until the next acknowledged write: p50 {p50:.0} ms, p95 {p95:.0} ms, max {max:.0} ms",
+            "kills: {}; time until the next acknowledged write: p50 {p50:.0} ms, p95 {p95:.0} ms, max {max:.0} ms",
             args.kills
         ),
         json: json!({ "kills": args.kills, "silent": args.silent, "p50_ms": p50, "p95_ms": p95, "max_ms": max }),
@@ -81,14 +85,14 @@ fn write_without_election(cluster: &LocalCluster, span: Duration) -> anyhow::Res
     let (before, began, mut writes) = (views()?, Instant::now(), 0);
     let mut pool = SessionPool::new(ClientConfig::new(cluster.addresses()), REGISTERS, 1)?;
     while began.elapsed() < span {
-        write(&mut pool).context("the cluster is ready, and does not answer")?;
+        write(&mut pool).context("the cluster is ready, but a write failed")?;
         writes += 1;
         thread::sleep(BETWEEN_WRITES);
     }
     let after = views()?;
     anyhow::ensure!(
         before == after,
-        "a false election: groups and their views were {before:?}, and are {after:?}"
+        "a view changed without a failure: the (group, view) pairs were {before:?}, and are now {after:?}"
     );
     Ok(writes)
 }
@@ -101,14 +105,14 @@ fn silence_after_killing(
     silent: bool,
 ) -> anyhow::Result<Duration> {
     let mut pool = SessionPool::new(ClientConfig::new(cluster.addresses()), REGISTERS, 1)?;
-    write(&mut pool).context("the cluster is ready, and does not answer")?;
+    write(&mut pool).context("the cluster is ready, but a write failed")?;
     let process = cluster.process(primary).and_then(|id| Pid::from_raw(id.cast_signed()));
     let killed = Instant::now();
     kill_process(
         process.context("the primary has no process")?,
         if silent { Signal::STOP } else { Signal::KILL },
     )?;
-    write(&mut pool).context("the others did not go on")?;
+    write(&mut pool).context("the remaining nodes did not accept a write")?;
     let silence = killed.elapsed();
     cluster.kill(primary);
     Ok(silence)

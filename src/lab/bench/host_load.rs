@@ -15,7 +15,7 @@ pub(super) struct Watch {
 
 /// The load on the host around a measurement.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct Surroundings {
+pub(super) struct HostLoad {
     flush_before: FlushRate,
     flush_after: FlushRate,
     /// The fraction of CPU time that the hypervisor stole; `None` if the system does not report it.
@@ -43,12 +43,12 @@ impl Watch {
     }
 
     /// Measures the disk again.
-    pub(super) fn end(self, folder: &Path) -> anyhow::Result<Surroundings> {
+    pub(super) fn end(self, folder: &Path) -> anyhow::Result<HostLoad> {
         let host_took =
             self.times.zip(ProcessorTimes::now()).map(|(before, after)| after.stolen_since(before));
         let (flush_before, flush_after) = (self.flush, FlushRate::measure(folder)?);
         let spoiled = flush_before.is_spoiled() || flush_after.is_spoiled();
-        Ok(Surroundings { flush_before, flush_after, host_took, spoiled })
+        Ok(HostLoad { flush_before, flush_after, host_took, spoiled })
     }
 }
 
@@ -70,38 +70,42 @@ impl ProcessorTimes {
     }
 }
 
-impl fmt::Display for Surroundings {
+impl fmt::Display for HostLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { flush_before, flush_after, host_took, spoiled } = self;
-        write!(f, "4 KiB write and fdatasync alone: before {flush_before}; after {flush_after}")?;
-        if let Some(took) = host_took.filter(|took| *took >= TOLD_FROM) {
+        write!(f, "Raw 4 KiB write and fdatasync: before {flush_before}; after {flush_after}")?;
+        if let Some(took) = host_took.filter(|took| *took >= STEAL_REPORTED_MIN) {
             write!(
                 f,
-                "\nThe host took {:.0} % of the processors' time away. Meanwhile nothing here answered, which shows in every p99.",
+                "\nThe hypervisor stole {:.0} % of the CPU time, which inflates every p99.",
                 took * 100.0
             )?;
         }
         if *spoiled {
-            f.write_str("\nThe disk is busy or slow (p50 above 0.3 ms): this run is spoiled.")?;
+            f.write_str("\nThe disk is busy or slow (p50 above 0.3 ms): these results are unreliable.")?;
         }
         Ok(())
     }
 }
 
 /// Steal time is reported from 1%, where it starts to affect the 99th percentile.
-const TOLD_FROM: f64 = 0.01;
+const STEAL_REPORTED_MIN: f64 = 0.01;
 
 #[cfg(test)]
 mod tests {
     use super::ProcessorTimes;
 
     #[test]
-    fn what_the_host_took_is_told_from_the_system_s_own_count() {
+    fn steal_time_is_read_from_proc_stat() {
         let read = |steal: u64, idle: u64| {
             ProcessorTimes::read(&format!("cpu  100 0 50 {idle} 30 0 5 {steal} 7 0\ncpu0 1 2 3\n")).unwrap()
         };
         let (before, after) = (read(15, 800), read(40, 875));
-        assert_eq!(before, ProcessorTimes { all: 1000, stolen: 15 }, "what guests use is in user already");
+        assert_eq!(
+            before,
+            ProcessorTimes { all: 1000, stolen: 15 },
+            "guest time is already part of user time"
+        );
         assert!((after.stolen_since(before) - 0.25).abs() < 1e-9);
         assert_eq!(ProcessorTimes::read("cpu  1 2 3 4\n"), None, "a system that does not count it");
         assert_eq!(ProcessorTimes::read("intr 5\n"), None);

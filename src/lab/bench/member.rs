@@ -12,7 +12,7 @@ use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// A member of the consumer group `bench`. It leaves the group on drop.
 pub(super) struct Member {
-    _wishes: mpsc::Sender<pb::SubscribeRequest>,
+    _subscriptions: mpsc::Sender<pb::SubscribeRequest>,
     delivered: Streaming<pb::Delivery>,
     acks: mpsc::Sender<pb::AckRequest>,
     answers: Streaming<pb::AckResponse>,
@@ -20,31 +20,31 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) async fn subscribe(channel: Channel, topic: &str) -> anyhow::Result<Self> {
-        let (wishes, requests) = mpsc::channel(1);
-        let wish = pb::SubscribeRequest {
+        let (subscriptions, requests) = mpsc::channel(1);
+        let subscription = pb::SubscribeRequest {
             consumer_group: "bench".to_owned(),
             topic: topic.to_owned(),
             partition_id: -1,
             max_buffer_size: CREDITS,
             ..pb::SubscribeRequest::default()
         };
-        wishes.send(wish).await?;
+        subscriptions.send(subscription).await?;
         let mut client = EventServiceClient::new(channel);
         let delivered = client.subscribe(ReceiverStream::new(requests)).await?.into_inner();
         let (acks, acked) = mpsc::channel(usize::try_from(CREDITS)?);
         let answers = client.ack(ReceiverStream::new(acked)).await?.into_inner();
-        Ok(Self { _wishes: wishes, delivered, acks, answers })
+        Ok(Self { _subscriptions: subscriptions, delivered, acks, answers })
     }
 
     /// Returns the next delivery, or `None` if the next message confirms an acknowledgement.
     /// Confirmations arrive in the order of the acknowledgements. This method is cancel safe.
-    pub(super) async fn hear(&mut self) -> anyhow::Result<Option<pb::Delivery>> {
+    pub(super) async fn receive(&mut self) -> anyhow::Result<Option<pb::Delivery>> {
         tokio::select! {
             delivery = self.delivered.next() => {
-                Ok(Some(delivery.context("a subscription has ended")??))
+                Ok(Some(delivery.context("the subscription ended early")??))
             }
             answer = self.answers.next() => {
-                let answer = answer.context("acknowledgements have ended")??;
+                let answer = answer.context("the acknowledgement stream ended early")??;
                 anyhow::ensure!(answer.success, "an acknowledgement was refused: {}", answer.error);
                 Ok(None)
             }

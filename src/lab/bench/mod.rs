@@ -30,9 +30,13 @@ use serde_json::json;
 use super::local_cluster::LocalCluster;
 use crate::report::Report;
 use closed_loop::Figure;
-use host_load::{Surroundings, Watch};
+use host_load::{HostLoad, Watch};
 
+/// Run a benchmark on this machine.
 #[derive(Debug, Subcommand)]
+#[command(after_help = "\
+    chronon bench publish --dir /var/lib/chronon-bench\n\
+    chronon bench failover --kills 5")]
 pub enum BenchVerb {
     Cluster(ClusterArgs),
     Journal(journal::JournalArgs),
@@ -48,9 +52,10 @@ pub enum BenchVerb {
 
 /// Measure durable writes and linearizable reads per second on three local nodes.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon bench cluster --seconds 10s --windows 1,64")]
 pub struct ClusterArgs {
     /// Time to measure each window, as in 30s; a bare number is seconds.
-    #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
+    #[arg(long, value_name = "SPAN", default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
     /// The numbers of operations in flight to measure, one row each.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = clap::value_parser!(u32).range(1..=4096))]
@@ -64,7 +69,7 @@ pub struct ClusterArgs {
     /// A program to compare with. For each window it runs as two backups (`PATH b PORT FILE`), a
     /// primary (`PATH p PORT FILE`) and a client (`PATH c PORT WINDOW SECONDS`). The client must
     /// print a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
-    #[arg(long)]
+    #[arg(long = "baseline", alias = "yardstick", value_name = "PATH")]
     yardstick: Option<PathBuf>,
 }
 
@@ -92,7 +97,7 @@ pub fn run(verb: &BenchVerb) -> anyhow::Result<Report> {
 fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
     let watch = Watch::begin(&folder.0)?;
-    let program = std::env::current_exe().context("cannot find this program")?;
+    let program = std::env::current_exe().context("cannot find the path of the running program")?;
     let mut cluster = LocalCluster::format(&program, &folder.0, 3)?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
@@ -104,8 +109,12 @@ fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
             None => None,
         };
         let (connections, span) = (args.connections.min(*window), Duration::from_secs(args.seconds));
-        let chronon = load::measure(cluster.addresses(), *window, connections, span)
-            .with_context(|| format!("{window} in flight; the nodes' logs were in {}", folder.0.display()))?;
+        let chronon = load::measure(cluster.addresses(), *window, connections, span).with_context(|| {
+            format!(
+                "{window} in flight; the benchmark failed; its temporary cluster was in {}",
+                folder.0.display()
+            )
+        })?;
         let reads = reads::measure(&cluster.addresses(), *window, span)?;
         rows.push(Row { window: *window, chronon, reads, yardstick });
     }
@@ -114,7 +123,7 @@ fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
     Ok(Report { text: text(&rows, machine), json: as_json(&rows, machine) })
 }
 
-fn text(rows: &[Row], machine: Surroundings) -> String {
+fn text(rows: &[Row], machine: HostLoad) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_header([
@@ -125,7 +134,7 @@ fn text(rows: &[Row], machine: Surroundings) -> String {
         "max ms",
         "reads/s",
         "p99 ms",
-        "yardstick/s",
+        "baseline/s",
         "p99 ms",
         "ratio",
     ]);
@@ -148,15 +157,16 @@ fn text(rows: &[Row], machine: Surroundings) -> String {
         table.add_row(cells);
     }
     format!(
-        "Three processes, 256-byte writes, on the disks of a quorum before each reply; linearizable reads of all nodes alike.\n{table}\n\
+        "Three local nodes. 256-byte writes, durable on a quorum before each reply; linearizable reads spread over all nodes.\n{table}\n\
          {machine}"
     )
 }
 
-fn as_json(rows: &[Row], machine: Surroundings) -> serde_json::Value {
+fn as_json(rows: &[Row], machine: HostLoad) -> serde_json::Value {
     let rows = rows.iter().map(|row| {
         let ratio = row.yardstick.map(|yardstick| row.chronon.per_second / yardstick.per_second);
-        json!({ "window": row.window, "chronon": row.chronon, "reads": row.reads, "yardstick": row.yardstick, "ratio": ratio })
+        json!({ "window": row.window, "chronon": row.chronon, "reads": row.reads, "yardstick": row.yardstick,
+            "baseline": row.yardstick, "ratio": ratio })
     });
     let rows: Vec<serde_json::Value> = rows.collect();
     json!({ "rows": rows, "machine": machine })
@@ -168,7 +178,7 @@ struct Folder(PathBuf);
 impl Folder {
     fn create(parent: &Path) -> anyhow::Result<Self> {
         let path = parent.join(format!("chronon-bench-{}", std::process::id()));
-        std::fs::create_dir(&path).with_context(|| format!("cannot make {}", path.display()))?;
+        std::fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
         let path = path.canonicalize().with_context(|| format!("cannot find {}", path.display()))?;
         Ok(Self(path))
     }

@@ -47,13 +47,13 @@ impl Publisher {
     ///
     /// # Errors
     /// The publisher has stopped.
-    pub(super) fn taken(&self) -> anyhow::Result<Figure> {
-        anyhow::ensure!(!self.task.is_finished(), "the publisher has ended");
+    pub(super) fn taken(&self) -> anyhow::Result<Option<Figure>> {
+        anyhow::ensure!(!self.task.is_finished(), "the fixed-rate publisher stopped early");
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let figure = Figure::of(&seen.latencies, seen.since.elapsed());
         seen.latencies.reset();
         seen.since = Instant::now();
-        figure.context("the publisher was not answered")
+        Ok(figure)
     }
 
     /// Stops the publisher.
@@ -99,16 +99,16 @@ async fn publish(
         let mut answers = client.publish_stream(ReceiverStream::new(requests)).await?.into_inner();
         while let Some(answer) = answers.next().await {
             let (answer, now) = (answer?, Instant::now());
-            let result = answer.result.context("an answer without a result")?;
+            let result = answer.result.context("the node sent a response without a result")?;
             anyhow::ensure!(result.success, "an event was not accepted: {}", result.error);
             let latency = now.saturating_duration_since(sent_at(answer.id));
             let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
             seen.latencies.record(u64::try_from(latency.as_nanos())?)?;
         }
-        anyhow::bail!("the stream of answers has ended")
+        anyhow::bail!("the response stream ended early")
     };
     tokio::select! {
-        _ = sending => anyhow::bail!("the stream of events has ended"),
+        _ = sending => anyhow::bail!("the request stream ended early"),
         ended = answered => ended,
     }
 }

@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 
 use super::closed_loop::Figure;
 use super::flush_rate::shared_wait_p99_ms;
-use super::host_load::{Surroundings, Watch};
+use super::host_load::{HostLoad, Watch};
 use super::member::Member;
 use super::paced::Publisher;
 use super::{Folder, READY_WAIT, baseline};
@@ -35,9 +35,10 @@ use chronon_wire::proto::ext::topic_service_client::TopicServiceClient;
 
 /// Measure durable publishes and deliveries per second on three local nodes.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon bench publish --seconds 10s --window 64")]
 pub struct PublishArgs {
     /// Time to measure each row, as in 30s; a bare number is seconds.
-    #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
+    #[arg(long, value_name = "SPAN", default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
     /// The number of single publishes in flight, over one stream per node.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=4096))]
@@ -53,7 +54,7 @@ pub struct PublishArgs {
     dir: PathBuf,
     /// A program to compare with, as for `chronon bench cluster`; it gets --window writes in
     /// flight.
-    #[arg(long)]
+    #[arg(long = "baseline", alias = "yardstick", value_name = "PATH")]
     yardstick: Option<PathBuf>,
 }
 
@@ -74,7 +75,7 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let watch = Watch::begin(&folder.0)?;
     let flush = watch.flush();
     let shared_ms = shared_wait_p99_ms(&folder.0, 3)?;
-    let program = std::env::current_exe().context("cannot find this program")?;
+    let program = std::env::current_exe().context("cannot find the path of the running program")?;
     let mut cluster = LocalCluster::at(&program, &folder.0, 3)?.for_events();
     cluster.format_all()?;
     cluster.start_all()?;
@@ -89,13 +90,16 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let servers: Vec<String> =
         (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index))).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let Measured { rows, tenth } = runtime
-        .block_on(measure(args, &servers))
-        .with_context(|| format!("the nodes' logs were in {}", folder.0.display()))?;
+    let Measured { rows, tenth } = runtime.block_on(measure(args, &servers)).with_context(|| {
+        format!("the benchmark failed; its temporary cluster was in {}", folder.0.display())
+    })?;
     drop(cluster);
     let machine = watch.end(&folder.0)?;
+    let baseline = yardstick.as_ref().map(|row| row.figure);
     let rows: Vec<Row> = yardstick.into_iter().chain(rows).collect();
-    Ok(shown(&rows, tenth.p99_ms / flush.p99_ms(), shared_ms, machine))
+    let mut report = shown(&rows, tenth.p99_ms / flush.p99_ms(), shared_ms, machine);
+    report.json["baseline"] = json!(baseline);
+    Ok(report)
 }
 
 async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measured> {
@@ -136,7 +140,8 @@ async fn at_a_tenth(channel: &Channel, a_second: f64, span: Duration) -> anyhow:
     let event = |number| pb::Event { topic: PACED.to_owned(), ..event(number) };
     let publisher = Publisher::start(channel.clone(), a_second.max(1.0) as u32, event)?;
     tokio::time::sleep(span).await;
-    let figure = publisher.taken()?;
+    let figure =
+        publisher.taken()?.context("no publish completed at a tenth of the peak rate; raise --seconds")?;
     publisher.stop().await?;
     Ok(figure)
 }
@@ -227,12 +232,12 @@ async fn deliveries(channels: &[Channel], published: u64, span: Duration) -> any
             let mut member = Member::subscribe(channel, TOPIC).await?;
             let mut asked = VecDeque::new();
             while count.load(Ordering::Relaxed) < published && began.elapsed() < span {
-                let heard = match tokio::time::timeout(PAUSE, member.hear()).await {
-                    Ok(heard) => heard?,
+                let received = match tokio::time::timeout(PAUSE, member.receive()).await {
+                    Ok(received) => received?,
                     // Another member may have received the last event.
                     Err(_) => continue,
                 };
-                match heard {
+                match received {
                     Some(delivery) => {
                         asked.push_back(Instant::now());
                         member.acknowledge(delivery.delivery_id).await?;
@@ -257,13 +262,13 @@ async fn gather(
 ) -> anyhow::Result<Figure> {
     let mut all = Histogram::<u64>::new(3)?;
     for task in tasks {
-        all.add(&task.await??).context("histograms do not fit")?;
+        all.add(&task.await??).context("cannot merge the latency histograms")?;
     }
-    Figure::of(&all, began.elapsed()).context("nothing was answered")
+    Figure::of(&all, began.elapsed()).context("no operation completed during the measurement")
 }
 
 fn check(result: Option<&pb::PublishResponse>) -> anyhow::Result<()> {
-    let result = result.context("an answer without a result")?;
+    let result = result.context("the node sent a response without a result")?;
     anyhow::ensure!(result.success, "{}", result.error);
     Ok(())
 }
@@ -280,19 +285,26 @@ fn event(number: u64) -> pb::Event {
 
 /// Builds the report. `to_flush` is the p99 at a tenth of the peak rate, divided by the p99 of a
 /// raw flush. `shared_ms` is the p99 wait with three raw writers.
-fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: Surroundings) -> Report {
+fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: HostLoad) -> Report {
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_header(["", "events/s", "p50 ms", "p99 ms", "max ms"]);
     for Row { what, figure } in rows {
         let ms = |ms: f64| format!("{ms:.2}");
         let (per_second, p50) = (format!("{:.0}", figure.per_second), ms(figure.p50_ms));
-        table.add_row([what.clone(), per_second, p50, ms(figure.p99_ms), ms(figure.max_ms)]);
+        // The JSON label keeps the old word, because scripts select rows by it.
+        table.add_row([
+            what.replace("yardstick", "baseline"),
+            per_second,
+            p50,
+            ms(figure.p99_ms),
+            ms(figure.max_ms),
+        ]);
     }
     let text = format!(
-        "Three processes, events of {PAYLOAD_BYTES} bytes, on the disks of a quorum before each answer.\n{table}\n\
-         p99 at a tenth of the peak is {to_flush:.1} times that of a flush alone.\n\
-         Where three threads do nothing but flush, p99 of the wait for one of them is {shared_ms:.2} ms.\n{machine}"
+        "Three local nodes, events of {PAYLOAD_BYTES} bytes, durable on a quorum before each reply.\n{table}\n\
+         p99 at a tenth of the peak is {to_flush:.1} times that of a raw flush.\n\
+         With three threads that only flush, the p99 wait for durability is {shared_ms:.2} ms.\n{machine}"
     );
     let rows: Vec<serde_json::Value> =
         rows.iter().map(|Row { what, figure }| json!({ "what": what, "figure": figure })).collect();

@@ -48,9 +48,10 @@ fn drive(address: SocketAddr, share: Share, latencies: &mut Latencies) -> anyhow
             return Ok(());
         }
         for answered in answers {
-            let since = asked.remove(&answered.number).context("an answer to no question")?;
+            let since =
+                asked.remove(&answered.number).context("the node answered a query that was not sent")?;
             let is_answer = matches!(answered.answer, QueryAnswer::State { .. });
-            anyhow::ensure!(is_answer, "a read was answered {:?}", answered.answer);
+            anyhow::ensure!(is_answer, "a read failed with {:?}", answered.answer);
             latencies.record(since, now)?;
         }
     }

@@ -24,6 +24,7 @@ use crate::report::Report;
 
 /// Measure how much a snapshot of a large in-memory state delays commands.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon bench snapshot --accounts 100000")]
 pub struct SnapshotArgs {
     /// The number of accounts in the demo bank that serves as the state.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(2..=100_000_000))]
@@ -81,9 +82,14 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Report> {
     while writer.go_on(SNAPSHOT_PIECE_BYTES_MAX, &mut at_once) {}
     let at_once_in = begin.elapsed();
     let begin = Instant::now();
-    Executor::restore(Bank, group.init.clone(), &body).context("the bench restores its own snapshot")?;
+    Executor::restore(Bank, group.init.clone(), &body)
+        .context("cannot restore the snapshot that was just written")?;
     let restored_in = begin.elapsed();
-    let rows = [("transfer, alone", &alone), ("transfer, beside", &beside), ("piece of a snapshot", &pieces)];
+    let rows = [
+        ("transfer, alone", &alone),
+        ("transfer, during a snapshot", &beside),
+        ("piece of a snapshot", &pieces),
+    ];
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_header(["step", "count", "p50 us", "p99 us", "max us"]);
@@ -93,7 +99,7 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Report> {
     }
     let ms = |span: Duration| span.as_secs_f64() * 1000.0;
     let text = format!(
-        "{} accounts, a snapshot of {:.1} MB\n{table}\nfrozen in {:.3} ms, let go of in {:.1} ms; at once it would be {:.0} ms; restored in {:.0} ms",
+        "{} accounts, a snapshot of {:.1} MB\n{table}\nfrozen in {:.3} ms, released in {:.1} ms; written in one step it takes {:.0} ms; restored in {:.0} ms",
         args.accounts,
         body.len() as f64 / 1e6,
         ms(frozen_in),
@@ -145,7 +151,7 @@ impl Group {
             let done = |executed: &Executed| matches!(executed.outcome, Outcome::Done(_));
             anyhow::ensure!(
                 group.executed.drain(..).all(|executed| done(&executed)),
-                "an account is not open"
+                "cannot open an account"
             );
         }
         Ok(group)
@@ -182,7 +188,7 @@ impl Group {
 
     fn apply_entry(&mut self, entry: &Entry) {
         if let Err(halt) = self.executor.apply(entry, &mut self.executed, &mut NoMarks) {
-            panic!("the bank halts: {}", halt.what);
+            panic!("the bank halted: {}", halt.what);
         }
         self.last = *entry.header();
     }

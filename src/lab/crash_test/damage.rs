@@ -95,7 +95,7 @@ impl Damage {
             Self::Truncate => {
                 let end = flush.offset + draw.below(bytes);
                 file.set_len(end)?;
-                (end..u64::MAX, format!("it ends at byte {end}"))
+                (end..u64::MAX, format!("truncated at byte {end}"))
             }
             Self::ZeroHole => {
                 file.write_all_at(&[0; BLOCK_BYTES], block)?;
@@ -106,18 +106,20 @@ impl Damage {
                 let mut byte = [0];
                 file.read_exact_at(&mut byte, at)?;
                 file.write_all_at(&[byte[0] ^ 1 << draw.below(8)], at)?;
-                (at..at + 1, format!("a bit of byte {at}"))
+                (at..at + 1, format!("a bit flipped in byte {at}"))
             }
             Self::StaleBlock => {
                 let other = places[draw.below(places.len() as u64) as usize];
                 let mut stale = [0; BLOCK_BYTES];
                 open(path, other.slot)?.read_exact_at(&mut stale, other.offset)?;
                 file.write_all_at(&stale, block)?;
-                let what =
-                    format!("from byte {block} what segment {} has from byte {}", other.slot, other.offset);
+                let what = format!(
+                    "the block at byte {block} replaced by that of segment {} at byte {}",
+                    other.slot, other.offset
+                );
                 (block..block + BLOCK, what)
             }
-            Self::TornBatch => unreachable!("it was done above"),
+            Self::TornBatch => unreachable!("handled above"),
         };
         file.sync_all()?;
         Ok(Some(Damaged::at(flush.slot, hit, &flushes, &what)))

@@ -21,9 +21,9 @@ pub(super) enum Kill<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Moment {
     /// This long after the process starts, while it recovers or creates its first files.
-    InItsStart(Duration),
+    DuringStartup(Duration),
     /// This long after the first reply, while writes are in flight.
-    AmongWrites(Duration),
+    DuringWrites(Duration),
 }
 
 impl Kill<'_> {
@@ -34,9 +34,9 @@ impl Kill<'_> {
     pub(super) fn moment(&self, draw: &mut Draw) -> Moment {
         let is_power_cut = matches!(self, Self::PowerCut(_));
         if is_power_cut && draw.below(STARTS_CUT_ONE_IN) == 0 {
-            return Moment::InItsStart(Duration::from_millis(5 + draw.below(150)));
+            return Moment::DuringStartup(Duration::from_millis(5 + draw.below(150)));
         }
-        Moment::AmongWrites(Duration::from_millis(20 + draw.below(180)))
+        Moment::DuringWrites(Duration::from_millis(20 + draw.below(180)))
     }
 
     /// Returns true if replies still count as acknowledgements after [`Kill::before`] has begun. A

@@ -35,14 +35,21 @@ use work::{Found, Loss};
 
 /// Kill a node during writes, and check that it recovers all acknowledged data.
 #[derive(Debug, Subcommand)]
+#[command(after_help = "chronon crash-test test --rounds 20")]
 pub enum CrashTestVerb {
     /// Create a test directory with one formatted node, replacing any earlier test in it.
+    #[command(after_help = "chronon crash-test clean /mnt/disk/crash")]
     Clean(PlaceArgs),
     /// Start the node, write to it, and kill it.
+    #[command(after_help = "chronon crash-test write /mnt/disk/crash --disk sync")]
     Write(RunArgs),
     /// Restart the node, and compare its data with the acknowledged writes.
+    #[command(after_help = "chronon crash-test recover /mnt/disk/crash --disk sync")]
     Recover(RunArgs),
     /// Run `clean`, then many rounds of `write` and `recover`.
+    #[command(after_help = "\
+        chronon crash-test test --dir /mnt/disk --rounds 100\n\
+        chronon crash-test test --fault flip-bit --seed 7")]
     Test(TestArgs),
 }
 
@@ -118,9 +125,9 @@ pub fn run(verb: &CrashTestVerb) -> anyhow::Result<Report> {
             let mut notes = Notes::read(&args.dir)?;
             let tally = match recover(&args.dir, args.disk, &mut notes)? {
                 Recovered::All(tally) => tally,
-                Recovered::Told(what) => anyhow::bail!("the node says that it has lost something: {what}"),
+                Recovered::Reported(what) => anyhow::bail!("the node reports data loss: {what}"),
             };
-            let text = format!("all that was acknowledged is there; of what was not, {tally}");
+            let text = format!("all acknowledged writes were recovered; of the unacknowledged ones, {tally}");
             Ok(Report { text, json: json!({ "survived": tally.survived, "gone": tally.gone }) })
         }
         CrashTestVerb::Test(args) => test(args),
@@ -136,7 +143,7 @@ struct Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} had happened and {} had not", self.survived, self.gone)
+        write!(f, "{} survived and {} did not", self.survived, self.gone)
     }
 }
 
@@ -144,7 +151,7 @@ enum Recovered {
     /// The node recovered every acknowledged write.
     All(Tally),
     /// The node lost data, and reported it.
-    Told(Loss),
+    Reported(Loss),
 }
 
 fn test(args: &TestArgs) -> anyhow::Result<Report> {
@@ -189,7 +196,7 @@ fn in_new_dir(
 ) -> anyhow::Result<Summary> {
     let dir = args.dir.join(format!("chronon-crash-test-{}-{backend}", std::process::id()));
     let summary = rounds(args, backend, &dir, data, kill).with_context(|| {
-        format!("{backend}, seed {}; what the node left is in {}", args.seed, dir.display())
+        format!("{backend}, seed {}; the node's data and log are in {}", args.seed, dir.display())
     })?;
     std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     Ok(summary)
@@ -256,10 +263,10 @@ fn rounds(
                 summary.unacknowledged.survived += tally.survived;
                 summary.unacknowledged.gone += tally.gone;
             }
-            Recovered::Told(what) => {
+            Recovered::Reported(what) => {
                 anyhow::ensure!(
                     damages.iter().any(|damage| damage.explains(&what)),
-                    "{place}: the node has lost something that was not damaged: {what}"
+                    "{place}: the node lost data that the test did not damage: {what}"
                 );
                 summary.told += 1;
                 summary.unread += written;
@@ -284,7 +291,7 @@ impl fmt::Display for Summary {
         let Self { backend, by_power_cut, rounds, acknowledged, unacknowledged, damaged, told, unread, took } =
             self;
         let killed = if *by_power_cut { "power cut" } else { "killed" };
-        let lost = if *told == 0 { "none lost" } else { "no loss that the node did not tell" };
+        let lost = if *told == 0 { "none lost" } else { "no unreported loss" };
         write!(
             f,
             "{backend}: {killed} {rounds} times in {:.0} s; {acknowledged} writes acknowledged, {lost}, nothing invented; \
@@ -297,7 +304,7 @@ impl fmt::Display for Summary {
         if *told > 0 {
             write!(
                 f,
-                "; {told} times the node had lost what was damaged, said so and was formatted anew: {unread} acknowledged \
+                "; {told} times the node reported the loss of damaged data and was reformatted: {unread} acknowledged \
                  writes were never read back"
             )?;
         }
@@ -321,7 +328,7 @@ impl Summary {
 /// node's data goes there: an earlier test's data is removed, and anything else is refused.
 fn clean(dir: &Path, data: Option<&Path>) -> anyhow::Result<()> {
     let was_test = Notes::remove_test(dir)?;
-    std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     if let Some(data) = data {
         let data = data.canonicalize().with_context(|| format!("cannot find {}", data.display()))?;
         if was_test {
@@ -353,14 +360,14 @@ fn write(
     let mut cluster = start(dir, backend)?;
     notes.begin_round();
     let written = match kill.moment(draw) {
-        Moment::InItsStart(patience) => {
-            thread::sleep(patience);
+        Moment::DuringStartup(delay) => {
+            thread::sleep(delay);
             kill.before().map(|()| 0)
         }
-        Moment::AmongWrites(patience) => {
+        Moment::DuringWrites(delay) => {
             cluster.wait_ready(READY_WAIT)?;
             runs_on(&cluster, backend)?;
-            work::write(&mut cluster, patience, kill, notes)
+            work::write(&mut cluster, delay, kill, notes)
         }
     };
     drop(cluster);
@@ -379,7 +386,7 @@ fn recover(dir: &Path, backend: Backend, notes: &mut Notes) -> anyhow::Result<Re
             notes.save(dir)?;
             Ok(Recovered::All(tally))
         }
-        Found::Told(what) => Ok(Recovered::Told(what)),
+        Found::Reported(what) => Ok(Recovered::Reported(what)),
     }
 }
 
@@ -393,7 +400,7 @@ fn start(dir: &Path, backend: Backend) -> anyhow::Result<LocalCluster> {
 /// requested backend.
 fn runs_on(cluster: &LocalCluster, backend: Backend) -> anyhow::Result<()> {
     if backend == Backend::IoUring {
-        let folder = format!("/proc/{}/fd", cluster.process(0).context("the node does not run")?);
+        let folder = format!("/proc/{}/fd", cluster.process(0).context("the node is not running")?);
         let descriptors = std::fs::read_dir(&folder).with_context(|| format!("cannot list {folder}"))?;
         let mut files = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.ok()?.path()).ok());
         anyhow::ensure!(
@@ -409,7 +416,7 @@ fn data_dir(dir: &Path) -> PathBuf {
 }
 
 fn program() -> anyhow::Result<PathBuf> {
-    std::env::current_exe().context("cannot find this program")
+    std::env::current_exe().context("cannot find the path of the running program")
 }
 
 /// Time allowed for a node to become ready.

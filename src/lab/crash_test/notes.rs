@@ -40,13 +40,16 @@ impl Notes {
     pub(super) fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = file(dir);
         let text = fs::read_to_string(&path).with_context(|| {
-            format!("{} is no crash test's directory: `crash-test clean` makes one", dir.display())
+            format!(
+                "{} is not a crash test directory; create one with `chronon crash-test clean`",
+                dir.display()
+            )
         })?;
         let notes: Self =
             serde_json::from_str(&text).with_context(|| format!("cannot read {}", path.display()))?;
         anyhow::ensure!(
             notes.keys.len() == KEYS,
-            "{}: it tells of {} keys, not of {KEYS}",
+            "{}: found {} keys, expected {KEYS}",
             path.display(),
             notes.keys.len()
         );
@@ -55,7 +58,7 @@ impl Notes {
 
     pub(super) fn save(&self, dir: &Path) -> anyhow::Result<()> {
         let path = file(dir);
-        let text = serde_json::to_string(self).context("cannot write the notes down")?;
+        let text = serde_json::to_string(self).context("cannot encode the state of the crash test")?;
         fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
     }
 
@@ -68,7 +71,7 @@ impl Notes {
         }
         let is_empty =
             chronon_server::disk::contents(dir).map_or(true, |mut entries| entries.next().is_none());
-        anyhow::ensure!(is_empty, "{} is not empty, and no crash test's directory", dir.display());
+        anyhow::ensure!(is_empty, "{} is neither empty nor a crash test directory", dir.display());
         Ok(false)
     }
 
@@ -107,17 +110,17 @@ impl Notes {
             let found = match value {
                 None => 0,
                 Some(value) => number_of(index, value).with_context(|| {
-                    format!("key {index} holds {} bytes that nobody ever wrote to it", value.len())
+                    format!("key {index} holds {} bytes that were never written to it", value.len())
                 })?,
             };
             anyhow::ensure!(
                 found >= key.acknowledged,
-                "LOST: key {index} holds write {found}, and write {} was acknowledged",
+                "LOST: key {index} holds write {found}, but write {} was acknowledged",
                 key.acknowledged
             );
             anyhow::ensure!(
                 found <= key.asked,
-                "INVENTED: key {index} holds write {found}, and write {} was the last that was asked for",
+                "INVENTED: key {index} holds write {found}, but write {} was the last one sent",
                 key.asked
             );
             if key.asked > key.acknowledged {
@@ -176,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_may_have_happened_and_what_was_acknowledged_must_have() {
+    fn a_sent_write_may_survive_and_an_acknowledged_one_must() {
         for (found, survived) in [(2, 0), (3, 1)] {
             let values = read_back(|key| if key == 5 { found } else { 0 });
             let tally = after_two_writes_and_a_third().judge(&values).unwrap();
@@ -188,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_asked_for_is_told() {
+    fn a_value_that_was_never_written_is_reported() {
         let values = read_back(|key| if key == 5 { 4 } else { 0 });
         let error = after_two_writes_and_a_third().judge(&values).unwrap_err().to_string();
         assert!(error.starts_with("INVENTED: key 5 holds write 4"), "{error}");
         let mut values = read_back(|key| if key == 5 { 2 } else { 0 });
         values[5].as_mut().unwrap()[20] ^= 1;
         let error = after_two_writes_and_a_third().judge(&values).unwrap_err().to_string();
-        assert!(error.contains("that nobody ever wrote"), "{error}");
+        assert!(error.contains("were never written"), "{error}");
         let elsewhere = read_back(|key| u64::from(key == 6));
         assert!(Notes::new().judge(&elsewhere).is_err());
     }

@@ -20,7 +20,7 @@ pub(super) enum Found {
     /// The value of each key.
     Values(Vec<Option<Vec<u8>>>),
     /// The node reports that it lost data.
-    Told(Loss),
+    Reported(Loss),
 }
 
 /// A data loss that a node reports.
@@ -36,7 +36,7 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory(words) => f.write_str(words),
-            Self::Entry(group, op) => write!(f, "group {group} wants op {op}, which no replica has"),
+            Self::Entry(group, op) => write!(f, "group {group} is missing op {op}, which no replica has"),
         }
     }
 }
@@ -117,8 +117,8 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
     let (mut left, mut completions) = (KEYS, Vec::new());
     while left > 0 {
         pool.poll(Duration::from_millis(50), &mut completions);
-        if let Some(told) = told(cluster)? {
-            return Ok(Found::Told(told));
+        if let Some(reported_loss) = reported_loss(cluster)? {
+            return Ok(Found::Reported(reported_loss));
         }
         for Completion { session, result, .. } in completions.drain(..) {
             let (_, answer) = result.context("a read failed")?;
@@ -135,11 +135,11 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
 }
 
 /// Returns the loss that the node reports, either in its last log line or in its status.
-fn told(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
+fn reported_loss(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
     if cluster.ended(0).is_some() {
         let log = cluster.log(0);
         let text = std::fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))?;
-        let last = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("it said nothing");
+        let last = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("an empty log");
         // Any other exit is a crash, not a deliberate refusal.
         anyhow::ensure!(last.contains("the data directory cannot be used"), "the node ended with: {last}");
         return Ok(Some(Loss::Directory(last.to_owned())));

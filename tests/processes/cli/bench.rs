@@ -1,4 +1,4 @@
-//! Benches that judge what they measure.
+//! Tests of the benchmarks that also check correctness: webhook delivery and failover.
 
 use std::process::Command;
 

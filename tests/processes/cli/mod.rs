@@ -1,6 +1,7 @@
-//! The command line.
+//! Tests of the `chronon` command line, run as real processes.
 
 mod bench;
+mod health;
 mod single_node;
 mod smoke;
 mod typed_input;

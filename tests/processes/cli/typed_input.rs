@@ -237,3 +237,40 @@ fn publish_stops_reading_a_payload_at_its_limit() {
     let error = String::from_utf8(publish.wait_with_output().unwrap().stderr).unwrap();
     assert_has(&error, "more than 4194304 bytes");
 }
+
+#[test]
+fn a_command_that_gets_the_wrong_port_names_the_right_one() {
+    let node = Node::start("typed-ports");
+    let (requests, grpc, http) =
+        (node.cluster.addresses()[0], node.cluster.grpc_address(0), node.cluster.http_address(0));
+    assert_eq!(node.text(&format!("topic|list|--server|{grpc}|--timeout|60")), "t\n");
+    for (words, hint) in [
+        (format!("topic|list|--server|{requests}"), "is a requests port, but --server needs"),
+        (format!("topic|list|--server|http://{http}"), "is an HTTP port, but --server needs"),
+        (format!("log|entry|--group|0|--op|1|--nodes|{grpc}"), "is a gRPC port, but --nodes needs"),
+        (format!("kv|get|k|--nodes|{http}"), "is an HTTP port, but --nodes needs"),
+    ] {
+        assert_has(&node.error(&format!("{words}|--timeout|500ms")), hint);
+    }
+    assert_has(&node.warning(&format!("effect|claim|t|g|--nodes|{requests}")), "needs --server");
+    assert_eq!(node.text("effect|claim|t|g"), "", "an empty list prints nothing");
+}
+
+#[test]
+fn the_timeout_of_a_post_is_never_the_timeout_of_the_command() {
+    let node = Node::start("typed-post-timeout");
+    node.text("topic|create|u");
+    for (words, ms) in [
+        ("endpoint|set|t|a|topic:u|--wait|50s", 10_000),
+        ("effect|endpoint|set|t|b|topic:u", 10_000),
+        ("endpoint|set|t|c|topic:u|--post-timeout|3s", 3000),
+        ("endpoint|set|t|d|topic:u|--timeout|2s", 2000),
+        ("effect|endpoint|set|t|e|topic:u|--timeout|4s", 4000),
+    ] {
+        assert_eq!(node.json(words)["timeout_ms"], ms, "{words}");
+    }
+    let unreachable = Node::formatted("typed-post-timeout-down");
+    let mut set = unreachable.command("endpoint|set|t|a|topic:u|--timeout|20s");
+    let error = set.env("CHRONON_WAIT", "300ms").output().unwrap().stderr;
+    assert_has(&String::from_utf8(error).unwrap(), "gave up after 300ms");
+}

@@ -234,7 +234,7 @@ impl Drop for Dev {
 }
 
 #[test]
-fn a_node_for_trying_things_out_needs_nothing_and_forgets_nothing() {
+fn a_dev_node_needs_no_setup_and_keeps_its_data() {
     let folder = Folder::new("dev");
     let dev = Dev::start(&folder);
     assert_eq!(dev.ask(&["kv", "get", "greeting"])["value"], Value::Null);
@@ -288,7 +288,7 @@ fn a_node_for_trying_things_out_needs_nothing_and_forgets_nothing() {
 }
 
 #[test]
-fn what_was_given_up_is_listed_redriven_and_discarded() {
+fn dead_side_effects_are_listed_redriven_and_discarded() {
     let folder = Folder::new("effect");
     let dev = Dev::start(&folder);
     let sent = dev.ask(&["post", "send", &format!("http://{}/nowhere", dev.http), "hello"]);
@@ -326,7 +326,7 @@ fn what_was_given_up_is_listed_redriven_and_discarded() {
 }
 
 #[test]
-fn a_shell_is_told_every_verb() {
+fn completions_include_every_command() {
     for shell in ["bash", "zsh", "fish"] {
         let output = chronon(&["completions", shell]);
         assert!(output.status.success(), "{output:?}");
@@ -337,4 +337,15 @@ fn a_shell_is_told_every_verb() {
     }
     let words = error(&["completions", "sh"]);
     assert!(words.contains("bash"), "{words}");
+}
+
+#[test]
+fn every_visible_command_gets_a_man_page_with_its_examples() {
+    let folder = Folder::new("man");
+    let dir = folder.path().join("man1");
+    assert!(chronon(&["man", dir.to_str().unwrap()]).status.success());
+    let page = std::fs::read_to_string(dir.join("chronon-topic-create.1")).unwrap();
+    assert!(page.contains(".SH EXAMPLES\n.nf\nchronon topic create orders\n"), "{page}");
+    assert!(dir.join("chronon.1").is_file() && !dir.join("chronon-effect-retry.1").exists());
+    assert!(error(&["man", dir.join("chronon.1").to_str().unwrap()]).contains("cannot create"));
 }

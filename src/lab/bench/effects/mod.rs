@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::closed_loop::Figure;
-use super::host_load::{Surroundings, Watch};
+use super::host_load::{HostLoad, Watch};
 use super::{Folder, READY_WAIT};
 use crate::local_cluster::LocalCluster;
 use crate::report::Report;
@@ -32,9 +32,10 @@ use sink::{NAME_HEADER, Sink, Tally};
 
 /// Measure webhook throughput and latency on three local nodes, against direct posts.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon bench effects --window 32")]
 pub struct EffectsArgs {
     /// Time to measure each row, as in 30s; a bare number is seconds.
-    #[arg(long, default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
+    #[arg(long, value_name = "SPAN", default_value_t = 5, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
     /// The number of events in flight between the publisher and the receiver.
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -54,23 +55,23 @@ struct Measured {
 pub fn run(args: &EffectsArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
     let watch = Watch::begin(&folder.0)?;
-    let program = std::env::current_exe().context("cannot find this program")?;
+    let program = std::env::current_exe().context("cannot find the path of the running program")?;
     let mut cluster = LocalCluster::at(&program, &folder.0, 3)?.for_events();
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
     let servers = (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let measured = runtime
-        .block_on(measure(args, servers.collect()))
-        .with_context(|| format!("the nodes' logs were in {}", folder.0.display()))?;
+    let measured = runtime.block_on(measure(args, servers.collect())).with_context(|| {
+        format!("the benchmark failed; its temporary cluster was in {}", folder.0.display())
+    })?;
     drop(cluster);
     Ok(shown(args.window, &measured, watch.end(&folder.0)?))
 }
 
 async fn measure(args: &EffectsArgs, servers: Vec<String>) -> anyhow::Result<Measured> {
     let sink = Sink::start().await.context("cannot listen for posts")?;
-    let events = Events::connect(servers, PATIENCE).await?;
+    let events = Events::connect(servers, TIMEOUT).await?;
     make_endpoint(&events, &sink, args.window).await?;
     eprintln!("plain posts ...");
     let plain = plain_posts(args, &sink).await?;
@@ -98,7 +99,7 @@ async fn make_endpoint(events: &Events, sink: &Sink, concurrency: u32) -> anyhow
 
 /// Measures direct posts through the HTTP client that nodes use, without a cluster.
 async fn plain_posts(args: &EffectsArgs, sink: &Sink) -> anyhow::Result<Figure> {
-    let allowed = Allowed::parse(&sink.url).with_context(|| format!("nobody may post to {}", sink.url))?;
+    let allowed = Allowed::parse(&sink.url).with_context(|| format!("cannot allow posts to {}", sink.url))?;
     let poster = Poster::new(ClusterId::new(1), Receivers::new(allowed));
     let post = async |name: &str| {
         let post = Post {
@@ -109,7 +110,7 @@ async fn plain_posts(args: &EffectsArgs, sink: &Sink) -> anyhow::Result<Figure> 
             content_type: "application/octet-stream",
             body: Bytes::from_static(PAYLOAD),
             wants_answer: false,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
         };
         match poster.post(post).await {
             Posted::Done(_) => Ok(()),
@@ -131,8 +132,8 @@ async fn in_flight(
     let one = async |name: String| {
         let (arrival, sent_at) = (sink.announce(&name), Instant::now());
         send(&name).await?;
-        let lost = || format!("event {name} was accepted, and has not arrived after {PATIENCE:?}");
-        anyhow::Ok(timeout(PATIENCE, arrival).await.with_context(lost)?? - sent_at)
+        let lost = || format!("event {name} was accepted, but did not arrive within {TIMEOUT:?}");
+        anyhow::Ok(timeout(TIMEOUT, arrival).await.with_context(lost)?? - sent_at)
     };
     // An unmeasured warm-up: connections open, and the nodes discover the endpoint.
     try_join_all((0..args.window).map(|lane| one(format!("first-{lane}")))).await?;
@@ -149,10 +150,10 @@ async fn in_flight(
     for latency in lanes.iter().flatten() {
         all.record(u64::try_from(latency.as_nanos())?)?;
     }
-    Figure::of(&all, took).context("nothing has arrived")
+    Figure::of(&all, took).context("no event arrived")
 }
 
-fn shown(window: u32, measured: &Measured, machine: Surroundings) -> Report {
+fn shown(window: u32, measured: &Measured, machine: HostLoad) -> Report {
     let Measured { plain, posted, tally: Tally { keys, repeats } } = measured;
     let rows = [("plain posts, nothing on a disk", plain), ("published, and posted by an endpoint", posted)];
     let mut table = Table::new();
@@ -165,8 +166,8 @@ fn shown(window: u32, measured: &Measured, machine: Surroundings) -> Report {
     }
     let ratio = posted.per_second / plain.per_second;
     let text = format!(
-        "Three processes, events of {} bytes, {window} in flight, until a receiver has them that shares a thread with their sender.\n\
-         {table}\nThat is {ratio:.2} of plain posts. All {keys} events arrived, each under a key of its own; {repeats} posts were repeats.\n\
+        "Three local nodes, events of {} bytes, {window} in flight, timed until they reach the receiver, which shares a thread with the sender.\n\
+         {table}\nThe endpoint reaches {ratio:.2} of the rate of plain posts. All {keys} events arrived, each with its own idempotency key; repeated posts: {repeats}.\n\
          {machine}",
         PAYLOAD.len()
     );
@@ -178,4 +179,4 @@ fn shown(window: u32, measured: &Measured, machine: Surroundings) -> Report {
 const TOPIC: &str = "bench";
 const PAYLOAD: &[u8] = &[7; 256];
 /// An event that takes longer counts as lost. A failed post is retried well within this time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);

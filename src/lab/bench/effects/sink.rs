@@ -32,12 +32,12 @@ pub(super) struct Tally {
 
 /// A violation that would make a receiver process an event twice or not at all.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub(super) enum Breach {
-    #[error("event {0:?} was posted, and nobody had published it")]
+pub(super) enum Violation {
+    #[error("event {0:?} was posted but never published")]
     Unknown(String),
-    #[error("event {0:?} was posted under two keys")]
+    #[error("event {0:?} was posted with two different idempotency keys")]
     TwoKeys(String),
-    #[error("event {0:?} was posted under the key of another one")]
+    #[error("event {0:?} was posted with the idempotency key of another event")]
     SharedKey(String),
 }
 
@@ -47,7 +47,7 @@ struct Ledger {
     key_of: HashMap<String, String>,
     keys: HashSet<String>,
     repeats: u64,
-    first_breach: Option<Breach>,
+    first_violation: Option<Violation>,
 }
 
 impl Sink {
@@ -67,15 +67,15 @@ impl Sink {
     }
 
     /// Returns the counts since the previous call, or the first violation.
-    pub(super) fn tally(&self) -> Result<Tally, Breach> {
-        let Ledger { keys, repeats, first_breach, .. } = std::mem::take(&mut *self.ledger());
-        first_breach.map_or(Ok(Tally { keys: keys.len(), repeats }), Err)
+    pub(super) fn tally(&self) -> Result<Tally, Violation> {
+        let Ledger { keys, repeats, first_violation, .. } = std::mem::take(&mut *self.ledger());
+        first_violation.map_or(Ok(Tally { keys: keys.len(), repeats }), Err)
     }
 
     fn note(&self, name: &str, key: &str) {
         let mut ledger = self.ledger();
-        if let Err(breach) = ledger.judge(name, key) {
-            ledger.first_breach.get_or_insert(breach);
+        if let Err(violation) = ledger.judge(name, key) {
+            ledger.first_violation.get_or_insert(violation);
         }
     }
 
@@ -85,15 +85,15 @@ impl Sink {
 }
 
 impl Ledger {
-    fn judge(&mut self, name: &str, key: &str) -> Result<(), Breach> {
+    fn judge(&mut self, name: &str, key: &str) -> Result<(), Violation> {
         if let Some(known) = self.key_of.get(name) {
             self.repeats += 1;
-            return if known == key { Ok(()) } else { Err(Breach::TwoKeys(name.to_owned())) };
+            return if known == key { Ok(()) } else { Err(Violation::TwoKeys(name.to_owned())) };
         }
-        let told = self.awaited.remove(name).ok_or_else(|| Breach::Unknown(name.to_owned()))?;
+        let told = self.awaited.remove(name).ok_or_else(|| Violation::Unknown(name.to_owned()))?;
         let _nobody_waits = told.send(Instant::now());
         self.key_of.insert(name.to_owned(), key.to_owned());
-        if self.keys.insert(key.to_owned()) { Ok(()) } else { Err(Breach::SharedKey(name.to_owned())) }
+        if self.keys.insert(key.to_owned()) { Ok(()) } else { Err(Violation::SharedKey(name.to_owned())) }
     }
 }
 
@@ -108,7 +108,7 @@ pub(super) const NAME_HEADER: &str = "Chronon-Message-Id";
 
 #[cfg(test)]
 mod tests {
-    use super::{Arc, Breach, Sink, Tally};
+    use super::{Arc, Sink, Tally, Violation};
 
     #[test]
     fn an_event_has_one_key_and_a_key_one_event() {
@@ -121,8 +121,8 @@ mod tests {
         };
         assert_eq!(after("b", "2"), Ok(Tally { keys: 2, repeats: 0 }));
         assert_eq!(after("a", "1"), Ok(Tally { keys: 1, repeats: 1 }));
-        assert_eq!(after("a", "2"), Err(Breach::TwoKeys("a".to_owned())));
-        assert_eq!(after("b", "1"), Err(Breach::SharedKey("b".to_owned())));
-        assert_eq!(after("c", "3"), Err(Breach::Unknown("c".to_owned())));
+        assert_eq!(after("a", "2"), Err(Violation::TwoKeys("a".to_owned())));
+        assert_eq!(after("b", "1"), Err(Violation::SharedKey("b".to_owned())));
+        assert_eq!(after("c", "3"), Err(Violation::Unknown("c".to_owned())));
     }
 }

@@ -35,9 +35,10 @@ use raw::RawWrites;
 ///
 /// Writes several gigabytes.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon bench journal --disk sync --dir /mnt/nvme")]
 pub struct JournalArgs {
     /// Time to measure each row, as in 30s; a bare number is seconds.
-    #[arg(long, default_value_t = 3, value_parser = crate::bench::spans::bench_seconds)]
+    #[arg(long, value_name = "SPAN", default_value_t = 3, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
     /// The disk backends to measure; one that the kernel refuses is skipped.
     #[arg(long, value_delimiter = ',', default_value = "io_uring,sync")]
@@ -77,7 +78,7 @@ pub fn run(args: &JournalArgs) -> anyhow::Result<Report> {
     let machine = watch.end(&folder.0)?;
     let json = json!({ "rows": rows.iter().map(Row::as_json).collect::<Vec<_>>(), "machine": machine });
     let text = format!(
-        "Each figure and its raw limit were measured by turns: medians.\n{}\n{machine}",
+        "The journal and the raw disk were measured alternately; all figures are medians.\n{}\n{machine}",
         table(&rows)
     );
     Ok(Report { text, json })
@@ -103,13 +104,16 @@ fn on_disk(
     };
     let usual = EngineConfig::default();
 
-    let what = format!("appends of 1 MiB, {WAITING} waiting; raw: one at a time, a sync for 256 MiB");
+    let what = format!("appends of 1 MiB, {WAITING} in flight; raw: one at a time, one sync per 256 MiB");
     rate(&what, appends((usual, None), WAITING, sequential)?);
-    let what = "recovery of what this left, in a new process; raw: in a new process that keeps it all";
+    let what = "recovery of that journal in a new process; raw: reads into new memory, in a new process";
     rate(what, recovery::in_new_processes(backend, directory)?);
-    let what = "the same into memory that was used before; raw: likewise";
+    let what = "recovery into reused memory; raw: reads into reused memory";
     rate(what, recovery::here(backend, directory, raw::kept_reads)?);
-    rate("the same; raw: all into one MiB", recovery::here(backend, directory, raw::sequential_reads)?);
+    rate(
+        "recovery into reused memory; raw: reads into one 1 MiB buffer",
+        recovery::here(backend, directory, raw::sequential_reads)?,
+    );
     std::fs::remove_dir_all(directory)?;
 
     let what = format!("appends as above, with an archive of {} MiB chunks", ARCHIVE.chunk_bytes >> 20);
@@ -119,10 +123,10 @@ fn on_disk(
     // Turn large-segment mode off, as on a disk that has no space for large segments.
     let short = EngineConfig { segment_hurried_within: Nanos::default(), ..usual };
     let what = format!(
-        "appends of 1 MiB, {FEW_WAITING} waiting, no long segments; raw: as many at once, each durable"
+        "appends of 1 MiB, {FEW_WAITING} in flight, no large segments; raw: as many in flight, each durable"
     );
     rate(&what, appends((short, None), u64::from(FEW_WAITING), durable)?);
-    let what = "recovery of what this left, in a new process; raw: as above";
+    let what = "recovery of that journal in a new process; raw: as above";
     rate(what, recovery::in_new_processes(backend, directory)?);
     std::fs::remove_dir_all(directory)?;
     Ok(rows)
@@ -153,7 +157,7 @@ fn processor(span: Duration) -> anyhow::Result<Vec<Row>> {
     let summed = long("processor: the same; raw: their hash and their CRC32C alone", |payload| {
         black_box((Hash::of(payload), crc32c::crc32c(payload)));
     })?;
-    let what = format!("processor: an entry of {SHORT_BYTES} B, {SHORT_A_FLUSH} a flush");
+    let what = format!("processor: an entry of {SHORT_BYTES} B, {SHORT_A_FLUSH} per flush");
     let short = Row { what, unit: Unit::Nanoseconds, figure: short.as_nanos() as f64, beside: None };
     Ok(vec![short, hashed, summed])
 }
@@ -266,7 +270,7 @@ fn wait_until(
 }
 
 fn open(backend: Backend, directory: &Path, config: EngineConfig) -> anyhow::Result<(LoneEngine, Wake)> {
-    let wake = Wake::new().context("cannot make an event counter")?;
+    let wake = Wake::new().context("cannot create an eventfd")?;
     let disk = backend.start(DataDirectory::open(directory)?, wake.clone())?;
     let (lone, _) = LoneEngine::open(config, disk, &mut || wake.wait())?;
     Ok((lone, wake))

@@ -116,7 +116,7 @@ fn piece() -> AlignedBuffer {
 
 fn open(options: &mut OpenOptions, flags: OFlags, path: &Path) -> anyhow::Result<File> {
     let file = options.custom_flags(flags.bits().cast_signed()).open(path);
-    file.with_context(|| format!("cannot open {} past the page cache", path.display()))
+    file.with_context(|| format!("cannot open {} for direct I/O", path.display()))
 }
 
 fn offset(pieces: u64) -> u64 {

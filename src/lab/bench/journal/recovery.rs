@@ -44,7 +44,7 @@ pub(super) fn here(
 /// Measures each round in a new process. Getting fresh memory from the system can take longer than
 /// the rest of the recovery.
 pub(super) fn in_new_processes(backend: Backend, directory: &Path) -> anyhow::Result<Paired> {
-    let program = std::env::current_exe().context("cannot find this program")?;
+    let program = std::env::current_exe().context("cannot find the path of the running program")?;
     let turn = |verb| {
         let mut command = Command::new(&program);
         command.args(["-o", "json", "bench", "journal-turn", verb]);
@@ -76,8 +76,13 @@ pub fn take(turn: &Turn) -> anyhow::Result<Report> {
 fn rate_of(turn: &mut Command) -> anyhow::Result<f64> {
     let output = turn.output().context("cannot start a new process")?;
     let said = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "a new process ended with {}: {}", output.status, said.trim());
-    serde_json::from_slice(&output.stdout).context("a new process told no figure")
+    anyhow::ensure!(
+        output.status.success(),
+        "the child process ended with {}: {}",
+        output.status,
+        said.trim()
+    );
+    serde_json::from_slice(&output.stdout).context("the child process printed no result")
 }
 
 fn start(backend: Backend, directory: &Path, bytes: u64) -> anyhow::Result<f64> {

@@ -28,13 +28,13 @@ type Timer = (i64, u64);
 /// The allocations of the measurement. The caller keeps them, so that a later memory measurement
 /// does not reuse their pages.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct Allocations {
     _timers: Timers,
     _drawn: [Vec<Timer>; 4],
 }
 
 /// Runs the measurement. Sets more timers than it removes, so that at least `pending` remain.
-pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
+pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Allocations)> {
     let mut drawn = Drawn::new();
     let changed = CHANGED_MAX.min(pending / 4);
     let mut draw = |from: u64, count: u64| -> Vec<Timer> {
@@ -83,11 +83,11 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Kept)> {
     let changed = usize::try_from(changed)?;
     anyhow::ensure!(
         done == changed && put_off == changed && expired == changed && timers.pending() == pending,
-        "of {changed}, {done} were cancelled, {put_off} put off, {expired} expired"
+        "expected {changed} of each, but {done} timers were cancelled, {put_off} rescheduled and {expired} expired"
     );
     let alone =
         Alone { set_ns, set_in_batches_ns, cancel_ns, reschedule_ns, expire_ns, pending, resident_bytes };
-    Ok((alone, Kept { _timers: timers, _drawn: [first, more, later, chosen] }))
+    Ok((alone, Allocations { _timers: timers, _drawn: [first, more, later, chosen] }))
 }
 
 impl Alone {

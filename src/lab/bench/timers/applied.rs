@@ -127,7 +127,7 @@ impl Applied {
 
     pub(super) fn words(&self) -> String {
         format!(
-            "an event that is not due, with the name by which it is known: {:.0} bytes resident; a snapshot of all: {:.1} MB, \
+            "a scheduled event with its message id: {:.0} bytes resident; a snapshot of all: {:.1} MB, \
              written in {:.2} s, restored in {:.2} s",
             self.bytes_each(),
             self.snapshot_bytes as f64 / 1e6,
@@ -192,7 +192,7 @@ impl Group {
         let commands: Vec<Command> = commands.iter().map(command).collect();
         self.apply_commands(&commands)?;
         let refused = self.executed.drain(..).find(|executed| !matches!(executed.outcome, Outcome::Done(_)));
-        anyhow::ensure!(refused.is_none(), "a command was not done: {refused:?}");
+        anyhow::ensure!(refused.is_none(), "a command failed: {refused:?}");
         Ok(())
     }
 
@@ -212,7 +212,7 @@ impl Group {
         let applied = self.executor.apply(entry, &mut self.executed, &mut NoMarks);
         self.spent += began.elapsed();
         self.last = *entry.header();
-        applied.map_err(|halt| anyhow::anyhow!("the application halts: {}", halt.what))
+        applied.map_err(|halt| anyhow::anyhow!("the application halted: {}", halt.what))
     }
 
     fn taken(&mut self) -> Duration {
@@ -222,7 +222,7 @@ impl Group {
     fn pending(&self) -> anyhow::Result<u64> {
         match self.executor.query(EventsQuery::Partition { topic: TOPIC.to_owned() }) {
             Ok(EventsView::Partition(partition)) => Ok(partition.scheduled),
-            other => anyhow::bail!("the partition is not seen: {other:?}"),
+            other => anyhow::bail!("cannot query the partition: {other:?}"),
         }
     }
 
@@ -236,9 +236,12 @@ impl Group {
         drop(writer);
         let began = Instant::now();
         let restored = Executor::restore(Events, self.executor.init().clone(), body.as_slice());
-        let (restored, _) = restored.context("the bench restores its own snapshot")?;
+        let (restored, _) = restored.context("cannot restore the snapshot that was just written")?;
         let restored_in = began.elapsed();
-        anyhow::ensure!(restored.state() == self.executor.state(), "what was restored is another state");
+        anyhow::ensure!(
+            restored.state() == self.executor.state(),
+            "the restored state differs from the original"
+        );
         Ok((body.as_slice().len(), written_in, restored_in))
     }
 }

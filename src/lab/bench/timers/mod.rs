@@ -22,12 +22,13 @@ use nodes::Fired;
 
 /// Measure the cost of many scheduled events, and how late three local nodes fire them.
 #[derive(Args, Debug)]
+#[command(after_help = "chronon bench timers --timers 1000000 --rate 1000 --burst 100000")]
 pub struct TimersArgs {
     /// The number of pending timers in one replica's state.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(8..=100_000_000))]
     timers: u64,
     /// Time during which events fire at a steady rate, as in 30s; a bare number is seconds.
-    #[arg(long, default_value_t = 10, value_parser = crate::bench::spans::bench_seconds)]
+    #[arg(long, value_name = "SPAN", default_value_t = 10, value_parser = crate::bench::spans::bench_seconds)]
     seconds: u64,
     /// The number of events that fire per second during that time.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -45,7 +46,7 @@ pub struct TimersArgs {
 
 pub fn run(args: &TimersArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
-    eprintln!("{} timers in a schedule alone ...", args.timers);
+    eprintln!("{} timers in the timer index ...", args.timers);
     let (alone, kept) = alone::measure(args.timers)?;
     // Run the cluster before gigabytes are freed. While a hypervisor reclaims that memory, the disk
     // can stall for 200 ms.
@@ -67,16 +68,16 @@ fn in_replica(args: &TimersArgs, alone: &Alone, applied: &Applied) -> String {
     table.load_style(NOTHING);
     table.set_header(["", "ns each"]);
     for (what, ns) in alone.lines() {
-        table.add_row([format!("{what}, the schedule alone"), format!("{ns:.0}")]);
+        table.add_row([format!("{what}, timer index only"), format!("{ns:.0}")]);
     }
     for (what, ns) in applied.lines() {
-        table.add_row([format!("{what}, a command with all that belongs to it"), ns.to_string()]);
+        table.add_row([format!("{what}, as a complete command"), ns.to_string()]);
     }
     let id_bytes = id_bytes(alone, applied);
     format!(
         "One replica, in memory: {} timers pending, due at any time within a year.\n{table}\n\
-         a timer, the schedule alone: {:.0} bytes resident\n{}\n\
-         a message id that is remembered: {id_bytes:.0} bytes resident; {:.1} million in a GiB",
+         a timer in the index: {:.0} bytes resident\n{}\n\
+         a remembered message id: {id_bytes:.0} bytes resident; {:.1} million in a GiB",
         args.timers,
         alone.bytes_each(),
         applied.words(),
@@ -94,18 +95,24 @@ fn in_nodes(args: &TimersArgs, fired: &Fired) -> String {
     table.load_style(NOTHING);
     table.set_header(["", "events/s", "p50 ms", "p99 ms", "max ms"]);
     let rows = [
-        (format!("late, of {} fires a second, at their subscribers", args.rate), &fired.lateness),
-        (format!("a publisher of {} a second, before", args.publishes), &fired.publisher_before),
-        (format!("the publisher, while {} a second fire", args.rate), &fired.publisher_meanwhile),
-        (format!("the publisher, while {} are due at once", args.burst), &fired.publisher_in_burst),
+        (format!("delivery lateness, firing {}/s", args.rate), Some(fired.lateness)),
+        (format!("publisher at {}/s, before firing", args.publishes), fired.publisher_before),
+        (format!("publisher, while firing {}/s", args.rate), fired.publisher_meanwhile),
+        (format!("publisher, during a burst of {}", args.burst), fired.publisher_in_burst),
     ];
-    for (what, Figure { per_second, p50_ms, p99_ms, max_ms }) in rows {
+    let mut note = "";
+    for (what, figure) in rows {
+        let Some(Figure { per_second, p50_ms, p99_ms, max_ms }) = figure else {
+            table.add_row([what.as_str(), "-", "-", "-", "-"]);
+            note = "\n-: no publish completed during that phase; raise --publishes or --burst to measure it";
+            continue;
+        };
         let ms = |ms: f64| format!("{ms:.2}");
-        table.add_row([what, format!("{per_second:.0}"), ms(*p50_ms), ms(*p99_ms), ms(*max_ms)]);
+        table.add_row([what, format!("{per_second:.0}"), ms(p50_ms), ms(p99_ms), ms(max_ms)]);
     }
     format!(
-        "Three processes, on the disks of a quorum before each answer; no event was early.\n{table}\n\
-         {} events due in one second: all ready {:.2} s after it began",
+        "Three local nodes, durable on a quorum before each reply; no event was early.\n{table}{note}\n\
+         burst of {} due within one second: all ready {:.2} s after that second began",
         args.burst, fired.burst_ready_s
     )
 }

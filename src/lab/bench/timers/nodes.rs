@@ -32,15 +32,15 @@ pub(super) struct Fired {
     /// The time from the start of the burst's second until all its events were ready.
     pub(super) burst_ready_s: f64,
     /// The publisher's latency before any event fired.
-    pub(super) publisher_before: Figure,
+    pub(super) publisher_before: Option<Figure>,
     /// The publisher's latency while events fired at a steady rate and were delivered.
-    pub(super) publisher_meanwhile: Figure,
+    pub(super) publisher_meanwhile: Option<Figure>,
     /// The publisher's latency during the burst.
-    pub(super) publisher_in_burst: Figure,
+    pub(super) publisher_in_burst: Option<Figure>,
 }
 
 pub(super) fn measure(args: &TimersArgs, folder: &Path) -> anyhow::Result<Fired> {
-    let program = std::env::current_exe().context("cannot find this program")?;
+    let program = std::env::current_exe().context("cannot find the path of the running program")?;
     let mut cluster = LocalCluster::at(&program, folder, 3)?.for_events();
     cluster.format_all()?;
     cluster.start_all()?;
@@ -50,7 +50,7 @@ pub(super) fn measure(args: &TimersArgs, folder: &Path) -> anyhow::Result<Fired>
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime
         .block_on(fire(args, &servers))
-        .with_context(|| format!("the nodes' logs were in {}", folder.display()))
+        .with_context(|| format!("the benchmark failed; its temporary cluster was in {}", folder.display()))
 }
 
 async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
@@ -77,7 +77,7 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
     publisher.taken()?;
     tokio::time::sleep(Duration::from_secs(args.seconds.min(5))).await;
     let publisher_before = publisher.taken()?;
-    eprintln!("{} fires a second ...", args.rate);
+    eprintln!("firing {} per second ...", args.rate);
     let fires = u64::from(args.rate) * args.seconds;
     let members = Members::subscribe(&channels, fires);
     let first = now_ms() + lead_ms(fires, accepted);
@@ -98,7 +98,11 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
     publisher.taken()?;
     let began = Instant::now();
     while ready(&mut topics).await? < args.burst {
-        anyhow::ensure!(began.elapsed() < BURST_WAIT, "not all were ready after {} s", BURST_WAIT.as_secs());
+        anyhow::ensure!(
+            began.elapsed() < BURST_WAIT,
+            "the burst had not finished firing after {} s",
+            BURST_WAIT.as_secs()
+        );
         tokio::time::sleep(PAUSE).await;
     }
     let burst_ready_s = began.elapsed().as_secs_f64();
@@ -165,7 +169,7 @@ impl Members {
             let ended = tokio::time::timeout(patience, task).await;
             let (count, all) = (self.count.load(Ordering::Relaxed), self.all);
             let seen = ended.with_context(|| format!("{count} of {all} events were delivered"))???;
-            lateness.add(&seen).context("histograms do not fit")?;
+            lateness.add(&seen).context("cannot merge the latency histograms")?;
         }
         Figure::of(&lateness, span).context("nothing was delivered")
     }
@@ -176,12 +180,12 @@ async fn consume(channel: Channel, count: Arc<AtomicU64>, all: u64) -> anyhow::R
     let mut lateness = Histogram::<u64>::new(3)?;
     let mut member = Member::subscribe(channel, FIRES).await?;
     while count.load(Ordering::Relaxed) < all {
-        let heard = match tokio::time::timeout(PAUSE, member.hear()).await {
-            Ok(heard) => heard?,
+        let received = match tokio::time::timeout(PAUSE, member.receive()).await {
+            Ok(received) => received?,
             // Another member may have received the last event.
             Err(_) => continue,
         };
-        let Some(delivery) = heard else { continue };
+        let Some(delivery) = received else { continue };
         let event = delivery.event.context("a delivery without an event")?;
         let due = Duration::from_millis(u64::try_from(event.schedule_ts)?);
         let late = SystemTime::now().duration_since(UNIX_EPOCH)?.checked_sub(due);
@@ -211,8 +215,8 @@ fn lead_ms(count: u64, accepted_a_second: f64) -> u64 {
 /// That time has passed, because scheduling the events took too long.
 async fn until(ms: u64) -> anyhow::Result<()> {
     let span = ms.checked_sub(now_ms());
-    let span =
-        span.context("events were due before all were accepted: the machine is busy with something else")?;
+    let span = span
+        .context("events fell due before all were published; the machine is too busy for this benchmark")?;
     tokio::time::sleep(Duration::from_millis(span)).await;
     Ok(())
 }

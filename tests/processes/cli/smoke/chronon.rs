@@ -22,7 +22,7 @@ const WITH_A_NODE: &[Step] = &[
     run("consumers create orders billing", "/group", "billing"),
     run("consumers list", "/0/group", "billing"),
     run("consumers describe orders billing", "/partitions/0", "billing"),
-    run("consumers alter orders billing --max-deliver 9", "/max_deliver", "billing"),
+    run("consumers alter orders billing --max-attempts 9", "/max_deliver", "billing"),
     run("consumers pause orders billing", "/group", "billing"),
     run("consumers resume orders billing", "/group", "billing"),
     run("publish orders hello --id first", "/offset", "first"),
@@ -47,16 +47,17 @@ const WITH_A_NODE: &[Step] = &[
     run("schedule recurring orders", "/0/name", "hourly"),
     run("schedule pause orders hourly", "/paused", "hourly"),
     run("schedule resume orders hourly", "/next/0", "hourly"),
-    run("schedule run orders hourly", "/offset", "hourly"),
+    run("schedule trigger orders hourly", "/offset", "hourly"),
+    run("schedule run orders hourly", "/offset", "hourly").hidden(),
     run("schedule backfill orders hourly --from 2026-01-01T00:00:00Z --to 2026-01-01T02:00:00Z", "/published", "3"),
     run("schedule delete orders hourly", "/name", "hourly"),
 
     run("endpoint set orders hook http://{http}/health", "/target", "hook"),
     run("endpoint list", "/0/name", "hook"),
     run("endpoint remove orders hook", "/name", "hook"),
-    run("effect endpoint set orders relay http://{http}/health", "/target", "relay"),
-    run("effect endpoint list", "/0/name", "relay"),
-    run("effect endpoint remove orders relay", "/name", "relay"),
+    run("effect endpoint set orders relay http://{http}/health", "/target", "relay").hidden(),
+    run("effect endpoint list", "/0/name", "relay").hidden(),
+    run("effect endpoint remove orders relay", "/name", "relay").hidden(),
 
     run("topic create jobs", "/topic", "jobs"),
     run("publish jobs work --id job-1", "/offset", "job-1"),
@@ -72,9 +73,9 @@ const WITH_A_NODE: &[Step] = &[
     run("effect list jobs crew", "/0/state", "job-3"),
     run("dlq redrive jobs crew", "/redriven", "1"),
     CLAIM, GIVE_UP, FIND_LETTER,
-    run("effect retry jobs crew {letter}", "/retried", "1"),
+    run("effect retry jobs crew {letter}", "/retried", "1").hidden(),
     CLAIM, GIVE_UP, FIND_LETTER,
-    run("effect abandon jobs crew {letter}", "/abandoned", "1"),
+    run("effect abandon jobs crew {letter}", "/abandoned", "1").hidden(),
     run("publish jobs work --id job-4", "/offset", "job-4"),
     CLAIM, GIVE_UP, FIND_LETTER,
     run("dlq discard jobs crew {letter}", "/discarded", "1"),
@@ -103,10 +104,11 @@ const WITH_A_NODE: &[Step] = &[
     FIND_DEAD_EFFECT,
     run("effect discard {id}", "/discarded_by", ""),
 
-    run("status", "/0/groups/0", ""),
+    run("health", "/status", "healthy: 1 of 1 node up"),
+    run("status", "/0/groups/5/kind", "catalog"),
     run("cluster status", "/0/members/0", ""),
     run("cluster transfer 1 1", "/primary", "1"),
-    run("log entry --group 1 --op 1", "/hash", ""),
+    run("log entry --consensus-group 1 --op 1", "/hash", ""),
     // No build knows schema 3.
     refused("group activate --group 1 --schema 3", 1, "at most"),
 ];
@@ -120,9 +122,10 @@ const FIND_DEAD_EFFECT: Step = set("id", "effect list", "/dead/0/id");
 #[rustfmt::skip]
 const WITHOUT_A_NODE: &[Step] = &[
     plain("completions bash", "publish"),
+    run("man pages", "/pages/0", "pages"),
     run("endpoint secret", "/secret", "whsec_"),
-    run("effect endpoint secret", "/secret", "whsec_"),
-    run("format --data-dir node --cluster c1 --node 1 --voters 1", "/data_dir", "node"),
+    run("effect endpoint secret", "/secret", "whsec_").hidden(),
+    run("format --data-dir node --cluster prod --node 1 --voters 1", "/data_dir", "node"),
     run("log verify node", "/sound", ""),
     run("crash-test clean crash", "/dir", "crash"),
     run("crash-test write crash", "/acknowledged", ""),
@@ -132,7 +135,7 @@ const WITHOUT_A_NODE: &[Step] = &[
     run("bench cluster --seconds 1 --windows 1", "/rows/0/chronon", "writes/s"),
     run("bench publish --seconds 1 --window 1 --batch 1 --batches 1", "/rows/0/figure", ""),
     // This bench waits for a quarter of a minute, and gives up on a busy machine.
-    run("bench timers --timers 8 --seconds 1 --rate 10 --burst 1000 --publishes 100", "/nodes", "").long(),
+    run("bench timers --timers 8 --seconds 1 --rate 10 --burst 1 --publishes 1", "/nodes", "").long(),
     // This bench writes gigabytes, whatever its flags say.
     run("bench journal --seconds 1 --disk sync", "/rows/0", "sync").long(),
 ];
@@ -143,13 +146,13 @@ const AFTER_THE_NODE: &[Step] =
 
 /// Subcommands that need several nodes or a faulty application, or that another test runs anyway.
 const ELSEWHERE: &[Elsewhere] = &[
-    ("serve", "command_line::a_node_for_trying_things_out_needs_nothing_and_forgets_nothing"),
-    ("cluster add", "membership::nodes_join_are_replaced_and_leave"),
-    ("cluster remove", "membership::nodes_join_are_replaced_and_leave"),
-    ("cluster replace", "membership::nodes_join_are_replaced_and_leave"),
-    ("group skip", "standstill::a_group_stands_still_over_a_panic_until_its_event_is_skipped"),
-    ("bench effects", "bench::effects_are_measured_beside_plain_posts_and_all_arrive"),
-    ("bench failover", "bench::a_primary_that_falls_silent_is_followed_by_another"),
+    ("serve", "cli::usage::a_dev_node_needs_no_setup_and_keeps_its_data"),
+    ("cluster add", "cluster::membership::nodes_join_are_replaced_and_leave"),
+    ("cluster remove", "cluster::membership::nodes_join_are_replaced_and_leave"),
+    ("cluster replace", "cluster::membership::nodes_join_are_replaced_and_leave"),
+    ("group skip", "cluster::halted_group::a_group_stands_still_over_a_panic_until_its_event_is_skipped"),
+    ("bench effects", "cli::bench::effects_are_measured_beside_plain_posts_and_all_arrive"),
+    ("bench failover", "cli::bench::a_primary_that_falls_silent_is_followed_by_another"),
 ];
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::script::{DEADLINE, Format, Program, Runner, Step};
 use crate::folder::Folder;
 
-/// A subcommand that another test runs, and that test as `module::function` in this test binary.
+/// A subcommand that another test runs, and that test as `folder::module::function` in this test binary.
 pub type Elsewhere = (&'static str, &'static str);
 
 /// Panics unless every subcommand has a step or a named test, and all of those name a subcommand.
@@ -21,7 +21,7 @@ pub fn assert_complete(program: &dyn Program, folder: &Folder, steps: &[Step], e
         let command = command_of(line, &commands);
         missing.remove(command.unwrap_or_else(|| panic!("`--help` lists no subcommand for `{line}`")));
     }
-    assert!(missing.is_empty(), "add a step to tests/processes/smoke/ for each of {missing:?}");
+    assert!(missing.is_empty(), "add a step to tests/processes/cli/smoke/ for each of {missing:?}");
 }
 
 /// Collects the runnable subcommands at and below `path`.
@@ -39,10 +39,11 @@ fn walk(runner: &Runner<'_>, path: &str, commands: &mut BTreeSet<String>) {
     }
 }
 
-/// Returns the names in the `Commands:` section of a help page, without `help`.
+/// Returns the subcommands of a help page, without `help`. They are listed under one or more
+/// headings, between the usage and the first of `Arguments:` and `Options:`.
 fn subcommands(help: &str) -> Vec<&str> {
-    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let rows = section.take_while(|line| line.is_empty() || line.starts_with(' '));
+    let after_usage = help.lines().skip_while(|line| !line.starts_with("Usage:"));
+    let rows = after_usage.take_while(|line| !["Arguments:", "Options:"].contains(line));
     // A description that wraps continues with a deeper indent.
     let names = rows.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !["", "help"].contains(name)).collect()
@@ -55,7 +56,8 @@ fn command_of<'a>(line: &str, commands: &'a BTreeSet<String>) -> Option<&'a str>
 }
 
 fn assert_exists(test: &str) {
-    let (module, function) = test.split_once("::").unwrap();
+    let (module, function) = test.rsplit_once("::").unwrap();
+    let module = module.replace("::", "/");
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/processes/{module}.rs"));
     let source = fs::read_to_string(path).unwrap();
     assert!(source.contains(&format!("#[test]\nfn {function}(")), "there is no test {test}");
@@ -65,6 +67,13 @@ fn assert_exists(test: &str) {
 fn wrapped_descriptions_and_options_are_not_subcommands() {
     let help = "Usage: x <COMMAND>\n\nCommands:\n  one   First\n        line\n  two\n  help  Help\n\n\
                 Options:\n  -h  Help\n";
+    assert_eq!(subcommands(help), ["one", "two"]);
+}
+
+#[test]
+fn subcommands_are_found_under_every_heading_but_not_in_examples() {
+    let help = "About\n\n  0  healthy\n\nUsage: x <COMMAND>\n       x --list\n\nEvents:\n  one  First\n\n\
+                Webhooks and workers:\n  two  Second\n\nOptions:\n  -h  Help\n\nExamples:\n  x one\n";
     assert_eq!(subcommands(help), ["one", "two"]);
 }
 

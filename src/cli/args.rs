@@ -1,0 +1,204 @@
+//! Options and value parsers that several commands share.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use chronon_client::{ClientConfig, LastAnswered};
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, NodeId};
+use chronon_server::config::parse_node;
+use chronon_server::net::peer_resolver::{NoPlace, Place};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+
+use crate::times::{fixed_span, up_to_an_hour};
+
+/// The consensus groups of a program, each with its kind.
+pub(crate) type Groups = &'static [(u32, &'static str)];
+
+/// The options of a command that connects to the requests port.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct NodesArgs {
+    /// The requests addresses of nodes (not their gRPC ports), as HOST:PORT, separated by commas.
+    #[arg(
+        long,
+        global = true,
+        env = "CHRONON_NODES",
+        value_name = "ADDRESS",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:9100",
+        value_parser = requests_address,
+        help_heading = CONNECTION
+    )]
+    pub nodes: Vec<SocketAddr>,
+    #[command(flatten)]
+    pub timeout: Timeout,
+    /// The node that answered last. All requests of one command share it, and try it first.
+    #[arg(skip)]
+    pub last_answered: LastAnswered,
+}
+
+impl NodesArgs {
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout.for_requests()
+    }
+
+    pub(crate) fn client(&self) -> ClientConfig {
+        ClientConfig {
+            request_timeout: self.timeout(),
+            last_answered: self.last_answered.clone(),
+            ..ClientConfig::new(self.nodes.clone())
+        }
+    }
+}
+
+/// The consistency of a read.
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct FreshnessArgs {
+    /// Read the node's local state, which may be out of date [default: a linearizable read].
+    #[arg(long)]
+    stale: bool,
+}
+
+impl FreshnessArgs {
+    pub(crate) fn freshness(self) -> Freshness {
+        if self.stale { Freshness::Stale } else { Freshness::Linearizable }
+    }
+}
+
+/// The time to wait for a node: `--timeout`, or the older `--wait` of the gRPC commands.
+///
+/// A flag overrides a variable. If both flags or both variables are given, each applies to the port
+/// that it has always applied to. `Args` is implemented by hand, because the precedence needs each
+/// value's source, and because `effect` includes this type once for each port.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeout {
+    timeout_flag: Option<Duration>,
+    wait_flag: Option<Duration>,
+    wait_variable: Option<Duration>,
+    /// `CHRONON_TIMEOUT`, or else the default.
+    fallback: Duration,
+}
+
+impl Timeout {
+    pub(crate) fn for_requests(self) -> Duration {
+        self.timeout_flag.or(self.wait_flag).unwrap_or(self.fallback)
+    }
+
+    pub(crate) fn for_grpc(self) -> Duration {
+        self.wait_flag.or(self.timeout_flag).or(self.wait_variable).unwrap_or(self.fallback)
+    }
+
+    /// Returns a timeout whose value for gRPC is longer by `extra`.
+    pub(crate) fn extended(self, extra: Duration) -> Self {
+        Self { wait_flag: Some(self.for_grpc().saturating_add(extra)), ..self }
+    }
+
+    /// Removes the `--timeout` flag and returns it, for a command that gives it another meaning.
+    pub(crate) fn take_flag(&mut self) -> Option<Duration> {
+        self.timeout_flag.take()
+    }
+
+    /// Returns the `--wait` argument, which is hidden wherever `--timeout` replaces it.
+    pub(crate) fn wait_arg() -> Arg {
+        let parse = |text: &str| text.parse().map(Duration::from_secs).or_else(|_| fixed_span(text));
+        Self::arg("wait", "CHRONON_WAIT").value_parser(parse).hide(true)
+    }
+
+    fn arg(name: &'static str, variable: &'static str) -> Arg {
+        Arg::new(name).long(name).env(variable).global(true).value_name("SPAN").help_heading(CONNECTION)
+    }
+}
+
+impl Args for Timeout {
+    fn augment_args(command: Command) -> Command {
+        if command.get_arguments().any(|arg| arg.get_id() == "timeout") {
+            return command;
+        }
+        let timeout = Self::arg("timeout", "CHRONON_TIMEOUT")
+            .help("Time to wait for a node and for each answer, as in 30s; a bare number is seconds")
+            .default_value(chronon_text::format_span(TIMEOUT_DEFAULT))
+            .value_parser(up_to_an_hour(Duration::from_millis(1)));
+        command.arg(timeout).arg(Self::wait_arg())
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Timeout {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let flag_and_other = |id| {
+            let value = matches.get_one::<Duration>(id).copied();
+            if is_flag_given(matches, id) { (value, None) } else { (None, value) }
+        };
+        let (timeout_flag, fallback) = flag_and_other("timeout");
+        let (wait_flag, wait_variable) = flag_and_other("wait");
+        Ok(Self { timeout_flag, wait_flag, wait_variable, fallback: fallback.unwrap_or(TIMEOUT_DEFAULT) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// Returns true if the argument was given on the command line, not by a variable or a default.
+pub(crate) fn is_flag_given(matches: &ArgMatches, id: &str) -> bool {
+    matches.value_source(id) == Some(ValueSource::CommandLine)
+}
+
+/// Returns the matches of the innermost subcommand. They include every global argument.
+pub(crate) fn innermost(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, inner)| innermost(inner))
+}
+
+pub(crate) fn parse_group(text: &str) -> Result<GroupId, String> {
+    let expected = "expected the number of a consensus group, as `chronon status` lists them, not the name \
+                    of a consumer group";
+    text.parse().map(GroupId::new).map_err(|_| expected.to_owned())
+}
+
+pub(crate) fn parse_node_id(text: &str) -> Result<NodeId, String> {
+    parse_node(text.trim()).ok_or_else(|| "a node id is a whole number from 1".to_owned())
+}
+
+/// Parses and resolves one address of `--nodes`.
+fn requests_address(text: &str) -> Result<SocketAddr, String> {
+    if text.contains("://") {
+        return Err("--nodes takes HOST:PORT of a node's requests port (9100 by default), not a URL; the \
+                    gRPC port is for commands that take --server"
+            .to_owned());
+    }
+    let place: Place = text.parse().map_err(|error: NoPlace| error.to_string())?;
+    place.find().map_err(|error| format!("cannot resolve {place}: {error}"))
+}
+
+/// The help heading of the options that select a node.
+pub(crate) const CONNECTION: &str = "Connection options";
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, Command, FromArgMatches as _};
+
+    use super::Timeout;
+
+    /// Returns the seconds to wait on the requests port and on the gRPC port.
+    fn seconds(flags: &str) -> (u64, u64) {
+        let command = Timeout::augment_args(Timeout::augment_args(Command::new("x").no_binary_name(true)));
+        let command = command.mut_args(|arg| arg.env(None::<&str>));
+        let timeout = Timeout::from_arg_matches(&command.get_matches_from(flags.split_whitespace())).unwrap();
+        (timeout.for_requests().as_secs(), timeout.for_grpc().as_secs())
+    }
+
+    #[test]
+    fn either_flag_sets_both_timeouts_and_together_each_keeps_its_port() {
+        assert_eq!(seconds(""), (10, 10));
+        for flags in ["--timeout 30s", "--timeout 30", "--wait 30s", "--wait 30"] {
+            assert_eq!(seconds(flags), (30, 30), "{flags}");
+        }
+        assert_eq!(seconds("--timeout 5 --wait 2h"), (5, 7200));
+    }
+}

@@ -1,0 +1,44 @@
+//! `chronon health`: prints the cluster's verdict, and reports it as the exit status.
+
+use clap::Args;
+
+use super::survey::Survey;
+use super::verdict::{Health, Verdict};
+use super::warn_of_unanswered;
+use crate::args::NodesArgs;
+use crate::output::Answer;
+
+/// Check the cluster's health in one line, with an exit status for scripts.
+///
+/// One address is enough: the other nodes are found through it. The exit status is
+///
+///   0  healthy: every node is up and ready, and every consensus group has a primary
+///   3  degraded: every group accepts writes, but a node is down or has a problem
+///   4  unavailable: no node answers, or at least one group cannot accept writes
+///
+/// As for all commands, 2 is wrong usage and 1 is any other error.
+#[derive(Args, Debug)]
+#[command(
+    verbatim_doc_comment,
+    about = "Check the cluster's health in one line, with an exit status for scripts",
+    after_help = "\
+        chronon health\n\
+        chronon health --nodes 10.0.0.1:9100,10.0.0.2:9100 --timeout 5s --json"
+)]
+pub(crate) struct HealthArgs {
+    #[command(flatten)]
+    nodes: NodesArgs,
+}
+
+/// Returns the verdict and the exit status.
+pub(crate) fn run(args: &HealthArgs) -> (Answer, i32) {
+    let survey = Survey::of_all(&args.nodes);
+    warn_of_unanswered(&survey, &args.nodes);
+    let verdict = Verdict::of(&survey);
+    let status = match verdict.health {
+        Health::Healthy => 0,
+        Health::Degraded => 3,
+        Health::Unavailable => 4,
+    };
+    (Answer::line(verdict.to_string(), verdict.json()), status)
+}

@@ -1,0 +1,62 @@
+//! `chronon cluster status`: the verdict, then one row for each member of each consensus group.
+
+use chronon_text::escape_line;
+use chronon_wire::status::MemberReport;
+use serde_json::{Value, json};
+
+use super::survey::Survey;
+use super::verdict::Verdict;
+use super::{kinds, view, warn_of_unanswered};
+use crate::args::NodesArgs;
+use crate::output::{Answer, Format, print, table};
+
+pub(crate) fn run(nodes: &NodesArgs, output: Format) -> anyhow::Result<Answer> {
+    let survey = Survey::of_all(nodes);
+    let verdict = Verdict::of(&survey);
+    let survey = survey.require_an_answer().inspect_err(|_| {
+        if output == Format::Text {
+            print(output, &Answer::line(verdict.to_string(), Value::Null));
+        }
+    })?;
+    warn_of_unanswered(&survey, nodes);
+    let (groups, kinds) = (survey.groups(), kinds::of(&survey));
+
+    // The membership records a peer address only for nodes that were added after the bootstrap.
+    let has_added =
+        groups.iter().flat_map(|(_, group)| &group.members).any(|member| member.address.is_some());
+    let header =
+        ["group", "kind", "epoch", "primary", "view", "member", "state", "votes", "durable op", "address"];
+    let header = header.into_iter().chain(has_added.then_some("peer address"));
+    let (mut rows, mut json) = (Vec::new(), Vec::new());
+    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    for (primary, group) in groups {
+        let kind = kinds.get(&group.group);
+        let mut members = Vec::new();
+        for member @ MemberReport { node, votes, address, acknowledged } in &group.members {
+            let (is_up, requests) = (survey.is_up(*node), survey.address_of(*node));
+            let row = [
+                group.group.to_string(),
+                or_dash(kind.map(ToString::to_string)),
+                group.epoch.to_string(),
+                primary.map_or("none".to_owned(), |node| node.to_string()),
+                view(group.view),
+                node.to_string(),
+                if is_up { "up" } else { "down" }.to_owned(),
+                if *votes { "yes" } else { "no" }.to_owned(),
+                or_dash(acknowledged.map(|op| op.to_string())),
+                or_dash(requests.clone()),
+            ];
+            rows.push(Vec::from_iter(row.into_iter().chain(has_added.then(|| or_dash(address.clone())))));
+            let mut member = json!(member);
+            member["up"] = is_up.into();
+            member["requests"] = requests.into();
+            members.push(member);
+        }
+        json.push(json!({
+            "group": group.group, "kind": kind, "epoch": group.epoch, "primary": primary, "view": group.view,
+            "head": group.head, "members": members, "health": verdict.json(),
+        }));
+    }
+    let text = format!("{}\n\n{}", escape_line(&verdict.to_string()), table(header, rows));
+    Ok(Answer { text, json: json.into() })
+}
