@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use chronon_core::engine::EngineConfig;
-use chronon_core::types::{ClusterId, Nanos, NodeId};
+use chronon_core::types::{ClusterId, Hash, Nanos, NodeId};
 use toml::Spanned;
 
 use super::allowed::Allowed;
@@ -72,7 +72,10 @@ pub struct TlsFiles {
 pub const KEYS: [(&str, &str); 17] = [
     ("data_dir", "the path of a formatted data directory"),
     ("disk", "io_uring or sync"),
-    ("cluster", "a cluster id: up to 32 hex digits"),
+    (
+        "cluster",
+        "a cluster name such as prod (a letter, then up to 62 letters, digits, `-`, `_` or `.`), or an id of up to 32 hex digits",
+    ),
     ("node", "a node id: a whole number from 1"),
     ("requests", ADDRESS),
     ("peers_listen", ADDRESS),
@@ -290,10 +293,21 @@ pub fn parse_switch(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a cluster id in hex.
+/// Parses a cluster id in hex, or a cluster name.
+///
+/// Text that consists only of hex digits is always an id. A name is an ASCII letter, followed by up
+/// to 62 letters, digits, `-`, `_` or `.`. Its id is the first 16 bytes of its BLAKE3 hash, read as a
+/// big-endian number: `printf prod | b3sum --length 16`. Data directories store the id, so this
+/// mapping must never change.
 pub fn parse_cluster(text: &str) -> Option<ClusterId> {
-    let plain = !text.starts_with('+');
-    u128::from_str_radix(text, 16).ok().filter(|_| plain).map(ClusterId::new)
+    if text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return u128::from_str_radix(text, 16).ok().map(ClusterId::new);
+    }
+    let is_name = text.len() <= 63
+        && text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let id = u128::from_be_bytes(*Hash::of(text.as_bytes()).as_bytes().first_chunk()?);
+    is_name.then(|| ClusterId::new(id))
 }
 
 /// Parses a node id: an integer of at least 1.

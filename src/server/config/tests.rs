@@ -3,7 +3,7 @@ use std::path::PathBuf;
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::Nanos;
 
-use super::{ConfigError, Given, KEYS, ServeConfig, Settings, Source, TlsFiles, read_file};
+use super::{ConfigError, Given, KEYS, ServeConfig, Settings, Source, TlsFiles, parse_cluster, read_file};
 
 const WHOLE: &str = r#"
 data_dir = "/var/lib/chronon"
@@ -133,8 +133,8 @@ fn errors_name_place_key_value_and_what_is_allowed() {
         "c.toml:4:8: key `node`: \"0\" is not allowed; it takes a node id: a whole number from 1"
     );
     assert_eq!(
-        error(&WHOLE.replace("c0ffee", "tea")),
-        "c.toml:3:11: key `cluster`: \"tea\" is not allowed; it takes a cluster id: up to 32 hex digits"
+        error(&WHOLE.replace("c0ffee", "t e a")),
+        "c.toml:3:11: key `cluster`: \"t e a\" is not allowed; it takes a cluster name such as prod (a letter, then up to 62 letters, digits, `-`, `_` or `.`), or an id of up to 32 hex digits"
     );
     assert_eq!(
         error(&WHOLE.replace("10.0.0.3:9200", "nowhere")),
@@ -154,4 +154,16 @@ fn errors_name_place_key_value_and_what_is_allowed() {
 fn a_missing_file_is_named() {
     let error = read_file(&PathBuf::from("/nowhere/c.toml")).unwrap_err().to_string();
     assert_eq!(error, "configuration file /nowhere/c.toml: No such file or directory (os error 2)");
+}
+
+#[test]
+fn hex_is_a_cluster_id_and_a_name_maps_to_a_fixed_one() {
+    let id = |text: &str| parse_cluster(text).map(chronon_core::types::ClusterId::get);
+    assert_eq!([id("c1"), id("CAFE"), id(&format!("{:040x}", 7))], [Some(0xc1), Some(0xcafe), Some(7)]);
+    assert_eq!(id("hello"), Some(0xea8f_163d_b386_8292_5e44_91c5_e58d_4bb3));
+    assert!(id("eu-west_1.prod").is_some() && id("Prod") != id("prod"));
+    for text in ["", "+1", "-1", "0xc1", "1prod", "pr od", "prod\n", "pröd", &"f".repeat(33), &"x".repeat(64)]
+    {
+        assert_eq!(id(text), None, "{text:?}");
+    }
 }
