@@ -111,7 +111,8 @@ impl FormatArgs {
             ("cluster", self.cluster.map(|cluster| format!("{:x}", cluster.get()))),
             ("node", self.node.map(|node| node.to_string())),
         ];
-        // A command line that is complete does not depend on a CHRONON_CONFIG that is meant for `serve`.
+        // A command line that is complete does not depend on a CHRONON_CONFIG that is meant for
+        // `serve`.
         let is_complete = flags.iter().all(|(_, text)| text.is_some()) && !self.voters.is_empty();
         let is_ambient = |path: &Path| std::env::var_os("CHRONON_CONFIG").is_some_and(|named| named == path);
         let config = self.config.as_deref().filter(|path| !(is_complete && is_ambient(path)));

@@ -129,7 +129,8 @@ impl Value {
     }
 }
 
-/// Reads an integer as Go does: `0x`, `0o`, `0b` and a leading `0` set the base, and `_` groups digits.
+/// Reads an integer as Go does: `0x`, `0o`, `0b` and a leading `0` set the base, and `_` groups
+/// digits.
 pub(super) fn integer(text: &str) -> Option<i128> {
     let text = text.trim().to_ascii_lowercase().replace('_', "");
     let (sign, digits) = match text.strip_prefix('-') {

@@ -60,12 +60,12 @@ pub(super) struct ServeArgs {
     /// A TOML configuration file; its keys are the flags below, with `_` for `-`.
     #[arg(long, env = "CHRONON_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Run a single node for trying things out, and print commands to try. Its data is temporary unless you give
-    /// --data-dir, which is formatted on first use.
+    /// Run a single node for trying things out, and print commands to try. Its data is temporary
+    /// unless you give --data-dir, which is formatted on first use.
     #[arg(long, conflicts_with_all = ["config", "cluster", "node", "peers", "peers_listen"])]
     dev: bool,
-    /// Serve ChronosDB clients: number partitions from 0 and create topics on first use. Without --cluster, --node
-    /// and --peers, run a single node and format --data-dir on first use.
+    /// Serve ChronosDB clients: number partitions from 0 and create topics on first use. Without
+    /// --cluster, --node and --peers, run a single node and format --data-dir on first use.
     #[arg(
         long,
         env = "CHRONON_CHRONOSDB",
@@ -322,7 +322,8 @@ fn check_kinds(own: Groups, groups: &[GroupInit]) -> anyhow::Result<()> {
     )
 }
 
-/// Merges the command line, the environment and the configuration file, in this order of precedence.
+/// Merges the command line, the environment and the configuration file, in this order of
+/// precedence.
 pub(super) fn settings(args: &ServeArgs, given: &ArgMatches) -> anyhow::Result<Settings> {
     let mut settings = args.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
     for (key, _) in keys() {

@@ -14,7 +14,8 @@ fn chronon(line: &str) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// Waits until `health`, `status` and `cluster status` begin with `verdict` and have these statuses.
+/// Waits until `health`, `status` and `cluster status` begin with `verdict` and have these
+/// statuses.
 fn wait_for_verdict(nodes: &str, verdict: &str, health_status: i32, other_status: i32) {
     for (command, expected) in
         [("health", health_status), ("status", other_status), ("cluster status", other_status)]

@@ -7,7 +7,8 @@ use std::path::Path;
 use super::script::{DEADLINE, Format, Program, Runner, Step};
 use crate::folder::Folder;
 
-/// A subcommand that another test runs, and that test as `folder::module::function` in this test binary.
+/// A subcommand that another test runs, and that test as `folder::module::function` in this test
+/// binary.
 pub type Elsewhere = (&'static str, &'static str);
 
 /// Panics unless every subcommand has a step or a named test, and all of those name a subcommand.

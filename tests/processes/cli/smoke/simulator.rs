@@ -32,7 +32,8 @@ const STEPS: &[Step] = &[
 
     run("bench --seconds 1", "/core_share_of_seeds", "steps"),
     run("bench", "/core_share_of_seeds", "steps").long(),
-    // Without --row the bench starts its own executable for each row, which here is the test binary.
+    // Without --row the bench starts its own executable for each row, which here is the test
+    // binary.
     run("bench checker --histories 1 --row 0", "/linearizable", "cas-register"),
 
     // The only mutant of this tree has no `exhaust` key, so nothing is built or compared.
