@@ -1,4 +1,5 @@
-//! A violation as a picture for a terminal: a lane a process, operations as intervals on one time axis.
+//! Draws a violation as text: one lane per process, with operations as intervals on a shared time
+//! axis.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,16 +8,16 @@ use super::history::{End, History, Operation};
 use super::named::Violation;
 use super::value::Value;
 
-/// Draws the operations of a violation.
+/// Draws the operations of a violation, with ANSI colours if `colours` is true.
 ///
-/// The axis has a column for each invocation and each answer, in their order; places without any are not drawn. An
-/// operation that counts as never answered runs on to the right end.
+/// The axis has one column for each invocation and response of these operations, in order. An
+/// operation that counts as unanswered extends to the right edge.
 pub fn picture(history: &History, violation: &Violation, colours: bool) -> String {
     let evidence = &violation.evidence;
     let operation = |index: usize| &history.operations()[index];
     let end = |index: usize| match operation(index).end {
         End::Ok { at, .. } | End::Fail { at, .. } if index == evidence.failed => Some(at),
-        // What was answered later tells nothing of this.
+        // A response after the failing one is irrelevant to the violation.
         End::Ok { at, .. } | End::Fail { at, .. } => {
             let open = evidence.since.is_some_and(|since| operation(index).invoked < since);
             Some(at).filter(|at| !open && *at <= answered(operation(evidence.failed)))
@@ -54,11 +55,11 @@ pub fn picture(history: &History, violation: &Violation, colours: bool) -> Strin
     text
 }
 
-/// An operation with its answer.
+/// Formats an operation with its result.
 pub fn tell(operation: &Operation) -> String {
     let Operation { f, value, end, .. } = operation;
     let asked = if *value == Value::Null { f.clone() } else { format!("{f} {value}") };
-    // An answer that repeats what was asked for tells nothing, but that nothing was found does.
+    // Omit a result that only repeats the argument, but show the null result of a read.
     let looks = matches!(f.as_str(), "read" | "get" | "dequeue");
     match end {
         End::Ok { value: answer, .. } if answer == value && !looks => format!("{asked}: ok"),
@@ -75,7 +76,7 @@ fn answered(operation: &Operation) -> u64 {
     }
 }
 
-/// Columns that the axis should take.
+/// The target width of the axis, in columns.
 const AXIS: usize = 60;
 const RED: &str = "\u{1b}[1;31m";
 const PLAIN: &str = "\u{1b}[0m";

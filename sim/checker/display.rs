@@ -1,8 +1,9 @@
-//! States for people.
+//! Display text for model states, with placeholders for values.
 
 use std::fmt;
 
-/// A state in words. Models know values by numbers, and whoever chose these says in the end what they stand for.
+/// The display text of a state. Models know values only by number, so the caller that assigned the
+/// numbers substitutes the names with [`Shown::named`].
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Shown(Vec<Part>);
 
@@ -13,23 +14,23 @@ enum Part {
 }
 
 impl Shown {
-    /// Words.
+    /// Creates literal text.
     pub fn text(text: impl Into<String>) -> Self {
         Self(vec![Part::Text(text.into())])
     }
 
-    /// A value by its number.
+    /// Creates a placeholder for the value with this number.
     pub fn value(number: u32) -> Self {
         Self(vec![Part::Value(number)])
     }
 
-    /// One after the other.
+    /// Appends `next`.
     pub fn then(mut self, next: Self) -> Self {
         self.0.extend(next.0);
         self
     }
 
-    /// Several, with commas between them, between two words.
+    /// Joins `parts` with commas, between `begin` and `end`.
     pub fn listed(begin: &str, parts: impl IntoIterator<Item = Self>, end: &str) -> Self {
         let mut list = Self::text(begin);
         for (place, part) in parts.into_iter().enumerate() {
@@ -39,7 +40,7 @@ impl Shown {
         list.then(Self::text(end))
     }
 
-    /// The same with the names of values in place of their numbers.
+    /// Replaces each placeholder with the name of its value.
     pub fn named(self, name: impl Fn(u32) -> String) -> Self {
         let named = |part| match part {
             Part::Value(number) => Part::Text(name(number)),

@@ -1,10 +1,13 @@
-//! The few operations that show why a history is not linearizable.
+//! Minimizes a linearizability violation to the few operations that demonstrate it.
 //!
-//! An operation may be left out only where what is left of a linearizable history stays linearizable, so that the rest
-//! still proves something of the whole. Four ways are known: operations that change nothing, one by one; operations
-//! whose effect none of the others may want ([`Model::wants`]), one by one; operations that change something, all of
-//! some values at a time ([`Model::family`]); and everything before some moment, if the state at that moment is then
-//! taken to be unknown ([`Tail`]). Delta debugging uses all four, within a bound.
+//! A removal is sound only if it keeps every linearizable history linearizable, because then a
+//! failing remainder proves that the whole history fails. Delta debugging applies four such
+//! removals, within a work limit:
+//!
+//! * an operation that does not change the state;
+//! * an operation whose effect no other operation can depend on ([`Model::wants`]);
+//! * all operations on a family of values ([`Model::family`]);
+//! * everything before some point, if the state at that point is treated as unknown ([`Tail`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,24 +18,25 @@ use super::search::tail::{Tail, since};
 use super::search::unanswered::LastUses;
 use super::search::{Outcome, search};
 
-/// Why a history is not linearizable.
+/// A small witness that a history is not linearizable.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Evidence {
-    /// Operations that by themselves are not linearizable, by their place in the list, ascending. Those that were
-    /// answered after [`Evidence::failed`] count as never answered.
+    /// The ascending indexes of operations that are not linearizable on their own. Those that
+    /// returned after [`Evidence::failed`] count as unanswered.
     pub operations: Vec<usize>,
-    /// The operation whose answer nothing explains.
+    /// The operation whose response no linearization explains.
     pub failed: usize,
-    /// The states that were possible just before that answer.
+    /// The states that were possible just before that response.
     pub states: Vec<Shown>,
-    /// The object's state at this place was taken to be unknown: what was answered before it is not needed, and what
-    /// was open there counts as never answered.
+    /// The event position at which the state is treated as unknown, if any. Operations that
+    /// returned earlier are not needed, and those in progress count as unanswered.
     pub since: Option<u64>,
-    /// No operation can be left out any more. False when the bound on searches ended the shrinking first.
+    /// True if no further operation can be removed; false if the work limit ended the minimization.
     pub is_smallest: bool,
 }
 
-/// The evidence in `few` operations that are said to be a conflict; `None` when a search does not agree.
+/// Minimizes `few`, which a model claims to be a conflict. Returns `None` if a search does not
+/// confirm the claim.
 pub fn of_few<M: Model>(model: &M, operations: &[Timed<M::Op>], few: Vec<usize>) -> Option<Evidence> {
     let effect = &|op: &M::Op| Effect::of(model, op);
     let mut shrink = Shrink { model, operations, effect, end: u64::MAX, since: None, work: 0, found: None };
@@ -44,7 +48,7 @@ pub fn of_few<M: Model>(model: &M, operations: &[Timed<M::Op>], few: Vec<usize>)
     shrink.still_fails(&kept).then(|| shrink.finish(kept))
 }
 
-/// The evidence in a history of which a search found that nothing explains `failed`.
+/// Minimizes a history in which a search could not explain the operation `failed`.
 pub fn of_search<M: Model>(
     model: &M,
     operations: &[Timed<M::Op>],
@@ -66,7 +70,7 @@ pub fn of_search<M: Model>(
     Shrink { model, operations, effect, end, since: None, work: 0, found: Some(found) }.finish(kept)
 }
 
-/// The evidence in the last operations before `end` alone, if they suffice.
+/// Looks for a witness among only the last operations before `end`.
 fn of_tail<M: Model>(model: &M, operations: &[Timed<M::Op>], kept: &[usize], end: u64) -> Option<Evidence> {
     let mut ends: Vec<u64> = kept.iter().filter_map(|index| operations[*index].returned).collect();
     ends.retain(|at| *at <= end);
@@ -85,8 +89,8 @@ fn of_tail<M: Model>(model: &M, operations: &[Timed<M::Op>], kept: &[usize], end
     None
 }
 
-/// What an operation may want of others, and what they may want of it, as the object itself has it: of its end alone
-/// ([`Tail`]) less is known.
+/// The dependencies of an operation according to the original model. The [`Tail`] wrapper does not
+/// expose them.
 struct Effect {
     wants: Wants,
     leaves: Option<u32>,
@@ -104,14 +108,14 @@ struct Shrink<'a, M: Model> {
     effect: &'a dyn Fn(&M::Op) -> Effect,
     end: u64,
     since: Option<u64>,
-    /// Operations searched so far, in all searches.
+    /// Total number of operations searched so far.
     work: usize,
-    /// What the last search that failed was stuck at, and the states just before.
+    /// The unexplained operation of the last failing search, and the states just before it.
     found: Option<(usize, Vec<Shown>)>,
 }
 
 impl<M: Model> Shrink<'_, M> {
-    /// Leaves out of `kept` whatever it fails without.
+    /// Removes operations from `kept` as long as the rest still fails.
     fn finish(mut self, mut kept: Vec<usize>) -> Evidence {
         loop {
             let before = kept.len();
@@ -133,7 +137,7 @@ impl<M: Model> Shrink<'_, M> {
         Evidence { operations: kept, failed, states, since: self.since, is_smallest }
     }
 
-    /// The operations of `kept` that `wanted` accepts, each for itself.
+    /// Returns one single-operation group for each operation of `kept` that `wanted` accepts.
     fn one_by_one(&self, kept: &[usize], wanted: impl Fn(&M::Op) -> bool) -> Vec<Vec<usize>> {
         kept.iter()
             .copied()
@@ -142,8 +146,9 @@ impl<M: Model> Shrink<'_, M> {
             .collect()
     }
 
-    /// The operations of `kept` whose effect no other may want, each for itself. In whatever order explains all answers such
-    /// an operation can be moved to the end: what the others find stays what it was.
+    /// Returns one group for each operation of `kept` whose effect no other can depend on. Any
+    /// valid linearization can move such an operation to the end without changing the other
+    /// results.
     fn unwanted(&self, kept: &[usize]) -> Vec<Vec<usize>> {
         let effects = kept.iter().map(|index| (self.effect)(&self.operations[*index].op));
         let effects: Vec<Effect> = effects.collect();
@@ -160,7 +165,8 @@ impl<M: Model> Shrink<'_, M> {
         unwanted.map(|(index, _)| vec![*index]).collect()
     }
 
-    /// The families of values in `kept`. None when an operation is of no family: it may depend on any of them.
+    /// Groups `kept` by family of values. Returns no groups if an operation has no family, because
+    /// it may depend on any of them.
     fn families(&self, kept: &[usize]) -> Vec<Vec<usize>> {
         let tied = |index: &usize| self.model.family(&self.operations[*index].op);
         if kept.iter().any(|index| tied(index).is_none()) {
@@ -180,7 +186,7 @@ impl<M: Model> Shrink<'_, M> {
         families.into_values().collect()
     }
 
-    /// Leaves groups of operations out of `kept` as long as it fails, first many groups at once, then fewer.
+    /// Removes groups from `kept` as long as it still fails, first many at a time and then fewer.
     fn leave_out(&mut self, kept: &mut Vec<usize>, groups: Vec<Vec<usize>>) {
         let mut groups = groups;
         let mut size = groups.len().div_ceil(2);
@@ -215,7 +221,8 @@ impl<M: Model> Shrink<'_, M> {
         }
     }
 
-    /// Which of `kept` nothing explains, and the states just before; `None` when something does or nobody knows.
+    /// Searches `kept`, and returns the unexplained operation and the states just before it.
+    /// Returns `None` if `kept` is linearizable or the search gives up.
     fn run(&self, kept: &[usize]) -> Option<(usize, Vec<M::State>)> {
         let cut = |index: &usize| {
             let timed = &self.operations[*index];
@@ -223,7 +230,7 @@ impl<M: Model> Shrink<'_, M> {
         };
         let mut history: Vec<Timed<M::Op>> = kept.iter().map(cut).collect();
         if let Some(begin) = self.since {
-            // All of these were open after it.
+            // All kept operations end after `begin`, so the indexes stay valid.
             history = since(&history, begin);
         }
         match search(self.model, &history, EFFORT) {
@@ -241,9 +248,9 @@ fn root(parent: &BTreeMap<u32, u32>, value: u32) -> u32 {
     value
 }
 
-/// Operations searched to make a violation small, in all searches, and how hard each search tries.
+/// The limit on operations searched during one minimization. `EFFORT` limits each single search.
 const WORK_MAX: usize = 300_000;
 const EFFORT: Effort = Effort { width: 4096, spare: None, loose: false, rough: false, steps_max: 200_000 };
 
-/// How many of the last operations are tried by themselves.
+/// The suffix lengths that `of_tail` tries.
 const TAILS: [usize; 6] = [4, 8, 16, 32, 64, 256];

@@ -1,38 +1,41 @@
-//! Histories for measurements: of an object that behaves, or misbehaves once, as clients would have recorded them.
+//! Generates benchmark histories of a simulated object that is correct, or gives one wrong
+//! response.
 
 use super::history::{EventKind, History, HistoryError};
 use super::value::Value;
 use crate::random::{Draw, Purpose, Randomness};
 
-/// What is generated.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Recipe {
     /// The model's name.
     pub model: &'static str,
-    /// Operations in all.
+    /// Total number of operations.
     pub operations: usize,
-    /// Clients of each key; each has one operation open at a time.
+    /// Number of clients per key. Each has at most one operation in progress.
     pub clients: u64,
-    /// Keys, that share the operations and have clients of their own.
+    /// Number of keys. They share the operations, and each has its own clients.
     pub keys: u64,
-    /// Of a million answers, so many are lost. Half of those operations take effect.
+    /// The share of responses that are lost, in parts per million. Half of those operations take
+    /// effect.
     pub lost_ppm: u32,
-    /// Values written are drawn from so many; `None` for values that are never repeated.
+    /// Number of distinct values written, or `None` if no value repeats.
     pub values: Option<u64>,
-    /// One answer in the last tenth is wrong: such as an object would give that had lost what it answered before.
+    /// True to make one response in the last tenth wrong, as if the object had lost acknowledged
+    /// data.
     pub wrong: bool,
 }
 
-/// A history by `recipe`; the same seed gives the same.
+/// Generates a history. The same recipe and seed give the same history.
 ///
 /// # Errors
-/// When the recipe has no clients or no keys, or names no model.
+/// [`HistoryError`] if the generated events do not form a valid history.
 pub fn history(recipe: &Recipe, seed: u64) -> Result<History, HistoryError> {
     let mut draw = Randomness::new(seed, 0).draw(Purpose::Workload, 0, &[]);
     let wrong_from = recipe.operations - recipe.operations / 10;
     let mut objects: Vec<Object> = (0..recipe.keys).map(|_| Object::default()).collect();
     let mut history = History::default();
-    // The events to come, by time: what begins, takes effect, is answered.
+    // The next step of each process, ordered by time.
     let mut agenda = std::collections::BTreeMap::new();
     let processes = recipe.clients * recipe.keys;
     for process in 0..processes {
@@ -82,22 +85,22 @@ enum Step {
     Forget,
 }
 
-/// An object of any of the models, and what its clients last heard of it.
+/// The state of an object of any of the models.
 #[derive(Debug, Default)]
 struct Object {
     value: Value,
-    /// Of the register, what it held some while ago.
+    /// The register's earlier values, oldest first.
     stale: Vec<Value>,
     text: String,
     list: Vec<Value>,
-    /// How much of the list a queue has given out.
+    /// Number of list items that the queue has handed out.
     front: usize,
     held: bool,
     balances: Vec<u64>,
 }
 
 impl Object {
-    /// What a client asks for.
+    /// Draws a client's next operation and its argument.
     fn ask(&mut self, recipe: &Recipe, number: u64, draw: &mut Draw) -> (&'static str, Value) {
         let fresh = recipe.values.map_or(number, |values| draw.between(1, values)) as i64;
         let pick = draw.below(10);
@@ -137,14 +140,15 @@ impl Object {
         }
     }
 
-    /// What happens, how it is answered, and whether that was a lie.
+    /// Applies an operation. Returns the event kind, the result, and true if the result is
+    /// deliberately wrong.
     fn effect(&mut self, f: &str, value: &Value, lie: bool) -> (EventKind, Value, bool) {
         let ok = |answer: Value| (EventKind::Ok, answer, false);
         let pair = |offset: usize, value: Value| Value::List(vec![Value::Int(offset as i64), value]);
         match f {
             "read" if !self.balances.is_empty() => {
                 let mut seen = self.balances.clone();
-                // Money that came from nowhere.
+                // The wrong result creates money.
                 seen[0] += u64::from(lie);
                 let named =
                     |(account, balance): (usize, &u64)| (account.to_string(), Value::Int(*balance as i64));
@@ -193,7 +197,7 @@ impl Object {
                 ok(if f == "append" { pair(self.list.len() - 1, value.clone()) } else { value.clone() })
             }
             "dequeue" => match self.list.get(self.front) {
-                // One that was put in long after the front comes out first.
+                // The wrong result is a value far behind the front.
                 Some(_) if lie && self.list.len() > self.front + OVERTAKEN => {
                     let early = self.list.remove(self.front + OVERTAKEN);
                     self.list.insert(self.front, early.clone());
@@ -206,7 +210,8 @@ impl Object {
                 }
                 None => (EventKind::Ok, Value::Null, false),
             },
-            // What is not free, or not held, is refused; a lie says otherwise.
+            // A mutex refuses to acquire when held and to release when free. The wrong result
+            // accepts that.
             _ if (f == "release") == self.held => {
                 self.held = f == "acquire";
                 ok(Value::Null)
@@ -236,9 +241,9 @@ impl Object {
 
 const ACCOUNTS: usize = 5;
 const BALANCE: u64 = 1000;
-/// How many writes back a stale read looks.
+/// Number of writes by which a stale read lags.
 const STALE: usize = 60;
-/// How many a queue's wrong answer overtakes: more than are put in at the same time.
+/// Number of values that a wrong dequeue skips. It exceeds the number of concurrent enqueues.
 const OVERTAKEN: usize = 40;
-/// Where a text is put anew.
+/// The text length from which a put replaces further appends.
 const TEXT_MAX: usize = 400;

@@ -1,4 +1,4 @@
-//! Histories: what processes asked and heard, in real-time order, and the reader of their JSON Lines.
+//! Histories of invocations and responses in real-time order, and their JSON Lines parser.
 //!
 //! ```text
 //! {"process":3,"type":"invoke","f":"cas","key":"r","value":[1,4]}
@@ -10,137 +10,140 @@ use std::collections::BTreeMap;
 use super::json::{JsonError, Members, parse_object};
 use super::value::Value;
 
-/// What happened to an operation.
+/// The type of a history event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum EventKind {
-    /// It was asked for.
+    /// The operation was invoked.
     Invoke,
-    /// It took effect.
+    /// The operation took effect.
     Ok,
-    /// It did not take effect.
+    /// The operation did not take effect.
     Fail,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Info,
 }
 
 /// One event of a history.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Event {
-    /// Who.
+    /// The client process.
     pub process: u64,
-    /// What happened.
+    /// The type of the event.
     pub kind: EventKind,
-    /// The operation, by the model's name for it.
+    /// The name of the operation in the model.
     pub f: String,
-    /// The object; [`Value::Null`] where there is one alone.
+    /// The object, or [`Value::Null`] if there is only one.
     pub key: Value,
-    /// Of an invocation its arguments, of an answer the answer.
+    /// The argument of an invocation, or the result of a response.
     pub value: Value,
-    /// When. The order of the events decides, and times that are told agree with it.
+    /// An optional timestamp. The order of the events is authoritative, and timestamps must agree
+    /// with it.
     pub time: Option<u64>,
-    /// Its number in a history of Jepsen, likewise.
+    /// The optional event index of a Jepsen history, which must also agree with that order.
     pub index: Option<u64>,
-    /// Why it failed.
+    /// The reason for a failure.
     pub error: Option<String>,
 }
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum End {
-    /// It took effect before this place, and was answered so.
+    /// The operation took effect before its response.
     Ok {
-        /// The place of the answer among the events.
+        /// The position of the response among the events.
         at: u64,
-        /// The answer.
+        /// The result.
         value: Value,
     },
-    /// It did not take effect, and was answered so.
+    /// The operation reported that it did not take effect.
     Fail {
-        /// The place of the answer among the events.
+        /// The position of the response among the events.
         at: u64,
-        /// Why.
+        /// The reason, if given.
         error: Option<String>,
     },
-    /// It may have taken effect, may still do so, or never.
+    /// The operation may take effect at any time after its invocation, or never.
     Unknown,
 }
 
-/// An operation from its invocation to its end.
+/// An invocation paired with its outcome.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Operation {
-    /// Who asked.
+    /// The client process.
     pub process: u64,
-    /// What was asked for, by the model's name for it.
+    /// The name of the operation in the model.
     pub f: String,
     /// The object.
     pub key: Value,
     /// The arguments.
     pub value: Value,
-    /// The place of the invocation among the events.
+    /// The position of the invocation among the events.
     pub invoked: u64,
-    /// How it ended.
+    /// The outcome.
     pub end: End,
 }
 
-/// Why events are not a history.
+/// An event that cannot follow the events before it.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum HistoryError {
-    /// A process asked again before it was answered.
-    #[error("process {process} invokes `{f}` while its `{open}` is open: a process has one open operation")]
+    /// A process invoked an operation before its previous one ended.
+    #[error(
+        "process {process} invokes `{f}` while its `{open}` is in progress; a process can have only one operation at a time"
+    )]
     Busy {
         /// The process.
         process: u64,
-        /// What it asks for.
+        /// The new operation.
         f: String,
-        /// What is open.
+        /// The operation in progress.
         open: String,
     },
-    /// An answer to nothing.
-    #[error("process {process} hears of `{f}`, which it has not open: an answer follows its invocation")]
+    /// A response has no matching invocation.
+    #[error("process {process} completes `{f}` without invoking it; an invoke event must come first")]
     NotOpen {
         /// The process.
         process: u64,
-        /// What the answer names.
+        /// The operation that the response names.
         f: String,
     },
 }
 
-/// A history, as it is put together.
+/// A history, built event by event.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct History {
     operations: Vec<Operation>,
     open: BTreeMap<u64, usize>,
     events: u64,
-    /// Where each event was read; of none when it was not.
+    /// The source position of each event. Empty unless the history was parsed from text.
     spots: Vec<Spot>,
 }
 
-/// Where an event was read.
+/// The position of an event in the source text.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Spot {
     /// Its line, counted from 1.
     pub line: usize,
-    /// The columns of its members `f` and `value`, counted from 1 in characters.
+    /// The column of the value of `f`, in characters from 1.
     pub f: usize,
-    /// As `f`; 1 when it has none.
+    /// The column of the value of `value`, or 1 if that member is missing.
     pub value: usize,
 }
 
 impl History {
-    /// Its operations, in the order of their invocations.
+    /// Returns the operations in invocation order.
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// Where the event at this place was read, if it was.
+    /// Returns the source position of event number `place`, if the history was parsed from text.
     pub fn spot(&self, place: u64) -> Option<Spot> {
         self.spots.get(place as usize).copied()
     }
 
-    /// Adds the next event.
+    /// Appends an event.
     ///
     /// # Errors
-    /// [`HistoryError`] when it cannot follow those before; nothing is added then.
+    /// [`HistoryError`] if the event cannot follow the earlier ones. The history is then unchanged.
     pub fn push(&mut self, event: Event) -> Result<(), HistoryError> {
         let Event { process, kind, f, key, value, error, .. } = event;
         let open = self.open.get(&process).copied();
@@ -174,10 +177,10 @@ impl History {
         Ok(())
     }
 
-    /// `process` asks for `f` of `key`.
+    /// Records that `process` invokes `f` on `key`.
     ///
     /// # Errors
-    /// When the process has an open operation.
+    /// If the process has an operation in progress.
     pub fn invoke(&mut self, process: u64, f: &str, key: Value, value: Value) -> Result<(), HistoryError> {
         let f = f.to_owned();
         self.push(Event {
@@ -192,29 +195,29 @@ impl History {
         })
     }
 
-    /// The open operation of `process` ended in this way.
+    /// Records the outcome of the current operation of `process`.
     ///
     /// # Errors
-    /// When the process has no open operation.
+    /// If the process has no operation in progress.
     pub fn complete(&mut self, process: u64, kind: EventKind, value: Value) -> Result<(), HistoryError> {
         let f = self.open.get(&process).map(|open| self.operations[*open].f.clone()).unwrap_or_default();
         self.push(Event { process, kind, f, key: Value::Null, value, time: None, index: None, error: None })
     }
 
-    /// The open operation of `process` failed for this reason.
+    /// Records that the current operation of `process` failed with `error`.
     ///
     /// # Errors
-    /// When the process has no open operation.
+    /// If the process has no operation in progress.
     pub fn refuse(&mut self, process: u64, error: &str) -> Result<(), HistoryError> {
         let f = self.open.get(&process).map(|open| self.operations[*open].f.clone()).unwrap_or_default();
         let (key, value, error) = (Value::Null, Value::Null, Some(error.to_owned()));
         self.push(Event { process, kind: EventKind::Fail, f, key, value, time: None, index: None, error })
     }
 
-    /// Reads JSON Lines. Empty lines are skipped, and those of Jepsen's nemesis, which tell what went wrong and ask nothing.
+    /// Parses JSON Lines. Skips empty lines and those of Jepsen's nemesis, which describe faults.
     ///
     /// # Errors
-    /// [`ReadError`] naming line and column.
+    /// [`ReadError`] with the line and column.
     pub fn read(text: &str) -> Result<Self, ReadError> {
         let mut history = Self::default();
         let mut order = Order::default();
@@ -238,7 +241,8 @@ impl History {
     }
 }
 
-/// The latest time and index that lines have told, and where: an order that they contradict would give a wrong verdict.
+/// The latest `time` and `index`, each with its line. Events out of order would give a wrong
+/// verdict.
 #[derive(Default)]
 struct Order {
     time: Option<(u64, usize)>,
@@ -246,14 +250,14 @@ struct Order {
 }
 
 impl Order {
-    /// The event of this line comes next, whose time and index stand in these columns.
+    /// Checks that the event's `time` and `index` do not decrease. `columns` are their positions.
     fn follow(&mut self, line: usize, event: &Event, columns: [usize; 2]) -> Result<(), JsonError> {
         let told = [("time", event.time, &mut self.time), ("index", event.index, &mut self.index)];
         for ((name, found, latest), column) in told.into_iter().zip(columns) {
             let Some(found) = found else { continue };
             if let Some((before, other)) = latest.filter(|(before, _)| found < *before) {
                 let what = format!(
-                    "`{name}` is {found}, and line {other} has {before}: lines stand in the order in which things happened"
+                    "`{name}` is {found}, and line {other} has {before}; events must be in real-time order"
                 );
                 return Err(JsonError { column, what });
             }
@@ -263,7 +267,7 @@ impl Order {
     }
 }
 
-/// What is wrong with a text of JSON Lines, and where.
+/// An error in the text of a history, with its position.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("line {line}, column {column}: {what}")]
 pub struct ReadError {
@@ -271,15 +275,15 @@ pub struct ReadError {
     pub line: usize,
     /// Column, counted from 1 in characters.
     pub column: usize,
-    /// What is wrong.
+    /// Description of the error.
     pub what: String,
 }
 
-/// The event that an object's members tell.
+/// Converts the members of a JSON object into an event.
 fn event(mut members: Members) -> Result<Event, JsonError> {
     for (name, (column, _)) in &members {
         if !MEMBERS.contains(&name.as_str()) {
-            let what = format!("unknown member `{name}`; known are {}", MEMBERS.join(", "));
+            let what = format!("unknown member `{name}`; expected one of {}", MEMBERS.join(", "));
             return Err(JsonError { column: *column, what });
         }
     }
@@ -307,9 +311,10 @@ fn kind((column, value): (usize, Value)) -> Result<EventKind, JsonError> {
         Some("ok") => Ok(EventKind::Ok),
         Some("fail") => Ok(EventKind::Fail),
         Some("info") => Ok(EventKind::Info),
-        _ => {
-            Err(JsonError { column, what: format!("`type` is {value}; allowed are invoke, ok, fail, info") })
-        }
+        _ => Err(JsonError {
+            column,
+            what: format!("`type` is {value}; expected one of invoke, ok, fail, info"),
+        }),
     }
 }
 
@@ -319,7 +324,7 @@ fn number(name: &str, member: Option<(usize, Value)>) -> Result<Option<u64>, Jso
         Value::Null => Ok(None),
         value => value.as_u64().map(Some).ok_or_else(|| JsonError {
             column,
-            what: format!("`{name}` is {value}; a whole number from 0 is allowed"),
+            what: format!("`{name}` is {value}; expected a non-negative integer"),
         }),
     }
 }
@@ -329,7 +334,7 @@ fn text(name: &str, member: Option<(usize, Value)>) -> Result<Option<String>, Js
     match value {
         Value::Null => Ok(None),
         Value::Text(text) => Ok(Some(text)),
-        value => Err(JsonError { column, what: format!("`{name}` is {value}; text is allowed") }),
+        value => Err(JsonError { column, what: format!("`{name}` is {value}; expected a string") }),
     }
 }
 
@@ -362,29 +367,29 @@ mod tests {
     fn what_is_no_history_is_told_with_line_and_column() {
         let cases = [
             ("{\"process\":1,\"type\":\"invoke\"}", "line 1, column 1: the member `f` is missing"),
-            ("\n{\"process\":-1}", "line 2, column 12: `process` is -1; a whole number from 0 is allowed"),
+            ("\n{\"process\":-1}", "line 2, column 12: `process` is -1; expected a non-negative integer"),
             (
                 "{\"process\":1,\"type\":\"maybe\",\"f\":\"read\"}",
-                "line 1, column 21: `type` is \"maybe\"; allowed are invoke, ok, fail, info",
+                "line 1, column 21: `type` is \"maybe\"; expected one of invoke, ok, fail, info",
             ),
             (
                 "{\"proces\":1}",
-                "line 1, column 11: unknown member `proces`; known are process, type, f, key, value, time, index, error",
+                "line 1, column 11: unknown member `proces`; expected one of process, type, f, key, value, time, index, error",
             ),
             (
                 "{\"process\":1,\"type\":\"ok\",\"f\":\"read\"}",
-                "line 1, column 1: process 1 hears of `read`, which it has not open: an answer follows its invocation",
+                "line 1, column 1: process 1 completes `read` without invoking it; an invoke event must come first",
             ),
         ];
         let line = |kind, rest| format!("{{\"process\":1,\"type\":\"{kind}\",\"f\":\"read\",{rest}}}\n");
         let backwards = line("invoke", "\"time\":7,\"index\":0") + &line("ok", "\"time\":6,\"index\":1");
-        let told = "line 2, column 44: `time` is 6, and line 1 has 7: lines stand in the order in which things happened";
+        let told = "line 2, column 44: `time` is 6, and line 1 has 7; events must be in real-time order";
         assert_eq!(History::read(&backwards).expect_err("backwards").to_string(), told);
         for (text, told) in cases {
             assert_eq!(History::read(text).expect_err(text).to_string(), told);
         }
         let twice = "{\"process\":1,\"type\":\"invoke\",\"f\":\"read\"}\n".repeat(2);
-        let told = "line 2, column 1: process 1 invokes `read` while its `read` is open: a process has one open operation";
+        let told = "line 2, column 1: process 1 invokes `read` while its `read` is in progress; a process can have only one operation at a time";
         assert_eq!(History::read(&twice).expect_err("busy").to_string(), told);
     }
 }

@@ -1,31 +1,35 @@
-//! A verdict on one object's history.
+//! Decides whether the history of one object is linearizable.
 //!
-//! Ways are tried from the cheapest on: what the model itself can tell at once, a narrow search that goes back where it
-//! is stuck, a narrow one that tells whether it dropped anything, a loose one, and one that keeps everything (see
-//! [`super::search`] for what each is right about). Whichever speaks first is right: an order that a model tells is
-//! replayed before it counts, and what a model calls a conflict is searched once more.
+//! Methods are tried from cheapest to most expensive: the model's own fast algorithm, a beam search
+//! with backtracking, a narrow search that tracks whether it dropped anything, a loose search, and
+//! a full search. [`super::search`] says which verdicts each can give.
+//!
+//! The first verdict is final. A model's claims are verified first: an order is replayed, and a
+//! conflict is searched again.
 
 use super::evidence::{Evidence, of_few, of_search};
 use super::model::{Limit, Limits, Model, Quick, Timed, Work};
 use super::search::beam::explains;
 use super::search::sweep::Effort;
-use super::search::timeline::Course;
+use super::search::timeline::Timeline;
 use super::search::{Outcome, search};
 
 /// A verdict on one object.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Judged {
-    /// Some order of the operations explains every answer.
+    /// Some order of the operations explains every response.
     Linearizable,
-    /// None does.
+    /// No order does.
     Violation(Evidence),
-    /// This limit was reached before either was known.
+    /// The search reached this limit without a verdict.
     GaveUp(Limit),
 }
 
-/// Whether `order`, places in the list of operations, proves that the history is linearizable: every operation that was
-/// answered is in it, once, at a moment when it was open, and the object gives every answer. Operations that were never
-/// answered may be in it or not; one that the object refuses there did nothing.
+/// Returns true if `order`, a list of indexes into `operations`, is a valid linearization.
+///
+/// Every answered operation must occur exactly once, within its real-time interval, and with the
+/// result that the model gives. Unanswered operations are optional, and one that the model rejects
+/// at its position has no effect.
 pub fn proves<M: Model>(model: &M, operations: &[Timed<M::Op>], order: &[usize]) -> bool {
     let mut taken = vec![false; operations.len()];
     let mut state = model.initial();
@@ -45,12 +49,12 @@ pub fn proves<M: Model>(model: &M, operations: &[Timed<M::Op>], order: &[usize])
     operations.iter().zip(taken).all(|(timed, taken)| taken || timed.returned.is_none())
 }
 
-/// Judges `operations`, in any order of the list.
+/// Checks `operations`, which may be listed in any order, for linearizability.
 pub fn judge<M: Model>(model: &M, operations: &[Timed<M::Op>], limits: Limits) -> Judged {
     model.as_searched(operations, Judge(limits))
 }
 
-/// Judges within these limits.
+/// The work of checking a history within these limits.
 struct Judge(Limits);
 
 impl Work for Judge {
@@ -76,7 +80,7 @@ impl Work for Judge {
     }
 }
 
-/// Looks for the evidence in these operations, which are said to be a conflict.
+/// The work of confirming and minimizing a conflict that a model claims.
 struct Confirm(Vec<usize>);
 
 impl Work for Confirm {
@@ -87,9 +91,9 @@ impl Work for Confirm {
     }
 }
 
-/// Searches, with more and more effort.
+/// Runs searches of increasing effort until one gives a verdict.
 fn decide<M: Model>(model: &M, operations: &[Timed<M::Op>], limits: Limits) -> Outcome<M::State> {
-    if explains(&Course::new(model, operations), limits) {
+    if explains(&Timeline::new(model, operations), limits) {
         return Outcome::Linearizable;
     }
     let Limits { configurations_max, steps_max } = limits;
@@ -110,9 +114,9 @@ fn decide<M: Model>(model: &M, operations: &[Timed<M::Op>], limits: Limits) -> O
     search(model, operations, full)
 }
 
-/// Configurations that a first look keeps.
+/// Number of configurations that a narrow search retains.
 const NARROW: usize = 256;
 
-/// Steps of the first search: for any history, and for each of its operations besides.
+/// The step limit of the first search: a base, plus `STEPS_EASY_EACH` per operation.
 const STEPS_EASY: u64 = 20_000;
 const STEPS_EASY_EACH: u64 = 50;

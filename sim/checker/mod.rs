@@ -1,11 +1,13 @@
-//! Linearizability of histories, from anywhere.
+//! A linearizability checker for histories recorded from any system.
 //!
-//! [`History`] puts operations together from what processes asked and heard, or reads them from JSON Lines; [`check`]
-//! judges it by a model's name; [`judge`] judges typed operations of one object by any [`Model`], a user's own too.
+//! [`History`] pairs invocations with responses, or parses them from JSON Lines. [`check`] checks a
+//! history against a built-in model chosen by name. [`judge`] checks the typed operations of one
+//! object against any [`Model`], including a custom one.
 //!
-//! An operation that was answered took effect between its invocation and its answer. One that failed did not take
-//! effect at all, except that a `cas` refused for a mismatch is an answer and binds. One that nobody heard of again may
-//! take effect at any later moment, or never. A search that reaches its limits says so: it never passes for a proof.
+//! A successful operation took effect between its invocation and its response. A failed one had no
+//! effect, but a `cas` that failed with a mismatch still constrains the value. An unanswered one
+//! may take effect at any later time, or never. A search that reaches its limits reports that it
+//! gave up, and never counts as a pass.
 
 mod diagram;
 mod display;

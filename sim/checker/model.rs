@@ -1,70 +1,83 @@
-//! What a sequential object is to the search: states, operations with their answers, and what their order is worth.
+//! The [`Model`] trait: the sequential specification of an object, with hooks that prune the
+//! search.
 
 use super::display::Shown;
 
-/// A sequential object. An operation here carries its answer, so that a step is legal or it is not.
+/// The sequential specification of an object. An operation includes its result, so each step is
+/// either legal or illegal.
 ///
-/// Every method with a default prunes the search. A default is always right and prunes nothing; a model that overrides
-/// one promises what its documentation says, for every state.
+/// The provided methods are optimizations. Their defaults are always correct and prune nothing. An
+/// override must satisfy the method's documented contract in every state.
 pub trait Model {
-    /// The state of the object. Equal states answer alike for ever.
+    /// The state of the object. Equal states must behave identically from then on.
     type State: Clone + Ord + std::fmt::Debug;
-    /// A call with its answer; of a call that was never answered, what it does if it takes effect.
+    /// A call with its result. For an unanswered call, its effect if it takes place.
     type Op: Clone + Ord + std::fmt::Debug;
 
-    /// The state before the first operation.
+    /// Returns the state before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// The state after `op`; `None` when the object in `state` would have answered otherwise.
+    /// Returns the state after `op`, or `None` if the object would give another result in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// `op` never changes the state.
+    /// Returns true if `op` never changes the state.
     fn is_pure(&self, op: &Self::Op) -> bool;
 
-    /// Wherever `op` is legal and leaves the state as it is, it may as well take effect at once: later it would leave
-    /// the state as it is too, or be refused.
+    /// Returns true if `op` may be linearized as soon as it is legal and leaves the state
+    /// unchanged. That is safe if, at any later point, it would also leave the state unchanged or
+    /// be illegal.
     fn looks(&self, op: &Self::Op) -> bool {
         self.is_pure(op)
     }
 
-    /// `op` changes no state of which [`Model::hint`] says `hint`, nor any that follows one.
+    /// Returns true if `op` changes neither a state whose [`Model::hint`] is `hint` nor any
+    /// successor of one.
     fn is_pure_here(&self, op: &Self::Op, _hint: u64) -> bool {
         self.is_pure(op)
     }
 
-    /// `op` is legal in every state: its answer tells nothing.
+    /// Returns true if `op` is legal in every state, so that its result reveals nothing.
     fn is_blind(&self, _op: &Self::Op) -> bool {
         false
     }
 
-    /// `op` is legal in every state and leaves a state that does not depend on the one before.
+    /// Returns true if `op` is legal in every state and the new state does not depend on the old
+    /// one.
     fn overwrites(&self, _op: &Self::Op) -> bool {
         false
     }
 
-    /// False promises: wherever `first` and right after it `then` are legal, either `then`, `first` is legal too and
-    /// leaves the same state; or `then` alone is legal and leaves the same state, and either `first` is not `owed`
-    /// (nobody waits for it to take effect) or `first` is blind and `then` overwrites.
+    /// Returns true if `first` may have to be linearized directly before `then`.
     ///
-    /// `hint` is 0 or what [`Model::hint`] said; what it says holds.
+    /// Returning false guarantees one of the following, in every state in which `first`, `then` is
+    /// legal:
+    ///
+    /// * `then`, `first` is legal too and gives the same state.
+    /// * `then` alone is legal and gives the same state. In addition, `first` is not `owed`
+    ///   (required to take effect), or `first` is blind and `then` overwrites.
+    ///
+    /// `hint` is 0 or a result of [`Model::hint`], and its facts may be assumed.
     fn matters_before(&self, _first: &Self::Op, _owed: bool, _then: &Self::Op, _hint: u64) -> bool {
         true
     }
 
-    /// What is true of `state`, and stays true whichever of `open` do, the operations that may take effect next;
-    /// whichever any do when that is `None`. 0 says nothing.
+    /// Returns model-defined bits for facts that hold in `state` and stay true after any of `open`,
+    /// the operations that may take effect next. If `open` is `None`, they must stay true after any
+    /// operations. Zero claims nothing.
     fn hint(&self, _state: &Self::State, _open: Option<&mut dyn Iterator<Item = &Self::Op>>) -> u64 {
         0
     }
 
-    /// [`Model::ways`] says enough of `state` that a narrow search need look no further than that, and at each operation by
-    /// itself.
+    /// Returns true if [`Model::ways`] is thorough enough in `state` that a narrow search need only
+    /// try its guesses and each single operation.
     fn guesses(&self, _state: &Self::State) -> bool {
         false
     }
 
-    /// Guesses which of the operations that may take effect next lead from `state` to one in which `op` is legal: some
-    /// of `open`, and of the kinds `lost` as many as there are left. A guess is tried before it counts.
+    /// Guesses sets of operations that lead from `state` to a state in which `op` is legal.
+    ///
+    /// A set may use operations of `open`, and each unanswered kind in `lost` up to its remaining
+    /// count. The search verifies every guess.
     fn ways(
         &self,
         _state: &Self::State,
@@ -76,35 +89,37 @@ pub trait Model {
         Ways::default()
     }
 
-    /// What `op` leaves behind, for [`Model::wants`] of others to name; `None` when no one value tells.
+    /// Returns the value that `op` stores, which [`Model::wants`] of other operations refers to.
+    /// Returns `None` if no single value describes its effect.
     fn leaves(&self, _op: &Self::Op) -> Option<u32> {
         None
     }
 
-    /// Whose effect `op` may want: promises that [`Model::matters_before`] of an operation that is not owed is false
-    /// for all others, whatever the hint.
+    /// Returns the effects that `op` may depend on. For any other operation that is not owed,
+    /// [`Model::matters_before`] must be false before `op`, with every hint.
     fn wants(&self, _op: &Self::Op) -> Wants {
         Wants::Anything
     }
 
-    /// Nothing can be seen of what was before `state` or of what follows it, until it is overwritten: whatever can be
-    /// done from here could be done as well from the state in which an operation led here.
+    /// Returns true if nothing can be observed of `state`, its past or its successors until it is
+    /// overwritten. Anything possible from `state` must also be possible from the state before the
+    /// operation that led to it.
     fn is_hopeless(&self, _state: &Self::State) -> bool {
         false
     }
 
-    /// What is known of the state after `op` when nothing is known of the one before. Never says more than is so.
+    /// Returns the state after `op` if that is certain even when the previous state is unknown.
     fn after_anything(&self, _op: &Self::Op) -> Option<Self::State> {
         None
     }
 
-    /// Tries to tell by other means than a search what a history of these operations is.
+    /// Tries to decide the history with a model-specific algorithm instead of a search.
     fn quick(&self, _operations: &[Timed<Self::Op>]) -> Quick {
         Quick::Unknown
     }
 
-    /// Does `work` with the model by which a history of these operations is searched: this one, or one that answers
-    /// alike and is searched faster.
+    /// Runs `work` with the model to search: this one, or an equivalent one that is faster for
+    /// these operations.
     fn as_searched<W: Work>(&self, operations: &[Timed<Self::Op>], work: W) -> W::Output
     where
         Self: Sized,
@@ -112,7 +127,8 @@ pub trait Model {
         work.on(self, operations)
     }
 
-    /// Does `work` with the model of which [`Quick::Conflict`] speaks: this one, or one that allows more.
+    /// Runs `work` with the model that a [`Quick::Conflict`] refers to: this one, or a more
+    /// permissive one.
     fn as_in_conflict<W: Work>(&self, operations: &[Timed<Self::Op>], work: W) -> W::Output
     where
         Self: Sized,
@@ -120,93 +136,97 @@ pub trait Model {
         work.on(self, operations)
     }
 
-    /// `state` for people.
+    /// Formats `state` for display.
     fn show(&self, state: &Self::State) -> Shown {
         Shown::text(format!("{state:?}"))
     }
 
-    /// A history that is linearizable stays so when `op` alone is left out of it.
+    /// Returns true if removing `op` keeps every linearizable history linearizable.
     fn is_needless(&self, op: &Self::Op) -> bool {
         self.is_pure(op)
     }
 
-    /// The values that `op` ties together. Promises: a history that is linearizable stays so when all operations of
-    /// some values, and of all values tied to them, are left out. Used to tell a violation in few operations.
+    /// Returns the two values that `op` links, which may be equal. Used to minimize violations.
+    ///
+    /// Removing all operations on some values, and on all values linked to them, must keep every
+    /// linearizable history linearizable.
     fn family(&self, _op: &Self::Op) -> Option<[u32; 2]> {
         None
     }
 }
 
-/// What is done with a model and a history of it.
+/// A computation that is generic over the model, so that a model can substitute another for itself.
 pub trait Work {
-    /// What comes of it.
+    /// The result of the computation.
     type Output;
 
-    /// Does it.
+    /// Runs the computation.
     fn on<M: Model>(self, model: &M, operations: &[Timed<M::Op>]) -> Self::Output;
 }
 
-/// What [`Model::quick`] found, by places in the list of operations.
+/// The result of [`Model::quick`]. Numbers are indexes into the list of operations.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Quick {
-    /// Nothing.
+    /// The algorithm could not decide.
     Unknown,
-    /// This order explains every answer. It is not believed before [`proves`](super::proves) says so.
+    /// A linearization. The checker verifies it with [`proves`](super::proves).
     Order(Vec<usize>),
-    /// These few operations are not linearizable, and a linearizable history stays so when the others are left out.
+    /// A few operations that are not linearizable. Removing all others from a linearizable history
+    /// must keep it linearizable.
     Conflict(Vec<usize>),
 }
 
-/// Which guesses [`Model::ways`] is to make.
+/// Limits on the guesses of [`Model::ways`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Bounds {
-    /// Those with the fewest lost operations, and those with so many more.
+    /// Number of unanswered operations that a guess may use beyond the fewest possible.
     pub spare: u32,
-    /// None with more lost operations than this.
+    /// Maximum number of unanswered operations in a guess.
     pub lost_max: usize,
 }
 
-/// What [`Model::ways`] guessed.
+/// The guesses of [`Model::ways`].
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Ways {
-    /// Sets of operations, in any order, by their places among the open ones and, behind these, the lost ones.
+    /// Unordered sets of operations, as indexes into `open` followed by `lost`.
     pub sets: Vec<Vec<usize>>,
-    /// What it cost, in steps of the model.
+    /// The cost of guessing, in steps of the model.
     pub steps: u64,
 }
 
-/// Whose effect an operation may want.
+/// The effects that an operation may depend on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Wants {
-    /// Nobody's.
+    /// It depends on no other operation.
     Nothing,
-    /// Of those that leave this value, or no one value.
+    /// It depends on operations that store this value, or whose [`Model::leaves`] is `None`.
     Value(u32),
-    /// Anybody's.
+    /// It may depend on any operation.
     Anything,
 }
 
-/// An operation and when it was open: places in the order of all events of its history.
+/// An operation with its real-time interval, as positions among the events of its history.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Timed<O> {
-    /// The call and its answer.
+    /// The call and its result.
     pub op: O,
-    /// When it was invoked.
+    /// The position of the invocation.
     pub invoked: u64,
-    /// When it was answered; `None` when it never was: it may take effect at any moment after `invoked`, or never.
+    /// The position of the response. If it is `None`, the operation may take effect at any time
+    /// after `invoked`, or never.
     pub returned: Option<u64>,
 }
 
-/// How much a search may hold and do. Both bounds are counts, so that a verdict is the same on every machine.
+/// Resource limits of a search. Both are counts, so that a verdict is the same on every machine.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Limits {
-    /// Configurations held at once, of all states.
+    /// Maximum number of configurations (partial linearizations) held at once.
     pub configurations_max: usize,
-    /// Steps of the model, in all.
+    /// Maximum total number of model steps.
     pub steps_max: u64,
 }
 
-/// Which of the [`Limits`] ended a search.
+/// The one of the [`Limits`] that ended a search.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Limit {
     /// [`Limits::configurations_max`].

@@ -1,4 +1,5 @@
-//! The models by name: how the operations of a [`History`] are read by each.
+//! Checks a [`History`] against a built-in model chosen by name, by translating its operations for
+//! that model.
 
 use std::collections::BTreeMap;
 
@@ -16,66 +17,66 @@ use super::models::register::Register;
 use super::models::text::Text;
 use super::value::Value;
 
-/// The models that [`check`] knows.
+/// The model names that [`check`] accepts.
 pub const MODELS: [&str; 6] = ["cas-register", "bank", "kv-append", "mutex", "queue", "log"];
 
 /// A verdict on a history.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Verdict {
-    /// Every object's operations have an order that explains every answer.
+    /// The operations on every key are linearizable.
     Linearizable {
-        /// Objects.
+        /// Number of keys.
         keys: usize,
-        /// Operations that bind or may have taken effect.
+        /// Number of operations that constrain the state or may have taken effect.
         operations: usize,
     },
-    /// One object's do not.
+    /// The operations on one key are not linearizable.
     Violation(Violation),
-    /// A limit was reached at this object, and no other is violated.
+    /// The search reached a limit on this key, and no other key has a violation.
     GaveUp {
         /// The object.
         key: Value,
-        /// Which limit.
+        /// The limit that was reached.
         limit: Limit,
     },
 }
 
-/// What is not linearizable.
+/// A key whose operations are not linearizable.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Violation {
     /// The object.
     pub key: Value,
-    /// Why, by places in [`History::operations`].
+    /// The witness, with indexes into [`History::operations`].
     pub evidence: Evidence,
 }
 
-/// Why a history cannot be judged by a model.
+/// The reason why a history cannot be checked against a model.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum CheckError {
-    /// No such model.
-    #[error("unknown model `{name}`; known are {}", MODELS.join(", "))]
+    /// The model name is unknown.
+    #[error("unknown model `{name}`; expected one of {}", MODELS.join(", "))]
     Model {
         /// The name.
         name: String,
     },
-    /// The model knows no such operation, or not these arguments or answers of it.
+    /// The model does not support an operation, its argument or its result.
     #[error("{spot}`{f}` of process {process}: {what}")]
     Operation {
-        /// Line and column, or its number among the operations when it was not read from lines.
+        /// The line and column, or the operation's number if the history was not parsed from text.
         spot: String,
-        /// What was asked for.
+        /// The name of the operation.
         f: String,
-        /// Who asked.
+        /// The client process.
         process: u64,
-        /// What is wrong, and what is allowed.
+        /// The invalid part and the expected form.
         what: String,
     },
 }
 
-/// Judges `history` by the model `name`.
+/// Checks `history` against the model `name`.
 ///
 /// # Errors
-/// [`CheckError`] when there is no such model, or it does not know an operation of the history.
+/// [`CheckError`] if the model is unknown or does not support an operation of the history.
 pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, CheckError> {
     let values = Numbers::default();
     match name {
@@ -85,7 +86,7 @@ pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, C
         "queue" => by_key(history, limits, &Queue, values, queue),
         "log" => by_key(history, limits, &Log, values, log),
         "bank" => {
-            // The model must know how many accounts there are before it is made; what is wrong is told after.
+            // The model needs the number of accounts first. `by_key` reports any invalid operation.
             let mut accounts = Numbers { first: 0, ..values };
             for operation in history.operations() {
                 bank(operation, &mut accounts).ok();
@@ -97,7 +98,7 @@ pub fn check(name: &str, history: &History, limits: Limits) -> Result<Verdict, C
     }
 }
 
-/// Judges each object for itself. The gravest verdict counts: a violation, then having given up.
+/// Checks each key separately. A violation takes precedence over giving up.
 fn by_key<M: Model>(
     history: &History,
     limits: Limits,
@@ -147,22 +148,22 @@ fn by_key<M: Model>(
     Ok(verdict)
 }
 
-/// The operations on one object, and the place of each among those of the history.
+/// The operations on one key, and their indexes in the history.
 struct Object<O> {
     indexes: Vec<usize>,
     timed: Vec<Timed<O>>,
 }
 
-/// Numbers for values, in the order in which they are met.
+/// Interned values, numbered in order of appearance.
 #[derive(Debug)]
 struct Numbers {
-    /// Of the first one.
+    /// The number of the first value.
     first: u32,
     numbers: BTreeMap<Value, u32>,
 }
 
 impl Default for Numbers {
-    /// From 1: null is 0.
+    /// Starts at 1, because null is 0.
     fn default() -> Self {
         Self { first: 1, numbers: BTreeMap::new() }
     }
@@ -177,17 +178,17 @@ impl Numbers {
         *self.numbers.entry(value.clone()).or_insert(next)
     }
 
-    /// The value that has this number.
+    /// Formats the value with this number.
     fn name(&self, number: u32) -> String {
         let known = self.numbers.iter().find(|(_, known)| **known == number);
         known.map_or(&Value::Null, |(value, _)| value).to_string()
     }
 }
 
-/// The operation of a model, `None` when it binds nothing.
+/// A translated operation, or `None` if it constrains nothing.
 type ReadOp<O> = Result<Option<O>, Wrong>;
 
-/// What a model cannot read of an operation.
+/// An error in one part of an operation.
 struct Wrong {
     part: Part,
     what: String,
@@ -205,7 +206,7 @@ fn wrong<T>(part: Part, what: impl Into<String>) -> Result<T, Wrong> {
     Err(Wrong { part, what: what.into() })
 }
 
-/// Where this part of an operation was read.
+/// Formats the source position of `part` as a message prefix.
 fn spot(history: &History, operation: &Operation, index: usize, part: Part) -> String {
     let place = match (part, &operation.end) {
         (Part::Answer, End::Ok { at, .. } | End::Fail { at, .. }) => *at,
@@ -234,24 +235,24 @@ fn register(operation: &Operation, values: &mut Numbers) -> ReadOp<RegisterOp> {
                 End::Ok { .. } | End::Unknown => Some(RegisterOp::swap(from, to)),
             })
         }
-        _ => wrong(Part::F, "this model knows read, write and cas"),
+        _ => wrong(Part::F, "this model supports only read, write and cas"),
     }
 }
 
 fn text(operation: &Operation) -> ReadOp<TextOp> {
     let argument = || match &operation.value {
         Value::Text(text) => Ok(text.clone()),
-        other => wrong(Part::Asked, format!("its value is {other}; text is allowed")),
+        other => wrong(Part::Asked, format!("its value is {other}; expected a string")),
     };
     match (operation.f.as_str(), &operation.end) {
         ("get" | "put" | "append", End::Fail { .. }) | ("get", End::Unknown) => Ok(None),
         ("get", End::Ok { value: Value::Text(text), .. }) => Ok(Some(TextOp::Get(text.clone()))),
         ("get", End::Ok { value, .. }) => {
-            wrong(Part::Answer, format!("it was answered {value}; text is allowed"))
+            wrong(Part::Answer, format!("its result is {value}; expected a string"))
         }
         ("put", _) => Ok(Some(TextOp::Put(argument()?))),
         ("append", _) => Ok(Some(TextOp::Append(argument()?))),
-        _ => wrong(Part::F, "this model knows get, put and append"),
+        _ => wrong(Part::F, "this model supports only get, put and append"),
     }
 }
 
@@ -260,7 +261,7 @@ fn mutex(operation: &Operation) -> ReadOp<MutexOp> {
         ("acquire" | "release", End::Fail { .. }) => Ok(None),
         ("acquire", _) => Ok(Some(MutexOp::Acquire)),
         ("release", _) => Ok(Some(MutexOp::Release)),
-        _ => wrong(Part::F, "this model knows acquire and release"),
+        _ => wrong(Part::F, "this model supports only acquire and release"),
     }
 }
 
@@ -268,22 +269,22 @@ fn queue(operation: &Operation, values: &mut Numbers) -> ReadOp<QueueOp> {
     match (operation.f.as_str(), &operation.end) {
         ("enqueue" | "dequeue", End::Fail { .. }) => Ok(None),
         ("enqueue", _) if operation.value == Value::Null => {
-            wrong(Part::Asked, "its value is null; anything else is allowed")
+            wrong(Part::Asked, "its value is null; expected any other value")
         }
         ("enqueue", _) => Ok(Some(QueueOp::Enqueue(values.of(&operation.value)))),
         ("dequeue", End::Ok { value: Value::Null, .. }) => Ok(Some(QueueOp::Empty)),
         ("dequeue", End::Ok { value, .. }) => Ok(Some(QueueOp::Dequeue(values.of(value)))),
         ("dequeue", End::Unknown) => Ok(Some(QueueOp::DequeueAny)),
-        _ => wrong(Part::F, "this model knows enqueue and dequeue"),
+        _ => wrong(Part::F, "this model supports only enqueue and dequeue"),
     }
 }
 
 fn log(operation: &Operation, values: &mut Numbers) -> ReadOp<LogOp> {
     let answer = |value| {
-        let [offset, found] = pair(Part::Answer, value, "an answer [offset, value]")?;
+        let [offset, found] = pair(Part::Answer, value, "a result [offset, value]")?;
         match offset.as_u64() {
             Some(offset) => Ok((offset, found)),
-            None => wrong(Part::Answer, format!("the offset is {offset}; a whole number from 0 is allowed")),
+            None => wrong(Part::Answer, format!("the offset is {offset}; expected a non-negative integer")),
         }
     };
     match (operation.f.as_str(), &operation.end) {
@@ -297,7 +298,7 @@ fn log(operation: &Operation, values: &mut Numbers) -> ReadOp<LogOp> {
             (offset, Value::Null) => Ok(Some(LogOp::Beyond(offset))),
             (offset, found) => Ok(Some(LogOp::Read(offset, values.of(found)))),
         },
-        _ => wrong(Part::F, "this model knows append and read"),
+        _ => wrong(Part::F, "this model supports only append and read"),
     }
 }
 
@@ -308,21 +309,20 @@ fn bank(operation: &Operation, accounts: &mut Numbers) -> ReadOp<BankOp> {
         ("transfer", _) => match operation.value.as_list() {
             Some([from, to, amount]) if *from != Value::Null && *to != Value::Null => {
                 let Some(amount) = amount.as_u64() else {
-                    let what = format!("the amount is {amount}; a whole number from 0 is allowed");
+                    let what = format!("the amount is {amount}; expected a non-negative integer");
                     return wrong(Part::Asked, what);
                 };
-                // In an object, where balances are read, names of accounts are text.
+                // Reads name accounts by JSON object keys, so account names are converted to
+                // strings.
                 Ok(Some(BankOp::Transfer(account(&named(from)), account(&named(to)), amount)))
             }
-            _ => {
-                wrong(Part::Asked, format!("its value is {}; [from, to, amount] is allowed", operation.value))
-            }
+            _ => wrong(Part::Asked, format!("its value is {}; expected [from, to, amount]", operation.value)),
         },
         ("read", End::Ok { value: Value::Map(balances), .. }) => {
             let mut seen = Vec::with_capacity(balances.len());
             for (name, balance) in balances {
                 let Some(balance) = balance.as_u64() else {
-                    let what = format!("the balance is {balance}; a whole number from 0 is allowed");
+                    let what = format!("the balance is {balance}; expected a non-negative integer");
                     return wrong(Part::Answer, what);
                 };
                 seen.push((account(&Value::from(name.as_str())), balance));
@@ -330,9 +330,9 @@ fn bank(operation: &Operation, accounts: &mut Numbers) -> ReadOp<BankOp> {
             Ok(Some(BankOp::Read(seen)))
         }
         ("read", End::Ok { value, .. }) => {
-            wrong(Part::Answer, format!("it was answered {value}; {{account: balance}} is allowed"))
+            wrong(Part::Answer, format!("its result is {value}; expected {{account: balance}}"))
         }
-        _ => wrong(Part::F, "this model knows transfer and read"),
+        _ => wrong(Part::F, "this model supports only transfer and read"),
     }
 }
 
@@ -346,6 +346,6 @@ fn named(account: &Value) -> Value {
 fn pair<'a>(part: Part, value: &'a Value, wanted: &str) -> Result<[&'a Value; 2], Wrong> {
     match value.as_list() {
         Some([one, other]) => Ok([one, other]),
-        _ => wrong(part, format!("its value is {value}; {wanted} is allowed")),
+        _ => wrong(part, format!("its value is {value}; expected {wanted}")),
     }
 }

@@ -1,4 +1,4 @@
-//! The search against a checker that tries everything, on small random histories of every model.
+//! Compares the checker with a brute-force search on small random histories of every model.
 
 use chronon_core::types::Prng;
 
@@ -7,14 +7,14 @@ use super::models::log_order::SharedLog;
 use super::search::beam::explains;
 use super::search::sweep::Effort;
 use super::search::tail::{Tail, since};
-use super::search::timeline::Course;
+use super::search::timeline::Timeline;
 use super::search::{Outcome, search};
 use super::{
     Bank, BankOp, Books, Evidence, History, Judged, Limit, Limits, Log, LogOp, Model, Mutex, MutexOp, Queue,
     QueueOp, Register, RegisterOp, Text, TextOp, Timed, Verdict, check, judge, proves,
 };
 
-/// Whether some order explains every answer, by trying all.
+/// Decides linearizability by trying all orders.
 fn is_linearizable<M: Model>(model: &M, operations: &[Timed<M::Op>]) -> bool {
     let todo: Vec<usize> = (0..operations.len()).collect();
     goes_on(model, operations, &model.initial(), &todo)
@@ -37,9 +37,11 @@ fn goes_on<M: Model>(model: &M, operations: &[Timed<M::Op>], state: &M::State, t
     })
 }
 
-/// A history that took place, except that one answer in `lie` is of an earlier state, or of one that never was, and one
-/// in ten was lost. `draw` makes an operation with the answer that the object gives in the state, and as it is when
-/// that is lost.
+/// Generates a history of a real execution, except that one in `lie` responses comes from an
+/// earlier or impossible state, and one in ten is lost.
+///
+/// `draw` returns an operation twice: with its result in the given state, and as it appears if its
+/// response is lost.
 fn random_history<M: Model>(
     model: &M,
     prng: &mut Prng,
@@ -48,7 +50,8 @@ fn random_history<M: Model>(
 ) -> Vec<Timed<M::Op>> {
     let count = prng.between(2, 8) as usize;
     let processes = prng.between(2, 4);
-    // Operation n of a process is open somewhere within [100 n, 100 n + 199], and takes effect within that.
+    // A process's operation n is invoked in [100 n, 100 n + 99], lasts up to 150, and takes effect
+    // meanwhile.
     let mut spans = Vec::new();
     for index in 0..count {
         let base = 100 * (index as u64 / processes);
@@ -71,17 +74,17 @@ fn random_history<M: Model>(
             state = next;
             earlier.push(state.clone());
         }
-        // Places must differ, as they do among the events of a history.
+        // Event positions must be distinct, as in a real history.
         let returned = (!is_lost).then_some(end * 16 + at as u64);
         operations.push(Timed { op, invoked: begin * 16 + at as u64, returned });
     }
     operations
 }
 
-/// Histories of each kind, always the same ones: more of them find what a search gets wrong no sooner.
+/// Number of histories per test. They are fixed, and more of them did not find bugs sooner.
 const CASES: u64 = 8_000;
 
-/// Holds the checker against the exhaustive search on [`CASES`] histories, as many of either verdict.
+/// Compares the checker with brute force on [`CASES`] histories, half of them linearizable.
 fn agrees<M: Model>(model: &M, draw: impl Fn(&mut Prng, &M::State) -> (M::Op, M::Op)) {
     agrees_and(model, draw, |operations, evidence| is_proof(model, operations, evidence));
 }
@@ -111,7 +114,7 @@ fn agrees_and<M: Model>(
     assert_eq!(both, [CASES / 2; 2], "too few histories of one verdict");
 }
 
-/// Every kind of search is right about what it promises, also where another one would have spoken first.
+/// Checks that every effort level is sound, even where a cheaper one would have decided first.
 fn efforts_agree<M: Model>(model: &M, operations: &[Timed<M::Op>], expected: bool) {
     let Limits { configurations_max, steps_max } = Limits::default();
     let full = Effort { width: configurations_max, spare: None, loose: false, rough: false, steps_max };
@@ -132,11 +135,10 @@ fn efforts_agree<M: Model>(model: &M, operations: &[Timed<M::Op>], expected: boo
         assert!(told.is_none_or(|told| told == expected), "{effort:?} said {told:?} of {operations:#?}");
     }
     let narrow = Limits { configurations_max: 64, steps_max: 1_000 };
-    assert!(expected || !explains(&Course::new(model, operations), narrow), "{operations:#?}");
+    assert!(expected || !explains(&Timeline::new(model, operations), narrow), "{operations:#?}");
 }
 
-/// The operations that a violation names are not linearizable by themselves, and one that changes nothing is not among
-/// them without need.
+/// Checks that the witness is not linearizable on its own, and that it has no removable operation.
 fn is_proof<M: Model>(model: &M, operations: &[Timed<M::Op>], evidence: &Evidence) {
     let end = operations[evidence.failed].returned.expect("what failed was answered");
     let cut = |index: &usize| {
@@ -277,7 +279,7 @@ fn queues_of_unique_values_agree_with_the_exhaustive_search() {
     queues_agree(1, 1_000_000);
 }
 
-/// A conflict of a few operations is told as of a log in which others append as well, any other as of a log.
+/// Checks a quick conflict against the shared log, and any other witness against the plain log.
 fn log_is_proof(operations: &[Timed<LogOp>], evidence: &Evidence) {
     let end = operations[evidence.failed].returned.expect("what failed was answered");
     let cut = |index: &usize| {
@@ -341,8 +343,8 @@ fn texts_of_unique_words_agree_with_the_exhaustive_search() {
     texts_agree(|prng| word(prng, ";"), |prng| word(prng, ","));
 }
 
-/// A long history of one register that really took place: `clients` ask one thing after the other, some answers are
-/// lost, and every value is written once or a few times.
+/// Generates a long, linearizable register history. Each client is sequential, some responses are
+/// lost, and values are unique unless `values` limits them.
 fn long_register_history(
     operations: usize,
     clients: u64,
@@ -428,7 +430,7 @@ fn one_stale_read_in_a_long_history_is_found_and_told_in_a_few_operations() {
 
 #[test]
 fn limits_give_up_and_never_pass() {
-    // Sixteen transfers at once, of amounts that make up every sum in one way only, then a look that none of them gives.
+    // Sixteen concurrent transfers with distinct subset sums, then a read that no subset explains.
     let mut history: Vec<Timed<BankOp>> = (0..16)
         .map(|index| Timed { op: BankOp::Transfer(0, 1, 2 << index), invoked: 2 + index, returned: None })
         .collect();
@@ -492,7 +494,7 @@ fn every_model_is_known_by_its_name_and_tells_what_it_does_not_know() {
     let error = check("tree", &history, Limits::default()).expect_err("no such model");
     assert_eq!(
         error.to_string(),
-        "unknown model `tree`; known are cas-register, bank, kv-append, mutex, queue, log"
+        "unknown model `tree`; expected one of cas-register, bank, kv-append, mutex, queue, log"
     );
 }
 

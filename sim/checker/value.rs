@@ -1,4 +1,4 @@
-//! Values as histories hold them: JSON without fractions.
+//! The values in histories: JSON with integers as the only numbers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,18 +11,18 @@ pub enum Value {
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// Text.
+    /// A string.
     Text(String),
     /// A list.
     List(Vec<Value>),
-    /// An object; its keys are text.
+    /// An object with string keys.
     Map(BTreeMap<String, Value>),
 }
 
 impl Value {
-    /// The number, if it is one that is not negative.
+    /// Returns the value if it is a non-negative integer.
     pub fn as_u64(&self) -> Option<u64> {
         match self {
             Self::Int(number) => u64::try_from(*number).ok(),
@@ -30,7 +30,7 @@ impl Value {
         }
     }
 
-    /// The members, if it is a list.
+    /// Returns the items if the value is a list.
     pub fn as_list(&self) -> Option<&[Value]> {
         match self {
             Self::List(members) => Some(members),
@@ -38,7 +38,7 @@ impl Value {
         }
     }
 
-    /// The text, if it is one.
+    /// Returns the value if it is a string.
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),

@@ -1,20 +1,20 @@
-//! A bank: accounts, and transfers between them that never overdraw.
+//! The bank model: accounts, and transfers between them that never overdraw.
 
 use super::bank_op::{Account, BankOp};
 use super::bank_paths::ways;
 use crate::checker::display::Shown;
 use crate::checker::model::{Bounds, Model, Ways};
 
-/// What is known of the books.
+/// The state of a bank.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum Books {
-    /// The balance of each account; `None` where it is not open.
+    /// The balance of each account, or `None` if it is not open.
     Known(Vec<Option<u128>>),
-    /// Nobody has looked yet, and every balance is possible.
+    /// No read has happened yet, so any balances are possible.
     Unseen,
 }
 
-/// A bank.
+/// The model of a bank.
 #[derive(Clone, Copy, Debug)]
 pub struct Bank {
     accounts: usize,
@@ -22,13 +22,13 @@ pub struct Bank {
 }
 
 impl Bank {
-    /// A bank in which all accounts are opened by [`BankOp::Open`].
+    /// Creates a bank in which every account must first be opened by [`BankOp::Open`].
     pub fn closed(accounts: usize) -> Self {
         Self { accounts, opens: true }
     }
 
-    /// A bank whose accounts were all open before the history began, with balances that the first [`BankOp::Read`]
-    /// tells.
+    /// Creates a bank whose accounts are already open. The first [`BankOp::Read`] determines their
+    /// balances.
     pub fn founded(accounts: usize) -> Self {
         Self { accounts, opens: false }
     }
@@ -49,7 +49,7 @@ impl Model for Bank {
         }
     }
 
-    /// An account that is not open is left out.
+    /// Omits accounts that are not open.
     fn show(&self, state: &Books) -> Shown {
         let Books::Known(balances) = state else { return Shown::text("any balances") };
         let open = balances.iter().zip(0..).filter_map(|(balance, account)| Some((account, (*balance)?)));
@@ -61,7 +61,7 @@ impl Model for Bank {
     fn is_pure(&self, op: &BankOp) -> bool {
         match op {
             BankOp::Open(..) | BankOp::Transfer(..) => false,
-            // The first look at a founded bank settles what its balances are.
+            // The first read of a founded bank fixes its balances, which changes the state.
             BankOp::Read(_) => self.opens,
             BankOp::Balance(..)
             | BankOp::Missing(_)
@@ -71,8 +71,8 @@ impl Model for Bank {
         }
     }
 
-    /// A read settles what a founded bank holds if it is the first. Once the balances are known they stay known, and a
-    /// read that they allow changes nothing any more, now or later: so it may take effect now.
+    /// Only the first read of a founded bank changes the state. Known balances stay known, so a
+    /// read that matches them changes nothing now or later, and may take effect at once.
     fn looks(&self, op: &BankOp) -> bool {
         !matches!(op, BankOp::Open(..) | BankOp::Transfer(..))
     }
@@ -83,7 +83,7 @@ impl Model for Bank {
 
     fn matters_before(&self, first: &BankOp, owed: bool, then: &BankOp, hint: u64) -> bool {
         match (first, then) {
-            // Two transfers commute, except that the second may need what the first brings.
+            // Two transfers commute, unless the second needs the money from the first.
             (BankOp::Transfer(_, to, _), BankOp::Transfer(from, _, _)) => {
                 to == from && !is_ample(hint, *from)
             }
@@ -97,7 +97,7 @@ impl Model for Bank {
     }
 
     fn guesses(&self, state: &Books) -> bool {
-        // Where single accounts are looked at as well, too much is left out.
+        // The guesses would miss too much in a bank that also has reads of single accounts.
         !self.opens && matches!(state, Books::Known(_))
     }
 
@@ -117,7 +117,7 @@ impl Model for Bank {
 
     fn after_anything(&self, op: &BankOp) -> Option<Books> {
         match op {
-            // What it does not tell of, nobody knows.
+            // The state stays unknown unless the read covers every account.
             BankOp::Read(seen) => (0..self.accounts)
                 .map(|account| seen.iter().find(|of| of.0 == account).map(|of| Some(u128::from(of.1))))
                 .collect::<Option<Vec<_>>>()
@@ -126,8 +126,8 @@ impl Model for Bank {
         }
     }
 
-    /// One bit for each of the first 63 accounts: it holds enough for all open transfers out of it together. And one
-    /// more: the balances are known.
+    /// Sets one bit for each of the first 63 accounts that can cover all its pending outgoing
+    /// transfers together. The top bit says that the balances are known.
     fn hint(&self, state: &Books, open: Option<&mut dyn Iterator<Item = &BankOp>>) -> u64 {
         let Books::Known(balances) = state else { return 0 };
         let Some(open) = open else { return KNOWN };
@@ -144,11 +144,11 @@ impl Model for Bank {
     }
 }
 
-/// The accounts of which a hint tells, and its bit that says that the balances are known.
+/// Number of accounts that a hint covers. The next bit, `KNOWN`, says that the balances are known.
 const ACCOUNTS_HINTED: usize = 63;
 const KNOWN: u64 = 1 << ACCOUNTS_HINTED;
 
-/// Whether the hint says that the account never runs short.
+/// Returns true if the hint says that the account cannot run short.
 fn is_ample(hint: u64, account: Account) -> bool {
     account < ACCOUNTS_HINTED && hint >> account & 1 == 1
 }
@@ -200,7 +200,7 @@ fn transfer(balances: &[Option<u128>], from: Account, to: Account, amount: u64) 
 
 fn step_unseen(accounts: usize, op: &BankOp) -> Option<Books> {
     match op {
-        // What was moved before the first look is in what it saw.
+        // The first read includes the effect of all earlier transfers.
         BankOp::Transfer(..) => Some(Books::Unseen),
         BankOp::Read(seen) => {
             let mut balances = vec![None; accounts];
@@ -213,18 +213,18 @@ fn step_unseen(accounts: usize, op: &BankOp) -> Option<Books> {
     }
 }
 
-/// Whether `changes` moves an account that `looks` says something about.
+/// Returns true if the two operations involve a common account.
 fn share_an_account(one: &BankOp, other: &BankOp) -> bool {
     match (accounts_of(one), accounts_of(other)) {
         (Some(one), Some(other)) => {
             one.iter().flatten().any(|account| other.iter().flatten().any(|o| o == account))
         }
-        // One of them is about all accounts.
+        // One of them involves all accounts.
         _ => true,
     }
 }
 
-/// The accounts an operation is about; `None` for all of them.
+/// Returns the accounts that `op` involves, or `None` for all accounts.
 fn accounts_of(op: &BankOp) -> Option<[Option<Account>; 2]> {
     match op {
         BankOp::Open(account, _)

@@ -1,25 +1,25 @@
-//! What is asked of a bank.
+//! The operations of the bank model.
 
-/// An account, by its place in a list of the caller's.
+/// An account, as an index that the caller assigns.
 pub type Account = usize;
 
-/// A call on a bank with its answer.
+/// A call on a bank with its result.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum BankOp {
     /// The account was opened with this balance.
     Open(Account, u64),
     /// The amount went from the first account to the second.
     Transfer(Account, Account, u64),
-    /// The account held this.
+    /// The account had this balance.
     Balance(Account, u64),
     /// The account was not open.
     Missing(Account),
     /// The account was open.
     Present(Account),
-    /// There were so many accounts, with so much in all.
+    /// The bank had this number of accounts and this total balance.
     Audit(u64, u64),
-    /// These accounts held these balances, all at once.
+    /// An atomic read saw these balances.
     Read(Vec<(Account, u64)>),
-    /// An answer that no bank gives.
+    /// A result that no correct bank gives.
     Impossible,
 }

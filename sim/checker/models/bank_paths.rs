@@ -1,15 +1,17 @@
-//! Which transfers lead from the balances that are known to those that were seen.
+//! Guesses the sets of transfers that lead from known balances to the balances that a read saw.
 //!
-//! Sets of transfers are compared by the sum of what each does, where an account counts as a number of many digits. So
-//! the sets of two halves of the open transfers are put together by looking up what is missing, with no lost transfer
-//! at first, then with one, then with two. What is found here is a guess, to be tried before it counts: two sums may
-//! agree by chance, and of transfers out of one account the order may matter.
+//! Each account gets a pseudo-random 64-bit weight, so the effect of a set of transfers hashes to
+//! one sum. A meet-in-the-middle search then combines subsets of the two halves of the pending
+//! transfers, with zero, one and then two unanswered transfers.
+//!
+//! The results are only guesses, which the search verifies: two sums may collide, and the order of
+//! transfers out of one account may matter.
 
 use super::bank_op::{Account, BankOp};
 use crate::checker::model::{Bounds, Ways};
 
-/// Sets of the open and lost transfers by which `balances` may come to those seen, those with the fewest lost ones, and
-/// those with up to `spare` more, but none with more than `lost_max`.
+/// Returns sets of `open` and `lost` transfers that may turn `balances` into `seen`. The sets use
+/// the fewest lost transfers possible, or up to `spare` more, and never more than `lost_max`.
 pub fn ways(
     balances: &[Option<u128>],
     seen: &[(Account, u64)],
@@ -17,7 +19,7 @@ pub fn ways(
     lost: &[(&BankOp, u32)],
     Bounds { spare, lost_max }: Bounds,
 ) -> Ways {
-    // An account that was not looked at does not count.
+    // An account that the read did not cover has weight zero.
     let mut digits = vec![0; balances.len()];
     let mut missing = 0_u64;
     for (account, balance) in seen {
@@ -50,7 +52,7 @@ pub fn ways(
     search.ways
 }
 
-/// How many lost transfers take effect.
+/// The number of unanswered transfers in a set.
 #[derive(Clone, Copy)]
 enum Lost {
     None,
@@ -58,12 +60,12 @@ enum Lost {
     Two,
 }
 
-/// Sums of transfers, and which of them by bits.
+/// Subset sums, each with the bit mask of its transfers.
 type Sums = Vec<(u64, u32)>;
 
 struct Search<'a> {
     one: Sums,
-    /// In order.
+    /// Sorted, for binary search.
     other: Sums,
     moves: &'a [(usize, u64)],
     ways: Ways,
@@ -75,7 +77,7 @@ impl Search<'_> {
         self.ways.sets.len() >= WAYS_MAX || self.lookups >= LOOKUPS_MAX
     }
 
-    /// Looks for ways with so many lost transfers, which are numbered from `first` on.
+    /// Finds the solutions with this many lost transfers, whose indexes start at `first`.
     fn with_lost(&mut self, set: Lost, missing: u64, digits: &[u64], first: usize, lost: &[(&BankOp, u32)]) {
         let changes: Vec<(usize, u64, u32)> = lost
             .iter()
@@ -92,7 +94,7 @@ impl Search<'_> {
             }
             Lost::Two => {
                 for (place, (at, change, left)) in changes.iter().enumerate() {
-                    // The same kind twice, if there are two.
+                    // A kind may be used twice if two of it remain.
                     let from = if *left > 1 { place } else { place + 1 };
                     for (other, more, _) in &changes[from..] {
                         if self.is_over() {
@@ -106,7 +108,7 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the sets of open transfers that together do this.
+    /// Adds the sets of open transfers whose sum is `missing`.
     fn look_up(&mut self, missing: u64, lost: &[usize]) {
         for (sum, mask) in &self.one {
             if self.is_over() {
@@ -129,7 +131,7 @@ impl Search<'_> {
     }
 }
 
-/// The sums of all sets of these.
+/// Returns the sums of all subsets of `moves`.
 fn sums(moves: &[(usize, u64)]) -> Sums {
     let mut sums = vec![(0, 0)];
     for (place, (_, change)) in moves.iter().enumerate() {
@@ -141,14 +143,14 @@ fn sums(moves: &[(usize, u64)]) -> Sums {
     sums
 }
 
-/// What a transfer does to the accounts that count; `None` when nothing, or it is no transfer.
+/// Returns the weighted effect of a transfer, or `None` if it is zero or `op` is not a transfer.
 fn change(digits: &[u64], op: &BankOp) -> Option<u64> {
     let BankOp::Transfer(from, to, amount) = op else { return None };
     let apart = digits.get(*to)?.wrapping_sub(*digits.get(*from)?);
     Some(amount.wrapping_mul(apart)).filter(|change| *change != 0)
 }
 
-/// A number for an account, with no pattern to it (the finalizer of SplitMix64).
+/// Returns the pseudo-random weight of an account (the finalizer of SplitMix64).
 fn number(account: Account) -> u64 {
     let mut z = (account as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -156,14 +158,14 @@ fn number(account: Account) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Open transfers in each half at most.
+/// Maximum number of open transfers in each half.
 const HALF_MAX: usize = 10;
 
-/// Ways told at most, and sums looked up for them.
+/// Maximum number of sets returned. `LOOKUPS_MAX` bounds the lookups for them.
 const WAYS_MAX: usize = 64;
 const LOOKUPS_MAX: u64 = 100_000;
 
-/// Sums that are looked up in the time of one step.
+/// Number of lookups that cost about as much as one model step.
 const LOOKUPS_A_STEP: u64 = 16;
 
 #[cfg(test)]
@@ -186,7 +188,7 @@ mod tests {
                 (0..count).map(transfer).collect()
             };
             let (open, lost) = (transfers(5), transfers(2));
-            // As much as there was in all; not every split of it can be reached.
+            // The total is preserved, but not every split of it is reachable.
             let (one, other) = (prng.between(97, 103), prng.between(97, 103));
             let seen: Vec<(Account, u64)> = vec![(0, one), (1, other), (2, 300 - one - other)];
             let lost_max = prng.below(3) as usize;

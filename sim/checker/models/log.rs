@@ -1,11 +1,11 @@
-//! A log: values are appended and keep their offset for ever.
+//! The log model: appended values keep their offsets permanently.
 
 use super::log_order::{self, SharedLog};
 use super::operations::LogOp;
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Quick, Timed, Work};
 
-/// A log, at first empty.
+/// The model of an initially empty log.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Log;
 
@@ -54,12 +54,13 @@ impl Model for Log {
     fn matters_before(&self, first: &LogOp, owed: bool, then: &LogOp, _hint: u64) -> bool {
         use LogOp::{Append, AppendAny, Beyond, Read};
         match (*first, *then) {
-            // The second lands where the first left the end.
+            // The second append must get the offset directly after the first.
             (Append(one, _), Append(other, _)) => one.checked_add(1) == Some(other),
             (Append(..) | AppendAny(_), Append(..) | AppendAny(_)) => true,
             (Append(offset, value), Read(at, found)) => (offset, value) == (at, found),
             (AppendAny(value), Read(_, found)) => value == found,
-            // An append only makes it harder to find the end early; and what was found stays.
+            // An append never enables a read past the end, and a value that was read stays in
+            // place.
             (Append(..) | AppendAny(_), Beyond(_)) | (Read(..), _) => false,
             (Beyond(offset), Append(at, _)) => owed && offset == at,
             (Beyond(_), AppendAny(_)) => owed,

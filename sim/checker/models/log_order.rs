@@ -1,16 +1,19 @@
-//! Logs: what a history is, in O(n log n), without a search.
+//! Decides log histories in O(n log n), without a search.
 //!
-//! Answers tell offsets, so the order of the appends is known but for those that were never answered. These fill the
-//! offsets that nobody else filled: one whose value was read takes one of that value, and the latest that is early
-//! enough, which leaves the early ones to the others; one that nobody read takes whatever is left.
+//! Results carry offsets, so the order of all answered appends is known. Unanswered appends fill
+//! the remaining offsets. An offset that was read takes the latest append of that value that is
+//! early enough, which leaves the earlier ones for other offsets. An offset that was never read
+//! takes any remaining append.
 //!
-//! Given who fills each offset, append number n takes effect no earlier than it was invoked, than append n - 1, and than
-//! any look that found the log to end at n or before; and no later than its answer, and than any read of its offset was
-//! answered. So every append takes effect as early as it can, and there is an order if and only if that is early enough.
+//! Append n takes effect no earlier than its invocation, append n - 1, and any read that saw the
+//! log end at or before n. It takes effect no later than its own response and the response of any
+//! read of offset n. Each append is placed as early as possible, and a linearization exists if and
+//! only if that is early enough.
 //!
-//! A conflict is two operations of which the first, or an append that must precede it, is too late for the second, or two
-//! that disagree on what an offset holds. They are told by themselves, as of a log in which others append as well
-//! ([`SharedLog`]): a history that is linearizable for a log is so for a shared one, whatever is left out of it.
+//! A conflict is a pair of operations. Either they disagree on the value at an offset, or the first
+//! (or an append that must precede it) is too late for the second. The pair is reported against
+//! [`SharedLog`], which allows unseen appends. Every subset of a linearizable log history is
+//! linearizable for that model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +21,7 @@ use super::operations::LogOp;
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Quick, Timed};
 
-/// What `operations` are, where that can be told.
+/// Decides the history, if this algorithm can.
 pub fn quick(operations: &[Timed<LogOp>]) -> Quick {
     match Offsets::read(operations).and_then(|offsets| offsets.order()) {
         Ok(order) => Quick::Order(order),
@@ -27,7 +30,7 @@ pub fn quick(operations: &[Timed<LogOp>]) -> Quick {
     }
 }
 
-/// What is known of one offset, by places in the list of operations.
+/// The indexes of the operations that concern one offset.
 #[derive(Clone, Debug, Default)]
 struct Offset {
     append: Option<usize>,
@@ -37,15 +40,15 @@ struct Offset {
 
 struct Offsets<'a> {
     operations: &'a [Timed<LogOp>],
-    /// From 0 to the last that somebody filled or read.
+    /// The offsets from 0 to the last one that was appended or read.
     filled: Vec<Offset>,
-    /// Looks behind all of these.
+    /// Reads past the end at offsets after all of `filled`.
     behind: Vec<usize>,
-    /// Appends that were never answered, by value, by invocation.
+    /// Unanswered appends by value, in invocation order.
     lost: BTreeMap<u32, Vec<usize>>,
 }
 
-/// Operations that have no order; none when that is not known.
+/// The operations of a conflict. Empty if the history is undecided.
 type Few = Vec<usize>;
 
 impl<'a> Offsets<'a> {
@@ -59,7 +62,7 @@ impl<'a> Offsets<'a> {
                         return Err(vec![other, index]);
                     }
                 }
-                // Who looked and was never answered says nothing.
+                // An unanswered read constrains nothing.
                 LogOp::Read(..) | LogOp::Beyond(_) if timed.returned.is_none() => {}
                 LogOp::AppendAny(value) => lost.entry(value).or_default().push(index),
                 LogOp::Read(offset, _) => by_offset.entry(offset).or_default().reads.push(index),
@@ -72,7 +75,7 @@ impl<'a> Offsets<'a> {
         let last =
             by_offset.iter().rev().find(|(_, known)| known.append.is_some() || !known.reads.is_empty());
         let length = last.map_or(0, |(offset, _)| offset.saturating_add(1));
-        // Every offset was filled by somebody.
+        // Every offset needs an append of its own.
         if length > operations.len() as u64 {
             return Err(Vec::new());
         }
@@ -116,12 +119,13 @@ impl<'a> Offsets<'a> {
         Ok(self.effects())
     }
 
-    /// Looks for an operation that was answered before something that must precede it was invoked, whoever fills the
-    /// offsets that nobody is known to fill.
+    /// Looks for an operation that returned before a necessary predecessor was invoked. Such a
+    /// conflict does not depend on the unanswered appends.
     fn too_late(&self) -> Result<(), Few> {
         let mut latest: Option<usize> = None;
         for offset in &self.filled {
-            // Who looks for the end here is before the append here; who reads here is after it.
+            // A read that saw the end here precedes this offset's append, and a read of the value
+            // follows it.
             for &index in offset.beyond.iter().chain(&offset.append) {
                 if latest.is_none_or(|latest| self.begin(latest) < self.begin(index)) {
                     latest = Some(index);
@@ -137,7 +141,7 @@ impl<'a> Offsets<'a> {
         Ok(())
     }
 
-    /// Finds a lost append for every offset that nobody else filled.
+    /// Assigns an unanswered append to every offset without an answered one.
     fn fill(&mut self) -> Result<(), Few> {
         let mut left = std::mem::take(&mut self.lost);
         let deadlines = self.deadlines();
@@ -146,7 +150,7 @@ impl<'a> Offsets<'a> {
             let LogOp::Read(_, value) = self.operations[read].op else { continue };
             let appends = left.entry(value).or_default();
             let early = appends.partition_point(|index| self.operations[*index].invoked < deadline);
-            // If nobody can have put it there, that is the conflict.
+            // If no append can have written the value, the read alone is the conflict.
             let latest = early.checked_sub(1).ok_or_else(|| vec![read])?;
             offset.append = Some(appends.remove(latest));
         }
@@ -159,7 +163,7 @@ impl<'a> Offsets<'a> {
         Ok(())
     }
 
-    /// Before which each offset must be filled.
+    /// Returns the time by which each offset must be filled.
     fn deadlines(&self) -> Vec<u64> {
         let mut deadlines = vec![u64::MAX; self.filled.len()];
         let mut deadline = u64::MAX;
@@ -171,7 +175,8 @@ impl<'a> Offsets<'a> {
         deadlines
     }
 
-    /// Every operation as early as it can take effect. Lost appends beyond the end are not needed.
+    /// Orders the operations, each as early as possible. Unanswered appends past the end are
+    /// omitted.
     fn effects(&self) -> Vec<usize> {
         let mut effects: Vec<(u64, u8, usize, usize)> = Vec::new();
         let mut now = 0;
@@ -192,15 +197,16 @@ impl<'a> Offsets<'a> {
     }
 }
 
-/// A log to which others append at any time, unseen: whatever a history appended besides.
+/// A log that also receives unseen appends at any time. They stand for the operations removed from
+/// a history.
 #[derive(Clone, Debug)]
 pub struct SharedLog {
-    /// Values at offsets that nobody in the history can have put there.
+    /// Pairs of offset and value that no operation of the full history can have written.
     nobodys: BTreeSet<(u64, u32)>,
 }
 
 impl SharedLog {
-    /// The log that these operations share.
+    /// Creates the model for subsets of `operations`.
     pub fn of(operations: &[Timed<LogOp>]) -> Self {
         let mut put = BTreeSet::new();
         let mut lost: BTreeMap<u32, u64> = BTreeMap::new();
@@ -226,7 +232,7 @@ impl SharedLog {
 }
 
 impl Model for SharedLog {
-    /// How long it is at least, and what is known to be in it.
+    /// The minimum length of the log, and its known values by offset.
     type State = (u64, BTreeMap<u64, u32>);
     type Op = LogOp;
 
@@ -256,7 +262,7 @@ impl Model for SharedLog {
         }
     }
 
-    /// A read tells something of the state that was not known before.
+    /// Shows only the values that appends and reads have revealed.
     fn show(&self, (length, known): &Self::State) -> Shown {
         let told =
             known.iter().map(|(offset, value)| Shown::text(format!("{offset}: ")).then(Shown::value(*value)));

@@ -1,9 +1,9 @@
-//! A mutex: free or held; anybody may release it.
+//! The mutex model: free or held. Any process may release it.
 
 use crate::checker::display::Shown;
 use crate::checker::model::Model;
 
-/// A call on a mutex that took place.
+/// A successful call on a mutex.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum MutexOp {
     /// It was free and is held now.
@@ -12,12 +12,12 @@ pub enum MutexOp {
     Release,
 }
 
-/// A mutex, at first free.
+/// The model of an initially free mutex.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mutex;
 
 impl Model for Mutex {
-    /// Whether it is held.
+    /// True if the mutex is held.
     type State = bool;
     type Op = MutexOp;
 
@@ -45,7 +45,7 @@ impl Model for Mutex {
     }
 
     fn matters_before(&self, first: &MutexOp, _owed: bool, then: &MutexOp, _hint: u64) -> bool {
-        // Two of a kind never follow each other.
+        // Two equal operations are never legal in a row.
         first != then
     }
 }

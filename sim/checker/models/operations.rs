@@ -1,58 +1,58 @@
-//! What is asked of the objects, with the answers.
+//! The operations, with their results, of the register, queue, log and text models.
 
-/// What a register holds, by a number of the caller's choice; [`UNSET`] is none.
+/// A register's value, as a number that the caller assigns. [`UNSET`] means no value.
 pub type Held = u32;
 
 /// The value of a register that was never written.
 pub const UNSET: Held = 0;
 
-/// A call on a register with its answer.
+/// A call on a register with its result.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum RegisterOp {
-    /// It held this.
+    /// The register held this value.
     Read(Held),
-    /// It held something else than this.
+    /// The register held any value but this one.
     Differs(Held),
-    /// It holds this now.
+    /// The register was set to this value.
     Write(Held),
-    /// It held the first and holds the second now.
+    /// A compare-and-set replaced the first value with the second.
     Swap(Held, Held),
-    /// An answer that no register gives.
+    /// A result that no correct register gives.
     Impossible,
 }
 
 impl RegisterOp {
-    /// A compare-and-set that took place, or may have.
+    /// Returns the operation for a successful or unanswered compare-and-set.
     pub fn swap(from: Held, to: Held) -> Self {
-        // One that changes nothing is a read.
+        // A compare-and-set that changes nothing is a read.
         if from == to { Self::Read(from) } else { Self::Swap(from, to) }
     }
 
-    /// A compare-and-set that was refused because the register held `found`.
+    /// Returns the operation for a compare-and-set that failed because the register held `found`.
     pub fn mismatch(from: Held, found: Held) -> Self {
         if from == found { Self::Impossible } else { Self::Read(found) }
     }
 }
 
-/// A call on a queue with its answer. Values are numbers of the caller's choice.
+/// A call on a queue with its result. Values are numbers that the caller assigns.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum QueueOp {
-    /// The value went in at the end.
+    /// The value was added at the back.
     Enqueue(u32),
-    /// The value came out at the front.
+    /// The value was removed from the front.
     Dequeue(u32),
-    /// Whatever was at the front came out; nobody heard what.
+    /// The front value was removed, but the response was lost.
     DequeueAny,
-    /// The queue was empty.
+    /// A dequeue found the queue empty.
     Empty,
 }
 
-/// A call on a log with its answer. Values are numbers of the caller's choice.
+/// A call on a log with its result. Values are numbers that the caller assigns.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum LogOp {
-    /// The value went to this offset.
+    /// The value was appended at this offset.
     Append(u64, u32),
-    /// The value went to the end; nobody heard where that was.
+    /// The value was appended, but the response with its offset was lost.
     AppendAny(u32),
     /// The value was found at this offset.
     Read(u64, u32),
@@ -60,13 +60,13 @@ pub enum LogOp {
     Beyond(u64),
 }
 
-/// A call on a text with its answer.
+/// A call on a string with its result.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum TextOp {
-    /// It was this.
+    /// The string had this value.
     Get(String),
-    /// It is this now.
+    /// The string was set to this value.
     Put(String),
-    /// It ends in this now.
+    /// This suffix was appended.
     Append(String),
 }

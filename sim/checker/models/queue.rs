@@ -1,11 +1,11 @@
-//! A queue: first in, first out.
+//! The FIFO queue model.
 
 use super::operations::QueueOp;
 use super::queue_order;
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Quick, Timed};
 
-/// A queue, at first empty.
+/// The model of an initially empty queue.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue;
 
@@ -51,7 +51,7 @@ impl Model for Queue {
     fn family(&self, op: &QueueOp) -> Option<[u32; 2]> {
         match *op {
             QueueOp::Enqueue(value) | QueueOp::Dequeue(value) => Some([value, value]),
-            // What it took is not known.
+            // These operations may depend on any value.
             QueueOp::DequeueAny | QueueOp::Empty => None,
         }
     }
@@ -60,14 +60,14 @@ impl Model for Queue {
         use QueueOp::{Dequeue, DequeueAny, Empty, Enqueue};
         match (first, then) {
             (Enqueue(one), Enqueue(other)) => one != other,
-            // Unless the queue held nothing else, the front is another value, and there before and after.
+            // If the values differ, the dequeued one was already at the front, so the two commute.
             (Enqueue(one), Dequeue(other)) => one == other,
             (Enqueue(_), DequeueAny) => true,
             (Dequeue(_) | DequeueAny, Enqueue(_)) => false,
             (Dequeue(one), Dequeue(other)) => one != other,
             (Dequeue(_) | DequeueAny, Dequeue(_) | DequeueAny | Empty) => true,
             (Empty, Enqueue(_)) => owed,
-            // Never legal one after the other, or both look and change nothing.
+            // These pairs are never legal in a row, or neither changes the state.
             (Enqueue(_), Empty) | (Empty, Dequeue(_) | DequeueAny | Empty) => false,
         }
     }

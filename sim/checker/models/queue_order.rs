@@ -1,29 +1,31 @@
-//! Queues in which every value goes in once: what a history is, in O(n log n), without a search.
+//! Decides queue histories with unique values in O(n log n), without a search.
 //!
-//! A value has an interval in which it went in, and one in which it came out. The queue's order is one of the values,
-//! the same at both ends. A value `a` must come before `b` if it was in before `b` was asked in, or out before `b` was
-//! asked out, or out before `b` was asked in. Such an order exists if and only if no two values must each come before
-//! the other, because whatever blocks all others is the value with the earliest answer at one of the two ends; and
-//! given the order, each effect may take place as early as its invocation and the effects before it allow.
+//! Each value has an enqueue interval and a dequeue interval, and values leave in the order in
+//! which they enter. Value `a` must precede `b` if its enqueue returned before that of `b` was
+//! invoked, or if its dequeue returned before either operation of `b` was invoked. An order exists
+//! if and only if no two values must each precede the other, because a value that blocks all others
+//! has the earliest response at one of the two ends. Given the order, each operation takes effect
+//! as early as its invocation and its predecessors allow.
 //!
-//! A dequeue that found nothing is a moment at which nothing may be inside. A value is surely inside from the answer of
-//! its enqueue to the invocation of its dequeue. A moment of the dequeue's interval that no value covers will do, and
-//! it does not matter which: an order exists for all such moments or for none. If all is covered, that is a conflict.
-//! (These are the bad patterns of Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs", 2013.)
+//! An empty dequeue needs an instant at which the queue is empty. A value is certainly in the queue
+//! from the response of its enqueue to the invocation of its dequeue. Any instant of the empty
+//! dequeue's interval that no value covers will do: an order exists for all such instants or for
+//! none. A fully covered interval is a conflict. These are the bad patterns of Henzinger, Sezgin
+//! and Vafeiadis, "Aspect-oriented linearizability proofs", 2013.
 //!
-//! An enqueue that was never answered took effect if its value came out, and is not needed otherwise. Dequeues that were
-//! never answered take what nobody else took: the values that went in first, first, since a value that is in earlier
-//! must be out no later.
+//! An unanswered enqueue took effect if its value was dequeued, and is not needed otherwise.
+//! Unanswered dequeues take the values that no other dequeue took, oldest first, since an older
+//! value must leave no later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::operations::QueueOp;
 use crate::checker::model::{Quick, Timed};
 
-/// What `operations` are, where that can be told.
+/// Decides the history, if this algorithm can.
 ///
-/// A value that goes in more than once is taken for several: its dequeues in the order of their answers for its
-/// enqueues in theirs. That is a guess, so it can only tell an order and no conflict.
+/// A repeated value is treated as several values, by pairing its enqueues and dequeues in response
+/// order. That pairing is a guess, so it can yield an order but never a conflict.
 pub fn quick(operations: &[Timed<QueueOp>]) -> Quick {
     let history = Passages::read(operations);
     match history.order() {
@@ -33,7 +35,7 @@ pub fn quick(operations: &[Timed<QueueOp>]) -> Quick {
     }
 }
 
-/// An effect: its operation, and when it may take place.
+/// An operation's index and the interval in which it may take effect.
 #[derive(Clone, Copy, Debug)]
 struct Effect {
     index: usize,
@@ -41,11 +43,11 @@ struct Effect {
     end: u64,
 }
 
-/// A value on its way, or a moment at which nothing may be inside.
+/// The enqueue and dequeue of one value, or an instant at which the queue must be empty.
 #[derive(Clone, Copy, Debug)]
 struct Passage {
     enter: Effect,
-    /// None of a value that stays.
+    /// `None` if the value stays in the queue.
     leave: Option<Effect>,
     is_moment: bool,
 }
@@ -66,13 +68,13 @@ impl Passage {
 
 struct Passages {
     passages: Vec<Passage>,
-    /// Dequeues that found nothing.
+    /// Dequeues that found the queue empty.
     empties: Vec<Effect>,
-    /// Dequeues that were never answered.
+    /// Unanswered dequeues.
     takers: Vec<Effect>,
-    /// No value goes in twice.
+    /// True if no value is enqueued twice.
     is_sure: bool,
-    /// A value that came out more often than it went in: operations that show it.
+    /// The operations on a value that was dequeued more often than it was enqueued.
     unfounded: Option<Vec<usize>>,
 }
 
@@ -85,7 +87,7 @@ impl Passages {
             match timed.op {
                 QueueOp::Enqueue(value) => by_value.entry(value).or_default().0.push(effect),
                 QueueOp::Dequeue(value) => by_value.entry(value).or_default().1.push(effect),
-                // Who looked and was never answered says nothing.
+                // An unanswered read of an empty queue constrains nothing.
                 QueueOp::Empty if timed.returned.is_none() => {}
                 QueueOp::Empty => empties.push(effect),
                 QueueOp::DequeueAny => takers.push(effect),
@@ -99,7 +101,7 @@ impl Passages {
                 history.unfounded = Some(all.map(|effect| effect.index).collect());
                 continue;
             }
-            // Those that were never answered last, and only as far as they are needed.
+            // Unanswered enqueues sort last, and are used only if a dequeue needs them.
             entered.sort_by_key(|effect| (effect.end, effect.begin));
             left.sort_by_key(|effect| (effect.end, effect.begin));
             for (at, enter) in entered.into_iter().enumerate() {
@@ -112,7 +114,7 @@ impl Passages {
         history
     }
 
-    /// An order of operations, or the few that have none.
+    /// Returns a linearization, or the operations of a conflict.
     fn order(&self) -> Result<Vec<usize>, Vec<usize>> {
         if let Some(unfounded) = &self.unfounded {
             return Err(unfounded.clone());
@@ -125,7 +127,7 @@ impl Passages {
         Ok(effects_in_order(order.into_iter().map(|at| passages[at])))
     }
 
-    /// Gives the values that nobody took to the dequeues that were never answered.
+    /// Assigns the values without a dequeue to the unanswered dequeues.
     fn take_away(&self, passages: &mut [Passage]) {
         let mut takers = self.takers.clone();
         takers.sort_by_key(|taker| taker.begin);
@@ -137,9 +139,9 @@ impl Passages {
         }
     }
 
-    /// For every dequeue that found nothing, the first moment at which nothing is surely inside.
+    /// Finds for each empty dequeue the first instant at which no value is certainly in the queue.
     fn moments(&self, passages: &[Passage]) -> Result<Vec<Passage>, Vec<usize>> {
-        // The times in which a value is surely inside, merged where they meet.
+        // The intervals in which some value is certainly in the queue, merged where they touch.
         let mut inside: Vec<(u64, u64)> =
             passages.iter().map(|passage| (passage.enter.end, passage.leave_begin())).collect();
         inside.retain(|(from, to)| from < to);
@@ -166,11 +168,11 @@ impl Passages {
         Ok(moments)
     }
 
-    /// A conflict with everything that the dequeues that were never answered could have done about it.
+    /// Extends a conflict with the unanswered dequeues that could resolve it.
     fn with_takers(&self, passages: &[Passage], few: Vec<usize>) -> Vec<usize> {
         let takers: BTreeSet<usize> = self.takers.iter().map(|taker| taker.index).collect();
         let taken = |passage: &&Passage| passage.leave.is_some_and(|leave| takers.contains(&leave.index));
-        // Values of which it is known who took them were taken by nobody else.
+        // A value with a known dequeue cannot have been taken by an unanswered one.
         let may_be_taken =
             |passage: &&Passage| taken(passage) || (passage.leave.is_none() && !takers.is_empty());
         let open: BTreeSet<usize> =
@@ -178,13 +180,13 @@ impl Passages {
         if few.iter().all(|index| !open.contains(index)) {
             return few;
         }
-        // What took away another value could have taken away one of these.
+        // A dequeue that was assigned another value could have taken one of these.
         let others = passages.iter().filter(taken).flat_map(Passage::operations);
         few.into_iter().chain(others).chain(takers.iter().copied()).collect()
     }
 }
 
-/// The dequeue that found nothing and the values that are surely inside all the while, few of them.
+/// Returns the empty dequeue and the operations of a few values that cover its whole interval.
 fn cover(passages: &[Passage], empty: Effect) -> Vec<usize> {
     let mut sorted: Vec<&Passage> =
         passages.iter().filter(|passage| passage.enter.end < passage.leave_begin()).collect();
@@ -207,7 +209,8 @@ fn cover(passages: &[Passage], empty: Effect) -> Vec<usize> {
     few
 }
 
-/// Places of `passages` in an order that both ends allow, or the operations of two that block each other.
+/// Returns indexes of `passages` in an order that both ends of the queue allow, or the operations
+/// of two passages that block each other.
 fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
     let sorted = |key: &dyn Fn(&Passage) -> u64| {
         let mut places: Vec<usize> = (0..passages.len()).collect();
@@ -219,7 +222,7 @@ fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
     let enter_ends = sorted(&|passage| passage.enter.end);
     let leave_ends = sorted(&Passage::leave_end);
     let mut done = vec![false; passages.len()];
-    // How many of its two ends nothing blocks any more.
+    // For each passage, the number of its two ends that are no longer blocked.
     let mut free = vec![0_u8; passages.len()];
     let (mut entering, mut leaving, mut entered, mut left) = (0, 0, 0, 0);
     let mut ready: Vec<usize> = Vec::new();
@@ -253,7 +256,7 @@ fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
     Ok(order)
 }
 
-/// The effects of values in this order, each as early as it can be.
+/// Orders the operations of `passages`, each as early as possible.
 fn effects_in_order(passages: impl Iterator<Item = Passage>) -> Vec<usize> {
     let mut effects: Vec<(u64, usize, u8, usize)> = Vec::new();
     let (mut entered, mut left) = (0, 0);
@@ -275,7 +278,7 @@ fn effects_in_order(passages: impl Iterator<Item = Passage>) -> Vec<usize> {
     effects.into_iter().map(|(_, _, _, index)| index).collect()
 }
 
-/// A conflict of more operations than this is left to the search.
+/// Larger conflicts are left to the search.
 const CONFLICT_MAX: usize = 200;
 
 #[cfg(test)]
@@ -303,7 +306,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         assert_eq!(told(&operations), [0, 1, 3, 4]);
-        // Of two values that stay inside, one may have been taken by nobody knows whom.
+        // Two values now stay in the queue, and the unanswered dequeue may have taken one.
         operations.truncate(4);
         assert!(!matches!(quick(&operations), Quick::Conflict(few) if !few.contains(&2)));
     }

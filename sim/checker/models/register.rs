@@ -1,11 +1,11 @@
-//! A register: a value, at first none.
+//! The compare-and-set register model.
 
 use super::operations::{Held, RegisterOp, UNSET};
 use super::register_zones;
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Quick, Timed, Wants};
 
-/// A register.
+/// The model of an initially unset register.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Register;
 
@@ -46,12 +46,12 @@ impl Model for Register {
     fn matters_before(&self, first: &RegisterOp, owed: bool, then: &RegisterOp, _hint: u64) -> bool {
         use RegisterOp::{Differs, Impossible, Read, Swap, Write};
         match (*first, *then) {
-            // What `then` needs to find is what `first` leaves.
+            // `first` stores the value that `then` needs.
             (Write(left) | Swap(_, left), Read(found)) => left == found,
             (Write(left) | Swap(_, left), Differs(other)) => left != other,
             (Write(left) | Swap(_, left), Swap(found, _)) => left == found,
             (Write(_), Write(_)) => false,
-            // What `first` needs to find is lost after `then`.
+            // `then` destroys the value that `first` needs.
             (Swap(_, _), Write(_)) => owed,
             (Read(found), Write(left)) => owed && found != left,
             (Read(found), Swap(from, left)) => owed && found == from && found != left,

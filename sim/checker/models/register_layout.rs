@@ -1,42 +1,44 @@
-//! When the register holds which block of values: the order of blocks, and room in it for what was refused.
+//! Orders the blocks of a register history in time, and finds gaps for failed compare-and-sets.
 //!
-//! See [`super::register_zones`] for what a block is, and why this order explains what it does.
+//! [`super::register_zones`] defines blocks and argues why this order is a linearization.
 
 use super::operations::{Held, RegisterOp, UNSET};
 use crate::checker::model::Timed;
 
-/// Why there is no order.
+/// The reason why no order was found.
 pub enum Stop {
-    /// These operations have none.
+    /// These operations are not linearizable.
     Conflict(Vec<usize>),
-    /// A value is written twice, or no moment was found for something that was refused.
-    NotTold,
+    /// The algorithm cannot decide: a value is written twice, or a failed compare-and-set fits no
+    /// gap.
+    Undecided,
 }
 
-/// A chain of values, held in one piece.
+/// A chain of values that the register holds without interruption.
 pub struct Block {
-    /// The value that it begins with.
+    /// The first value of the chain.
     pub value: Held,
     /// Its operations, in order.
     pub order: Vec<usize>,
-    /// When the first of them is answered; 0 of the unset register.
+    /// The earliest response of its operations, or 0 for the unset register.
     pub first_end: u64,
-    /// When the last of them is invoked.
+    /// The latest invocation of its operations.
     pub last_begin: u64,
-    /// Enough of its operations to show when it must be held.
+    /// A subset of its operations that shows when the register must hold it.
     pub core: Vec<usize>,
 }
 
-/// When the register holds which block.
+/// The placement of all blocks in time.
 pub struct Layout {
-    /// Blocks that must be held for a time, in order.
+    /// Blocks that must be held throughout an interval, in order.
     held: Vec<Block>,
-    /// Blocks that need one moment, which that is, and whether it was chosen for a reason.
+    /// Blocks that need only an instant, each with that instant and a flag that [`Self::make_room`]
+    /// chose it.
     moments: Vec<(Block, (u64, u8), bool)>,
 }
 
 impl Layout {
-    /// Of these blocks; the conflict, where two of them must be held at once.
+    /// Places the blocks. Returns a conflict if two of them must be held at once.
     pub fn new(blocks: Vec<Block>) -> Result<Self, Stop> {
         let conflict = |one: &Block, other: &Block| {
             Stop::Conflict(one.core.iter().chain(&other.core).copied().collect())
@@ -49,7 +51,7 @@ impl Layout {
         }
         let mut layout = Self { held, moments: Vec::with_capacity(single.len()) };
         for block in single {
-            // Its latest moment, or the one before the piece that covers that.
+            // Use the block's latest instant, or the instant before the interval that covers it.
             let moment = match layout.held_at(block.first_end) {
                 Some(piece) if piece.first_end <= block.last_begin => return Err(conflict(piece, &block)),
                 Some(piece) => (piece.first_end, 0),
@@ -61,23 +63,24 @@ impl Layout {
         Ok(layout)
     }
 
-    /// The block that must be held at this time.
+    /// Returns the block that must be held at `time`.
     fn held_at(&self, time: u64) -> Option<&Block> {
         let after = self.held.partition_point(|piece| piece.first_end <= time);
         after.checked_sub(1).map(|at| &self.held[at]).filter(|piece| time <= piece.last_begin)
     }
 
-    /// All operations of the blocks.
+    /// Returns the operations of all blocks, in order.
     pub fn order(&self) -> Vec<usize> {
         let moments = self.moments.iter().map(|(block, moment, _)| (*moment, block));
         let held = self.held.iter().map(|block| ((block.first_end, 1), block));
         let mut placed: Vec<((u64, u8), &Block)> = moments.chain(held).collect();
-        // Of blocks at one moment, any order will do.
+        // Blocks at the same instant may come in any order.
         placed.sort_by_key(|(at, _)| *at);
         placed.into_iter().flat_map(|(_, block)| block.order.iter().copied()).collect()
     }
 
-    /// Moves a block into the interval of everything that found no place; whether any was moved.
+    /// Tries to move a block of another value into the interval of each unplaced operation. Returns
+    /// true if any block moved.
     pub fn make_room(&mut self, operations: &[Timed<RegisterOp>], unplaced: &[(usize, Held)]) -> bool {
         let mut has_moved = false;
         for &(index, value) in unplaced {
@@ -103,19 +106,19 @@ impl Layout {
     }
 }
 
-/// The gaps of an order: before its first operation, and after each.
+/// The gaps of an order: one before its first operation, and one after each operation.
 pub struct Gaps {
-    /// What the register holds in each gap.
+    /// The register's value in each gap.
     values: Vec<Held>,
-    /// The next gap in which it holds something else.
+    /// For each gap, the next gap with a different value.
     changes: Vec<usize>,
-    /// When each gap can begin at the earliest, and end at the latest.
+    /// The earliest start of each gap. `ends` has the latest end.
     begins: Vec<u64>,
     ends: Vec<u64>,
 }
 
 impl Gaps {
-    /// Of this order, places in the list of operations.
+    /// Computes the gaps of `order`, a list of indexes into `operations`.
     pub fn new(operations: &[Timed<RegisterOp>], order: &[usize]) -> Self {
         let mut values = vec![UNSET];
         let mut begins = vec![0];
@@ -136,7 +139,7 @@ impl Gaps {
         Self { values, changes, begins, ends }
     }
 
-    /// The first gap from `least` on that is open within [begin, end] and holds something else than `value`.
+    /// Returns the first gap from `least` on that overlaps `begin..end` and does not hold `value`.
     pub fn find(&self, least: usize, begin: u64, end: u64, value: Held) -> Option<usize> {
         let mut gap = least.max(self.ends.partition_point(|latest| *latest <= begin));
         if self.values.get(gap) == Some(&value) {
@@ -150,5 +153,5 @@ fn end(operations: &[Timed<RegisterOp>], index: usize) -> u64 {
     operations[index].returned.unwrap_or(u64::MAX)
 }
 
-/// How many blocks are looked at to make room for one operation.
+/// Maximum number of blocks examined to make room for one operation.
 const MOVABLE_MAX: usize = 2000;

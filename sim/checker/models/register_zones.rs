@@ -1,26 +1,28 @@
-//! Registers in which every value is written once: what a history is, in O(n log n), without a search.
+//! Decides register histories with unique values in O(n log n), without a search.
 //!
-//! All operations on one value belong together: its writer, its reads, and the compare-and-set that replaces it. A
-//! compare-and-set ties the value that it replaces to the one that it leaves, so values form *blocks*, chains that
-//! begin with a plain write (or with the unset register) and are held in one piece, in the order of the chain. Let f be
-//! when the first operation of a block is answered and s when its last is invoked:
+//! The operations on one value form a cluster: its writer, its reads, and the compare-and-set that
+//! replaces it. A compare-and-set links the old value to the new one, so values form *blocks*. A
+//! block is a chain that starts with a plain write or the unset register, and the register holds
+//! its values consecutively. Let f be the earliest response in a block and s its latest invocation:
 //!
 //! ```text
-//!  f < s: the register holds the block from f to s       s < f: one moment between s and f is enough
-//!     |--write--|                                           |----write----|
-//!               f===========s                                    s~~~~~~~~f
-//!                           |--read--|                           |--read--|
+//! f < s: the block is held from f to s       s < f: one instant between s and f is enough
+//!   |--write--|                                |----write----|
+//!             f===========s                         s~~~~~~~~f
+//!                         |--read--|                |---read---|
 //! ```
 //!
-//! The history is linearizable if and only if each block's own order can be had, no two pieces that must be held
-//! overlap, and no block that needs a moment has all its moments within such a piece (Gibbons and Korach, "Testing
-//! shared memories", 1997). That stays right with compare-and-sets: the operations of a chain fit into [f, s] in its
-//! order if none is answered before an earlier one is invoked. What was never answered took effect if its value was
-//! seen, and is not needed otherwise.
+//! The history is linearizable if and only if each block's internal order is feasible, no two held
+//! intervals overlap, and no block that needs an instant has all its instants inside a held
+//! interval (Gibbons and Korach, "Testing shared memories", 1997). This extends to
+//! compare-and-sets: a chain's operations fit into [f, s] in chain order if none returns before an
+//! earlier one is invoked. An unanswered operation took effect if its value was observed, and is
+//! not needed otherwise.
 //!
-//! A compare-and-set that was refused says only that the register held something else at some moment. One that falls
-//! within the time in which its value must be held is a conflict; for the others a moment is looked for in the order
-//! that the blocks give. Where none is found there, nothing is said, and the search decides.
+//! A failed compare-and-set says only that the register held another value at some instant. It is a
+//! conflict if it lies within the time in which its value must be held. Otherwise the algorithm
+//! looks for such an instant in the order of the blocks. If it finds none, the general search
+//! decides.
 
 use std::collections::BTreeMap;
 
@@ -28,16 +30,16 @@ use super::operations::{Held, RegisterOp, UNSET};
 use super::register_layout::{Block, Gaps, Layout, Stop};
 use crate::checker::model::{Quick, Timed};
 
-/// What `operations` are, where that can be told.
+/// Decides the history, if this algorithm can.
 pub fn quick(operations: &[Timed<RegisterOp>]) -> Quick {
     match Zones::read(operations).and_then(|zones| zones.order()) {
         Ok(order) => Quick::Order(order),
         Err(Stop::Conflict(few)) if few.len() <= CONFLICT_MAX => Quick::Conflict(few),
-        Err(Stop::Conflict(_) | Stop::NotTold) => Quick::Unknown,
+        Err(Stop::Conflict(_) | Stop::Undecided) => Quick::Unknown,
     }
 }
 
-/// What touches one value, by places in the list of operations.
+/// The indexes of the operations on one value.
 #[derive(Default)]
 struct Cluster {
     writer: Option<usize>,
@@ -59,13 +61,13 @@ impl<'a> Zones<'a> {
             if let RegisterOp::Write(value) | RegisterOp::Swap(_, value) = timed.op
                 && (value == UNSET || writers.insert(value, index).is_some())
             {
-                return Err(Stop::NotTold);
+                return Err(Stop::Undecided);
             }
         }
         for (index, _) in operations.iter().enumerate().filter(|(_, timed)| timed.returned.is_some()) {
             zones.put(index)?;
         }
-        // What was seen was written, if need be by an operation that was never answered.
+        // Every observed value needs a writer, which may be an unanswered operation.
         let mut unwritten: Vec<Held> = zones.clusters.keys().copied().collect();
         while let Some(value) = unwritten.pop() {
             let cluster = &zones.clusters[&value];
@@ -84,7 +86,7 @@ impl<'a> Zones<'a> {
         Ok(zones)
     }
 
-    /// Puts an operation that took effect to its values.
+    /// Adds an operation that took effect to the clusters of its values.
     fn put(&mut self, index: usize) -> Result<(), Stop> {
         match self.operations[index].op {
             RegisterOp::Read(value) => self.cluster(value).reads.push(index),
@@ -107,7 +109,7 @@ impl<'a> Zones<'a> {
         self.clusters.entry(value).or_default()
     }
 
-    /// The operations that lead to `value`, without those that only look.
+    /// Returns the chain of writers that leads to `value`.
     fn chain_to(&self, value: Held) -> Vec<usize> {
         let mut chain = Vec::new();
         let mut value = value;
@@ -145,8 +147,8 @@ impl<'a> Zones<'a> {
         }
         let seen = |cluster: &Cluster| cluster.reads.len() + usize::from(cluster.writer.is_some());
         if placed < self.clusters.values().map(seen).sum() {
-            // Compare-and-sets in a circle: none of them can be the first.
-            return Err(Stop::NotTold);
+            // The compare-and-sets form a cycle, so none of them can be first.
+            return Err(Stop::Undecided);
         }
         let mut layout = Layout::new(blocks)?;
         for _ in 0..ROUNDS_MAX {
@@ -160,10 +162,10 @@ impl<'a> Zones<'a> {
                 }
             }
         }
-        Err(Stop::NotTold)
+        Err(Stop::Undecided)
     }
 
-    /// The block that begins with `value`.
+    /// Builds the block that starts with `value`.
     fn block(&self, value: Held) -> Result<Block, Stop> {
         let mut order = Vec::new();
         let mut core = Vec::new();
@@ -196,12 +198,12 @@ impl<'a> Zones<'a> {
         self.refuted_differs(&order, &phases, &core)?;
         core.extend(first);
         core.extend(latest);
-        // The unset register is held from the start.
+        // The register is unset from the start.
         let first_end = if value == UNSET { 0 } else { first.map_or(0, |first| self.end(first)) };
         Ok(Block { value, order, first_end, last_begin: latest.map_or(0, |latest| self.begin(latest)), core })
     }
 
-    /// Looks for something refused while its value must be held.
+    /// Looks for a compare-and-set that failed while its expected value must have been held.
     fn refuted_differs(
         &self,
         order: &[usize],
@@ -211,7 +213,8 @@ impl<'a> Zones<'a> {
         if phases.iter().all(|(cluster, _)| cluster.differs.is_empty()) {
             return Ok(());
         }
-        // The earliest end from each place on, and the latest begin up to it.
+        // The earliest response of each suffix of `order`, and the latest invocation of each
+        // prefix.
         let mut ends = vec![(u64::MAX, 0); order.len() + 1];
         for (at, &index) in order.iter().enumerate().rev() {
             ends[at] = ends[at + 1].min((self.end(index), index));
@@ -221,7 +224,8 @@ impl<'a> Zones<'a> {
             begins[at + 1] = begins[at].max((self.begin(index), index));
         }
         for (number, (cluster, phase_begin)) in phases.iter().enumerate() {
-            // What replaces the value is the first of the next phase, and finds it still held.
+            // Include the first operation of the next phase: it replaces the value, so it still
+            // sees it.
             let phase_end = phases.get(number + 1).map_or(order.len(), |(_, next)| next + 1);
             let from = if cluster.writer.is_none() { (0, usize::MAX) } else { ends[*phase_begin] };
             let to = begins[phase_end];
@@ -237,8 +241,8 @@ impl<'a> Zones<'a> {
         Ok(())
     }
 
-    /// The order with everything that was refused put where the register holds something else; or what found no such
-    /// place, and its value.
+    /// Inserts each failed compare-and-set into `order` at a point with another value. The error
+    /// lists those that fit nowhere, with their expected values.
     fn with_differs(&self, order: &[usize]) -> Result<Vec<usize>, Vec<(usize, Held)>> {
         let mut refused: Vec<(usize, Held)> = Vec::new();
         for (value, cluster) in &self.clusters {
@@ -270,8 +274,8 @@ impl<'a> Zones<'a> {
     }
 }
 
-/// A conflict of more operations than this is left to the search, which tells it in fewer.
+/// Larger conflicts are left to the search, which finds a smaller witness.
 const CONFLICT_MAX: usize = 200;
 
-/// How often blocks are moved for what was refused.
+/// Maximum number of rounds of moving blocks to fit failed compare-and-sets.
 const ROUNDS_MAX: usize = 12;

@@ -1,10 +1,10 @@
-//! A text that grows: the object of the `kv-append` model.
+//! The `kv-append` model: a string with get, put and append.
 
 use super::operations::TextOp;
-use super::text_visibility::Sight;
+use super::text_visibility::ObservedText;
 use crate::checker::model::{Model, Timed, Work};
 
-/// A text, at first empty.
+/// The model of an initially empty string.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Text;
 
@@ -41,7 +41,7 @@ impl Model for Text {
     }
 
     fn as_searched<W: Work>(&self, operations: &[Timed<TextOp>], work: W) -> W::Output {
-        let (sight, operations) = Sight::of(operations);
+        let (sight, operations) = ObservedText::of(operations);
         work.on(&sight, &operations)
     }
 

@@ -1,9 +1,9 @@
-//! Texts, as far as anybody looks at them.
+//! A faster equivalent of the text model, which merges all strings that no `get` can observe.
 //!
-//! Of a text that grows only that counts which a `get` of the history can still see: a text that no text seen begins
-//! with is as good as any other such text, until it is put anew. So a state is a place in the texts seen, or
-//! *elsewhere*, and the answers seen say in which order appends were done, where any order of appends that nobody saw
-//! is the same. This loses nothing: from equal states here, equal operations give equal answers.
+//! A string that is not a prefix of any observed string stays unobservable until the next put, so
+//! all such strings behave alike. A state is therefore a prefix of an observed string, or
+//! *unobservable*. The observed strings then fix the order of appends, and all unobserved orders
+//! collapse into one. The reduction is exact: equal states give equal results for equal operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,38 +11,39 @@ use super::operations::TextOp;
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Timed};
 
-/// A place in the texts seen: the first of them that begins so, and how much of it that is.
+/// A prefix of an observed string: the index of the first string with that prefix, and its length.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub struct Place {
     text: usize,
     length: usize,
 }
 
-/// A call on a text with its answer, in places.
+/// A [`TextOp`] in terms of prefixes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
-pub enum SightOp {
-    /// It was this.
+pub enum ObservedOp {
+    /// The string had this value.
     Get(Place),
-    /// It is this now; `None` is elsewhere.
+    /// The string was set to this value. `None` is unobservable.
     Put(Option<Place>),
-    /// The word of this number was appended.
+    /// The word with this index was appended.
     Append(usize),
 }
 
-/// The texts that a history saw.
+/// The text model, reduced to the strings that one history observed.
 #[derive(Debug)]
-pub struct Sight<'a> {
-    /// In order; none is the beginning of another.
+pub struct ObservedText<'a> {
+    /// The observed strings, sorted. None is a prefix of another.
     texts: Vec<&'a str>,
-    /// The words appended, in order.
+    /// The appended words, sorted.
     words: Vec<&'a str>,
-    /// Of each word, those that follow it directly in some text, in order: mostly none, or one.
+    /// For each word, the sorted words that directly follow it in some string. Usually there is at
+    /// most one.
     followers: Vec<Vec<usize>>,
 }
 
-impl<'a> Sight<'a> {
-    /// What `operations` saw, and they themselves in its terms.
-    pub fn of(operations: &'a [Timed<TextOp>]) -> (Self, Vec<Timed<SightOp>>) {
+impl<'a> ObservedText<'a> {
+    /// Builds the model for `operations`, and translates them.
+    pub fn of(operations: &'a [Timed<TextOp>]) -> (Self, Vec<Timed<ObservedOp>>) {
         let mut texts = BTreeSet::new();
         let mut words = BTreeSet::new();
         for timed in operations {
@@ -70,15 +71,15 @@ impl<'a> Sight<'a> {
         (sight, timed)
     }
 
-    fn op(&self, op: &TextOp) -> SightOp {
+    fn op(&self, op: &TextOp) -> ObservedOp {
         match op {
             TextOp::Get(text) => match self.place(text) {
-                Some(place) => SightOp::Get(place),
+                Some(place) => ObservedOp::Get(place),
                 None => unreachable!("what was seen begins one of the texts"),
             },
-            TextOp::Put(text) => SightOp::Put(self.place(text)),
+            TextOp::Put(text) => ObservedOp::Put(self.place(text)),
             TextOp::Append(word) => {
-                SightOp::Append(self.words.partition_point(|other| other < &word.as_str()))
+                ObservedOp::Append(self.words.partition_point(|other| other < &word.as_str()))
             }
         }
     }
@@ -93,7 +94,7 @@ impl<'a> Sight<'a> {
         &self.texts[place.text][..place.length]
     }
 
-    /// Whether somebody saw `other` right behind `word`.
+    /// Returns true if an observed string has `other` directly after `word`.
     fn is_followed(&self, word: usize, other: usize) -> bool {
         self.followers[word].binary_search(&other).is_ok()
     }
@@ -103,7 +104,7 @@ impl<'a> Sight<'a> {
         if self.texts[place.text][place.length..].starts_with(word) {
             return Some(Place { text: place.text, length });
         }
-        // Texts that begin alike stand together.
+        // Strings with a common prefix are adjacent.
         let beginning = self.beginning(place);
         let behind = |text: &&str| match text.strip_prefix(beginning) {
             Some(rest) => rest < word,
@@ -115,13 +116,13 @@ impl<'a> Sight<'a> {
     }
 }
 
-/// Of each word, those that stand right behind it in a text.
+/// Returns, for each word, the words that directly follow it in one of `texts`.
 fn followers(texts: &[&str], words: &[&str]) -> Vec<Vec<usize>> {
     let numbers: BTreeMap<&str, usize> = words.iter().copied().zip(0..).collect();
     let lengths: BTreeSet<usize> = words.iter().map(|word| word.len()).filter(|length| *length > 0).collect();
     let mut followers = vec![BTreeSet::new(); words.len()];
     for text in texts {
-        // The words that end at each place, as far as the longest word back.
+        // The words that end at each position. Positions are cleared as the scan passes them.
         let mut ends: Vec<Vec<usize>> = vec![Vec::new(); text.len() + 1];
         for at in 0..text.len() {
             let before = std::mem::take(&mut ends[at]);
@@ -138,47 +139,47 @@ fn followers(texts: &[&str], words: &[&str]) -> Vec<Vec<usize>> {
     followers.into_iter().map(|behind| behind.into_iter().collect()).collect()
 }
 
-impl Model for Sight<'_> {
-    /// `None` is elsewhere.
+impl Model for ObservedText<'_> {
+    /// `None` is unobservable.
     type State = Option<Place>;
-    type Op = SightOp;
+    type Op = ObservedOp;
 
     fn initial(&self) -> Option<Place> {
         self.place("")
     }
 
-    fn step(&self, state: &Option<Place>, op: &SightOp) -> Option<Option<Place>> {
+    fn step(&self, state: &Option<Place>, op: &ObservedOp) -> Option<Option<Place>> {
         match *op {
-            SightOp::Get(place) => (*state == Some(place)).then_some(*state),
-            SightOp::Put(place) => Some(place),
-            SightOp::Append(word) => Some(state.and_then(|place| self.after(place, self.words[word]))),
+            ObservedOp::Get(place) => (*state == Some(place)).then_some(*state),
+            ObservedOp::Put(place) => Some(place),
+            ObservedOp::Append(word) => Some(state.and_then(|place| self.after(place, self.words[word]))),
         }
     }
 
-    fn is_pure(&self, op: &SightOp) -> bool {
+    fn is_pure(&self, op: &ObservedOp) -> bool {
         match op {
-            SightOp::Get(_) => true,
-            SightOp::Append(word) => self.words[*word].is_empty(),
-            SightOp::Put(_) => false,
+            ObservedOp::Get(_) => true,
+            ObservedOp::Append(word) => self.words[*word].is_empty(),
+            ObservedOp::Put(_) => false,
         }
     }
 
-    fn is_blind(&self, op: &SightOp) -> bool {
-        matches!(op, SightOp::Put(_) | SightOp::Append(_))
+    fn is_blind(&self, op: &ObservedOp) -> bool {
+        matches!(op, ObservedOp::Put(_) | ObservedOp::Append(_))
     }
 
-    fn overwrites(&self, op: &SightOp) -> bool {
-        matches!(op, SightOp::Put(_))
+    fn overwrites(&self, op: &ObservedOp) -> bool {
+        matches!(op, ObservedOp::Put(_))
     }
 
-    fn matters_before(&self, first: &SightOp, owed: bool, then: &SightOp, _hint: u64) -> bool {
-        use SightOp::{Append, Get, Put};
+    fn matters_before(&self, first: &ObservedOp, owed: bool, then: &ObservedOp, _hint: u64) -> bool {
+        use ObservedOp::{Append, Get, Put};
         match (*first, *then) {
             (Put(left), Get(found)) => left == Some(found),
             (Append(word), Get(found)) => self.beginning(found).ends_with(self.words[word]),
             (Put(_) | Append(_), Put(_)) | (Get(_), Get(_)) => false,
             (Put(_), Append(_)) => true,
-            // Where nobody saw one after the other, both orders lead elsewhere.
+            // If neither order was observed, both lead to the unobservable state.
             (Append(one), Append(other)) => {
                 one != other && (self.is_followed(one, other) || self.is_followed(other, one))
             }
@@ -191,18 +192,18 @@ impl Model for Sight<'_> {
         state.is_none()
     }
 
-    fn after_anything(&self, op: &SightOp) -> Option<Option<Place>> {
+    fn after_anything(&self, op: &ObservedOp) -> Option<Option<Place>> {
         match op {
-            SightOp::Get(place) => Some(Some(*place)),
-            SightOp::Put(place) => Some(*place),
-            SightOp::Append(_) => None,
+            ObservedOp::Get(place) => Some(Some(*place)),
+            ObservedOp::Put(place) => Some(*place),
+            ObservedOp::Append(_) => None,
         }
     }
 
     fn show(&self, state: &Option<Place>) -> Shown {
         Shown::text(match state {
             Some(place) => format!("{:?}", self.beginning(*place)),
-            None => "a text that nobody saw".to_owned(),
+            None => "a text that no get returned".to_owned(),
         })
     }
 }

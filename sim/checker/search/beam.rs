@@ -1,26 +1,26 @@
-//! A narrow sweep that goes back and widens when it is stuck.
+//! A beam search for one linearization, which backtracks and widens when it gets stuck.
 //!
-//! To prove that a history is linearizable, one order is enough, so most configurations may be dropped. Where those that
-//! were kept come to nothing, the sweep goes back to where it stood some events before and passes there again with more
-//! of them; each time it is stuck near the same place it goes back further and keeps more.
+//! One valid order proves a history linearizable, so the search may drop most configurations. If
+//! the retained ones all fail, it returns to an earlier checkpoint and retries with more. Each
+//! further failure near the same event goes back further and retains more.
 
-use super::sweep::{Effort, Passed, Stand, Sweep};
-use super::timeline::Course;
+use super::sweep::{Effort, Passed, Sweep, SweepState};
+use super::timeline::Timeline;
 use crate::checker::model::{Limits, Model};
 
-/// Looks for one order that explains every answer. False says nothing.
-pub fn explains<M: Model>(course: &Course<'_, M>, limits: Limits) -> bool {
+/// Returns true if it finds a linearization. False proves nothing.
+pub fn explains<M: Model>(timeline: &Timeline<'_, M>, limits: Limits) -> bool {
     let narrow =
         Effort { width: WIDTH, spare: Some(0), loose: false, rough: true, steps_max: limits.steps_max };
-    let mut sweep = Sweep::new(course, narrow);
-    let mut stands = Stands { all: vec![(0, sweep.stand.clone())], configurations: 0 };
-    // The furthest place where the sweep was stuck, and how often that was near there.
+    let mut sweep = Sweep::new(timeline, narrow);
+    let mut checkpoints = Checkpoints { all: vec![(0, sweep.position.clone())], configurations: 0 };
+    // The furthest event at which the search got stuck, and the number of failures near it.
     let (mut hard, mut failures) = (0, 0_u32);
     let mut at = 0;
-    while let Some(event) = course.events.get(at) {
+    while let Some(event) = timeline.events.get(at) {
         match sweep.pass(event) {
             Passed::On => {}
-            Passed::TooMuch => return false,
+            Passed::StepLimit => return false,
             Passed::Unexplained(_) => {
                 failures = if at > hard + STRIDE { 1 } else { failures + 1 };
                 hard = hard.max(at);
@@ -30,7 +30,7 @@ pub fn explains<M: Model>(course: &Course<'_, M>, limits: Limits) -> bool {
                 }
                 let spare = Some(failures);
                 sweep.effort = Effort { width, rough: failures < FAILURES_ROUGH, spare, ..narrow };
-                (at, sweep.stand) = stands.back_to(hard.saturating_sub(STRIDE << failures));
+                (at, sweep.position) = checkpoints.back_to(hard.saturating_sub(STRIDE << failures));
                 continue;
             }
         }
@@ -39,33 +39,34 @@ pub fn explains<M: Model>(course: &Course<'_, M>, limits: Limits) -> bool {
             sweep.effort = narrow;
         }
         if at % STRIDE == 0 {
-            stands.push(at, &sweep.stand, limits.configurations_max);
+            checkpoints.push(at, &sweep.position, limits.configurations_max);
         }
     }
     true
 }
 
-/// Where the sweep stood, by the number of events passed. The first is the beginning.
-struct Stands<S> {
-    all: Vec<(usize, Stand<S>)>,
-    /// In all of them but the first.
+/// Saved sweep states, each with the number of events processed. The first is the start.
+struct Checkpoints<S> {
+    all: Vec<(usize, SweepState<S>)>,
+    /// Number of configurations in all checkpoints but the first.
     configurations: usize,
 }
 
-impl<S: Clone + Ord> Stands<S> {
-    /// Forgets the oldest, except for the beginning, when there would be too many or too much in them.
-    fn push(&mut self, at: usize, stand: &Stand<S>, configurations_max: usize) {
-        self.all.push((at, stand.clone()));
-        self.configurations += stand.width();
-        while self.all.len() > STANDS_MAX || (self.all.len() > 1 && self.configurations > configurations_max)
+impl<S: Clone + Ord> Checkpoints<S> {
+    /// Adds a checkpoint. Drops the oldest ones, except the start, to stay within both limits.
+    fn push(&mut self, at: usize, position: &SweepState<S>, configurations_max: usize) {
+        self.all.push((at, position.clone()));
+        self.configurations += position.width();
+        while self.all.len() > CHECKPOINTS_MAX
+            || (self.all.len() > 1 && self.configurations > configurations_max)
         {
             let (_, forgotten) = self.all.remove(1);
             self.configurations -= forgotten.width();
         }
     }
 
-    /// The last stand that is no later than `place`; those after it are forgotten.
-    fn back_to(&mut self, place: usize) -> (usize, Stand<S>) {
+    /// Returns the last checkpoint at or before event `place`, and drops all later ones.
+    fn back_to(&mut self, place: usize) -> (usize, SweepState<S>) {
         while self.all.len() > 1 && self.all[self.all.len() - 1].0 > place {
             if let Some((_, forgotten)) = self.all.pop() {
                 self.configurations -= forgotten.width();
@@ -75,13 +76,14 @@ impl<S: Clone + Ord> Stands<S> {
     }
 }
 
-/// Configurations kept at first, and at most; each failure doubles them.
+/// The initial beam width. Each failure doubles it, up to `WIDTH_MAX`.
 const WIDTH: usize = 16;
 const WIDTH_MAX: usize = 16_384;
 
-/// From so many failures on, lost operations of different kinds are told apart.
+/// The number of failures from which unanswered operations of different kinds are distinguished.
 const FAILURES_ROUGH: u32 = 3;
 
-/// Events from stand to stand. The first failure goes twice as far back, and each further one twice as far again.
+/// Number of events between checkpoints. The first failure goes back twice this far, and each
+/// further one doubles the distance.
 const STRIDE: usize = 64;
-const STANDS_MAX: usize = 256;
+const CHECKPOINTS_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! Sets of slots. A slot below 64 costs no allocation.
+//! A bit set of slots, which allocates only for slots of 64 and above.
 
 /// A set of small numbers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
@@ -9,13 +9,13 @@ pub struct Bits {
 }
 
 impl Bits {
-    /// Whether `slot` is in the set.
+    /// Returns true if `slot` is in the set.
     pub fn has(&self, slot: usize) -> bool {
         let word = if slot < 64 { self.low } else { self.high.get(slot / 64 - 1).copied().unwrap_or(0) };
         word >> (slot % 64) & 1 == 1
     }
 
-    /// Puts `slot` in.
+    /// Inserts `slot`.
     pub fn add(&mut self, slot: usize) {
         if slot < 64 {
             self.low |= 1 << slot;
@@ -28,7 +28,7 @@ impl Bits {
         self.high[word] |= 1 << (slot % 64);
     }
 
-    /// Takes `slot` out.
+    /// Removes `slot`.
     pub fn remove(&mut self, slot: usize) {
         if slot < 64 {
             self.low &= !(1 << slot);
@@ -38,7 +38,7 @@ impl Bits {
         }
     }
 
-    /// Takes every member of `other` out.
+    /// Removes every member of `other`.
     pub fn remove_all(&mut self, other: &Self) {
         self.low &= !other.low;
         for (word, others) in self.high.iter_mut().zip(&other.high) {
@@ -47,25 +47,25 @@ impl Bits {
         self.trim();
     }
 
-    /// Whether every member is one of `other` too.
+    /// Returns true if this is a subset of `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         let high = self.high.len() <= other.high.len()
             && self.high.iter().zip(&other.high).all(|(word, others)| word & !others == 0);
         self.low & !other.low == 0 && high
     }
 
-    /// Whether any member is one of `other` too.
+    /// Returns true if the sets intersect.
     pub fn meets(&self, other: &Self) -> bool {
         self.low & other.low != 0
             || self.high.iter().zip(&other.high).any(|(word, others)| word & others != 0)
     }
 
-    /// How many members.
+    /// Returns the number of members.
     pub fn count(&self) -> u32 {
         self.low.count_ones() + self.high.iter().map(|word| word.count_ones()).sum::<u32>()
     }
 
-    /// The members, ascending.
+    /// Returns the members in ascending order.
     pub fn members(&self) -> impl Iterator<Item = usize> {
         let words = [self.low].into_iter().chain(self.high.iter().copied()).enumerate();
         words.flat_map(|(word, bits)| {

@@ -1,42 +1,43 @@
-//! Configurations: the ways in which the operations so far may have taken effect, none of them needless.
+//! The search frontier: the configurations (partial linearizations) that no other one dominates.
 
 use std::collections::BTreeMap;
 
 use super::bits::Bits;
 
-/// What a configuration may and must still do.
+/// The operations that a configuration may, or must, still linearize.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct Marks {
     /// Slots of open operations that may still take effect.
     pub available: Bits,
-    /// Slots of open operations that still must.
+    /// Slots of open operations that must still take effect.
     pub owed: Bits,
-    /// How many operations of each kind took effect that were never answered.
+    /// Number of unanswered operations of each kind that have taken effect.
     pub used: Used,
 }
 
 impl Marks {
-    /// Can do whatever `other` can.
+    /// Returns true if every continuation of `other` is also possible from `self`.
     fn dominates(&self, other: &Self) -> bool {
         other.available.is_within(&self.available)
             && self.owed.is_within(&other.owed)
             && self.used.is_within(&other.used)
     }
 
-    /// As [`Marks::dominates`], whatever the kinds of the lost operations used.
+    /// Like [`Marks::dominates`], but compares only the total of lost operations used.
     fn dominates_roughly(&self, other: &Self) -> bool {
         other.available.is_within(&self.available)
             && self.owed.is_within(&other.owed)
             && self.used.total <= other.used.total
     }
 
-    /// Less is more likely right, of what a search cannot keep all: few operations that were never answered.
+    /// Returns the priority for a truncated search. Lower is better: fewer lost operations used,
+    /// then fewer owed.
     fn rank(&self) -> (u32, u32) {
         (self.used.total, self.owed.count())
     }
 }
 
-/// Numbers by kind; kinds of which there is none are not held.
+/// Sparse counts by kind.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct Used {
     total: u32,
@@ -44,7 +45,7 @@ pub struct Used {
 }
 
 impl Used {
-    /// How many of `kind`.
+    /// Returns the count of `kind`.
     pub fn of(&self, kind: u32) -> u32 {
         match self.by_kind.binary_search_by_key(&kind, |entry| entry.0) {
             Ok(at) => self.by_kind[at].1,
@@ -52,12 +53,12 @@ impl Used {
         }
     }
 
-    /// How many in all.
+    /// Returns the sum of all counts.
     pub fn total(&self) -> u32 {
         self.total
     }
 
-    /// One more of `kind`.
+    /// Increments the count of `kind`.
     pub fn add(&mut self, kind: u32) {
         self.total += 1;
         match self.by_kind.binary_search_by_key(&kind, |entry| entry.0) {
@@ -66,7 +67,7 @@ impl Used {
         }
     }
 
-    /// No more of `kind`.
+    /// Removes the count of `kind`.
     pub fn forget(&mut self, kind: u32) {
         if let Ok(at) = self.by_kind.binary_search_by_key(&kind, |entry| entry.0) {
             self.total -= self.by_kind.remove(at).1;
@@ -78,7 +79,7 @@ impl Used {
     }
 }
 
-/// Configurations, none of which dominates another, by state.
+/// Configurations by state. None dominates another.
 #[derive(Clone, Debug)]
 pub struct Frontier<S> {
     by_state: BTreeMap<S, Vec<Marks>>,
@@ -87,27 +88,29 @@ pub struct Frontier<S> {
 }
 
 impl<S: Clone + Ord> Frontier<S> {
-    /// No configuration. A rough frontier keeps fewer: it takes lost operations of all kinds for alike.
+    /// Creates an empty frontier. A rough one treats all kinds of lost operations as equal, and so
+    /// retains fewer configurations.
     pub fn empty(rough: bool) -> Self {
         Self { by_state: BTreeMap::new(), count: 0, rough }
     }
 
-    /// How many configurations.
+    /// Returns the number of configurations.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// The states.
+    /// Returns the distinct states.
     pub fn into_states(self) -> Vec<S> {
         self.by_state.into_keys().collect()
     }
 
-    /// Every configuration.
+    /// Returns all configurations.
     pub fn iter(&self) -> impl Iterator<Item = (&S, &Marks)> {
         self.by_state.iter().flat_map(|(state, all)| all.iter().map(move |marks| (state, marks)))
     }
 
-    /// Adds a configuration; false when one that is there dominates it.
+    /// Adds a configuration and drops those that it dominates. Returns false, without adding it, if
+    /// an existing one dominates it.
     pub fn add(&mut self, state: S, marks: Marks) -> bool {
         let alike = self.by_state.entry(state).or_default();
         let dominates = if self.rough { Marks::dominates_roughly } else { Marks::dominates };
@@ -121,7 +124,7 @@ impl<S: Clone + Ord> Frontier<S> {
         true
     }
 
-    /// The configurations after `change` of the marks of each.
+    /// Returns the frontier after applying `change` to the marks of each configuration.
     pub fn changed(self, mut change: impl FnMut(&S, &mut Marks)) -> Self {
         let mut changed = Self::empty(self.rough);
         for (state, all) in self.by_state {
@@ -133,7 +136,7 @@ impl<S: Clone + Ord> Frontier<S> {
         changed
     }
 
-    /// Keeps `width` configurations at most, the likely ones; whether that is all.
+    /// Retains at most `width` configurations, by rank. Returns true if none was dropped.
     pub fn cut(&mut self, width: usize) -> bool {
         if self.count <= width {
             return true;

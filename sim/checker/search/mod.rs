@@ -1,33 +1,38 @@
-//! The search for a linearization: a frontier that moves through the history answer by answer.
+//! The general linearizability search, which advances a frontier of partial linearizations through
+//! the history, one response at a time.
 //!
-//! A *configuration* is one way in which the operations so far may have taken effect: the object's state, which open
-//! operations could still take effect (*available*), which of those still must (*owed*), and how many operations of
-//! each kind took effect that were never answered (*lost*). When an operation is answered, every configuration that
-//! still owes it takes effects, that one last, until it does not; those that cannot are dropped, and when none is left
-//! the history is not linearizable.
+//! A *configuration* is one way in which the operations so far may have taken effect. It has the
+//! object's state, the open operations that may still take effect (*available*), those of them that
+//! must (*owed*), and the count of each kind of unanswered (*lost*) operation that has taken
+//! effect. At a response, each configuration that still owes the operation linearizes other
+//! operations and then that one. Configurations that cannot are dropped. If none remains, the
+//! history is not linearizable.
 //!
-//! What keeps the frontier small:
+//! These rules keep the frontier small:
 //!
-//! * Of two configurations in one state, one with more available, less owed and fewer lost operations used can do
-//!   whatever the other can: only it is kept.
-//! * An operation that changes nothing takes effect as soon as the state allows: that costs nothing.
-//! * An operation that is legal and would leave the state as it is may have taken effect unseen. So may every open
-//!   operation with nothing to tell, just before one that overwrites the state. It is then no longer owed and still
-//!   available, which is more than either choice; the choice is made when it is answered, and then only if something
-//!   after that may still want its effect.
-//! * Only operations whose order matters to the one that is answered are tried before it
-//!   ([`Model::matters_before`], carried on from operation to operation): the others may come later as well.
-//! * Of two operations that are alike, the one that is answered first goes first, and one that is answered goes before
-//!   one that never is.
-//! * A lost operation is forgotten once nothing that it matters to can still come, or once all of its kind are used.
+//! * Of two configurations with the same state, one dominates if it has more available, less owed
+//!   and fewer lost operations used. Only that one is retained.
+//! * A read-only operation takes effect as soon as the state allows, which excludes no
+//!   continuation.
+//! * A legal operation that would leave the state unchanged may have taken effect unobserved. So
+//!   may any open blind operation, just before an overwrite. It is then no longer owed but still
+//!   available, which covers both choices. The search chooses at its response, and only if a later
+//!   operation may still depend on its effect.
+//! * Before the returning operation, the search tries only those whose order matters to it (the
+//!   transitive closure of [`Model::matters_before`]). The others can come later.
+//! * Of two equal operations, the one that returns first goes first, and an answered one goes
+//!   before a lost one.
+//! * A lost operation is forgotten once nothing that depends on it can follow, or once all of its
+//!   kind are used.
 //!
-//! Several kinds of effort ([`Effort`]) share this code. A full one keeps everything, so both its verdicts are right. A
-//! narrow one drops the configurations that look least likely, and a rough one those that used other lost operations
-//! than one that is there: what is left of them is right when it succeeds. A loose one lets a lost operation take effect
-//! any number of times, which only adds behaviour: it is right when it fails.
+//! Several levels of [`Effort`] share this code. A *full* search retains everything, so both of its
+//! verdicts are sound. A *narrow* search drops the least promising configurations, and a *rough*
+//! one also those that differ only in the kinds of lost operations used: their successes are sound.
+//! A *loose* search lets a lost operation take effect repeatedly, which only adds behaviours: its
+//! failures are sound.
 //!
-//! Where the model guesses which operations lead to an answer ([`Model::ways`]), a narrow search tries these first. They
-//! take effect as any others do, so a wrong guess costs time and proves nothing.
+//! A narrow search first tries the model's guesses ([`Model::ways`]). They are applied like any
+//! other operations, so a wrong guess only costs time.
 
 pub(super) mod beam;
 pub(super) mod bits;
@@ -40,40 +45,41 @@ pub(super) mod unanswered;
 
 use super::model::{Limit, Model, Timed};
 use super::search::sweep::{Effort, Passed, Sweep};
-use super::search::timeline::Course;
+use super::search::timeline::Timeline;
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Outcome<S> {
-    /// Some order of the operations explains every answer.
+    /// Some order of the operations explains every response.
     Linearizable,
-    /// None does: when this operation was answered, nothing explained it.
+    /// No order explains the response of this operation.
     Stuck {
-        /// Its place in the list of operations.
+        /// The index of the operation.
         operation: usize,
-        /// The states that were possible just before.
+        /// The states that were possible just before its response.
         states: Vec<S>,
     },
-    /// The effort did not suffice to know either; what it lacked.
+    /// The search reached this limit without a verdict.
     GaveUp(Limit),
 }
 
-/// Searches for a linearization of `operations`, in any order of the list.
+/// Searches for a linearization of `operations`, which may be listed in any order.
 pub fn search<M: Model>(model: &M, operations: &[Timed<M::Op>], effort: Effort) -> Outcome<M::State> {
-    let course = Course::new(model, operations);
-    let mut sweep = Sweep::new(&course, effort);
-    for event in &course.events {
+    let timeline = Timeline::new(model, operations);
+    let mut sweep = Sweep::new(&timeline, effort);
+    for event in &timeline.events {
         match sweep.pass(event) {
             Passed::On => {}
-            Passed::TooMuch => return Outcome::GaveUp(Limit::Steps),
-            // What was dropped might have explained it.
+            Passed::StepLimit => return Outcome::GaveUp(Limit::Steps),
+            // A dropped configuration might have explained the response.
             Passed::Unexplained(_) if !sweep.is_complete() => return Outcome::GaveUp(Limit::Configurations),
             Passed::Unexplained(states) => {
                 return Outcome::Stuck { operation: event.operation, states };
             }
         }
     }
-    // A lost operation that took effect twice explains nothing. To tell which did takes more configurations.
+    // A success is invalid if a lost operation took effect twice, and tracking that needs more
+    // configurations.
     if effort.loose && sweep.has_reused() {
         return Outcome::GaveUp(Limit::Configurations);
     }

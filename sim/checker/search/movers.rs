@@ -1,59 +1,60 @@
-//! What may take effect before an answer, and matters there.
+//! Selects the operations that the search must try before a response.
 
 use super::bits::Bits;
-use super::timeline::Course;
+use super::timeline::Timeline;
 use crate::checker::model::Model;
 
-/// Who takes effect.
+/// An operation that the search can linearize next.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Mover {
-    /// The open operation of this slot.
+    /// The open operation in this slot.
     Slot(usize),
     /// A lost operation of this kind.
     Lost(u32),
 }
 
-/// One that may take effect.
+/// A candidate for the next operation.
 #[derive(Clone, Debug)]
 pub struct Choice<'a, O> {
-    /// Who.
+    /// Its slot or kind.
     pub mover: Mover,
-    /// What it does.
+    /// The operation itself.
     pub op: &'a O,
-    /// Open operations that are alike and answered earlier.
+    /// Slots of equal open operations that return earlier.
     pub earlier: Bits,
 }
 
-/// Those that may take effect.
+/// All candidates for the next operation.
 #[derive(Debug)]
 pub struct Choices<'a, O> {
-    /// Of those that were lost, one of each kind.
+    /// One lost operation of each kind.
     pub lost: Vec<Choice<'a, O>>,
-    /// Those that will be answered.
+    /// Open operations that will return.
     pub open: Vec<Choice<'a, O>>,
 }
 
-/// What may take effect before `slot` and matters there, `slot` included, in a state of this hint: of the operations
-/// that are open, by their slots, and of the kinds of lost ones that are `live`.
+/// Returns the state-changing operations whose order matters to `slot`, including `slot` itself, in
+/// a state with this `hint`. They come from the open `slots` and the `live` kinds of lost
+/// operations.
 pub fn choices<'a, M: Model>(
-    course: &Course<'a, M>,
+    timeline: &Timeline<'a, M>,
     slots: &[Option<usize>],
     live: &[u32],
     slot: usize,
     hint: u64,
 ) -> Choices<'a, M::Op> {
     let open =
-        |slot: usize| slots[slot].map(|operation| (Mover::Slot(slot), &course.operations[operation].op));
+        |slot: usize| slots[slot].map(|operation| (Mover::Slot(slot), &timeline.operations[operation].op));
     let mut movers: Vec<(Mover, &'a M::Op)> = open(slot).into_iter().collect();
     let mut rest: Vec<(Mover, &'a M::Op)> =
         (0..slots.len()).filter(|other| *other != slot).filter_map(open).collect();
-    rest.extend(live.iter().map(|kind| (Mover::Lost(*kind), course.kinds.op(*kind))));
+    rest.extend(live.iter().map(|kind| (Mover::Lost(*kind), timeline.kinds.op(*kind))));
     let mut at = 0;
     while at < movers.len() {
         let then = movers[at].1;
         rest.retain(|(mover, first)| {
             let owed = matches!(mover, Mover::Slot(_));
-            let matters = course.model.matters_before(first, owed, then, hint);
+            let matters = timeline.model.matters_before(first, owed, then, hint);
             if matters {
                 movers.push((*mover, *first));
             }
@@ -61,10 +62,10 @@ pub fn choices<'a, M: Model>(
         });
         at += 1;
     }
-    movers.retain(|(_, op)| !course.model.is_pure_here(op, hint));
+    movers.retain(|(_, op)| !timeline.model.is_pure_here(op, hint));
     let deadline = |mover: &Mover| match mover {
         Mover::Slot(slot) => {
-            let returned = slots[*slot].and_then(|operation| course.operations[operation].returned);
+            let returned = slots[*slot].and_then(|operation| timeline.operations[operation].returned);
             (returned.unwrap_or(u64::MAX), *slot)
         }
         Mover::Lost(_) => (u64::MAX, usize::MAX),

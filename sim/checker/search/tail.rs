@@ -1,14 +1,15 @@
-//! The end of a history, by itself: an object that starts in a state that nobody knows.
+//! Checks a suffix of a history on its own, starting from an unknown state.
 
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Timed};
 
-/// A model of which nothing is known at first. It allows whatever the model allows from any state, and more.
+/// A model whose initial state is unknown. It allows at least all that the inner model allows from
+/// any state.
 #[derive(Clone, Copy, Debug)]
 pub struct Tail<'m, M>(pub &'m M);
 
 impl<M: Model> Model for Tail<'_, M> {
-    /// `None` may be any.
+    /// `None` stands for any state.
     type State = Option<M::State>;
     type Op = M::Op;
 
@@ -23,7 +24,8 @@ impl<M: Model> Model for Tail<'_, M> {
         }
     }
 
-    // What is left out here prunes less. What looks and changes nothing does change what is known.
+    // The pruning hooks keep their defaults. Even a read is not pure here, because it makes the
+    // state known.
     fn is_pure(&self, _op: &M::Op) -> bool {
         false
     }
@@ -41,8 +43,8 @@ impl<M: Model> Model for Tail<'_, M> {
     }
 }
 
-/// The operations that were open at `begin` or later. Of one that was open at `begin` nobody knows whether it took
-/// effect before or after, so it counts as never answered.
+/// Returns the operations that were in progress at `begin` or later. One that spans `begin` may
+/// have taken effect on either side, so it counts as unanswered.
 pub fn since<O: Clone>(operations: &[Timed<O>], begin: u64) -> Vec<Timed<O>> {
     let late = operations.iter().filter(|timed| timed.returned.is_none_or(|at| at > begin));
     late.map(|timed| Timed { returned: timed.returned.filter(|_| timed.invoked >= begin), ..timed.clone() })

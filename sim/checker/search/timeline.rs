@@ -1,24 +1,24 @@
-//! A history as a search goes through it.
+//! A history, preprocessed for the search.
 
 use super::unanswered::{Event, Kinds, LastUses, events};
 use crate::checker::model::{Model, Timed};
 
-/// A history as a search goes through it.
-pub struct Course<'a, M: Model> {
-    /// What the object is.
+/// The model, the operations and the tables derived from them.
+pub struct Timeline<'a, M: Model> {
+    /// The specification of the object.
     pub model: &'a M,
-    /// What was asked and answered.
+    /// The operations of the history.
     pub operations: &'a [Timed<M::Op>],
-    /// What happens, in order.
+    /// The events, in the order in which the search processes them.
     pub events: Vec<Event>,
-    /// Until when anybody may want the effect of an operation.
+    /// The last time at which each effect can matter.
     pub uses: LastUses,
-    /// The kinds of operations that were never answered.
+    /// The kinds of unanswered operations.
     pub kinds: Kinds<'a, M::Op>,
 }
 
-impl<'a, M: Model> Course<'a, M> {
-    /// Through these operations.
+impl<'a, M: Model> Timeline<'a, M> {
+    /// Preprocesses `operations`.
     pub fn new(model: &'a M, operations: &'a [Timed<M::Op>]) -> Self {
         let uses = LastUses::new(model, operations);
         let events = events(model, operations, &uses);

@@ -1,36 +1,37 @@
-//! Operations that were never answered: kinds of them, and until when anybody may want their effect.
+//! Groups unanswered (lost) operations into kinds, and computes how long their effects can matter.
 //!
-//! Two that ask for the same are alike from the moment at which both were asked for, so a search counts how many of a
-//! kind took effect, and never asks which.
+//! Two equal lost operations are interchangeable once both have been invoked. The search therefore
+//! counts how many of a kind took effect, and never tracks which.
 
 use std::collections::BTreeMap;
 
 use crate::checker::model::{Model, Timed, Wants};
 
-/// What happens, and in which order a search learns of it.
+/// One event that the search processes.
 #[derive(Clone, Copy, Debug)]
 pub struct Event {
     at: u64,
-    /// What happens to the operation.
+    /// The type of the event.
     pub kind: EventKind,
-    /// Its place in the list of operations.
+    /// The index of the operation.
     pub operation: usize,
 }
 
-/// At one place of the history, what is answered there is answered before anything new begins.
+/// The type of an event. At equal positions, events sort in this order, so responses precede
+/// invocations.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
 pub enum EventKind {
-    /// It was answered.
+    /// The operation returned.
     Returned,
-    /// Nobody can want its effect any more, nor that of any other of its kind.
+    /// No operation can depend on this lost operation, or on another of its kind, any more.
     Forgotten,
-    /// It was asked for, and will be answered.
+    /// The operation was invoked and will return.
     Invoked,
-    /// It was asked for, and will not be answered.
+    /// The operation was invoked and will never return.
     Lost,
 }
 
-/// What happens, in order. Operations that were never answered and that nothing wants do not happen at all.
+/// Returns the events in order. Lost operations that nothing can depend on are omitted.
 pub fn events<M: Model>(model: &M, operations: &[Timed<M::Op>], uses: &LastUses) -> Vec<Event> {
     let mut events = Vec::with_capacity(2 * operations.len());
     for (operation, timed) in operations.iter().enumerate() {
@@ -52,7 +53,7 @@ pub fn events<M: Model>(model: &M, operations: &[Timed<M::Op>], uses: &LastUses)
     events
 }
 
-/// When the last operation that may want the effect of another was answered.
+/// For each effect, the last response of an operation that may depend on it.
 #[derive(Debug)]
 pub struct LastUses {
     of_value: BTreeMap<u32, u64>,
@@ -61,11 +62,11 @@ pub struct LastUses {
 }
 
 impl LastUses {
-    /// Of these operations.
+    /// Computes the table for `operations`.
     pub fn new<M: Model>(model: &M, operations: &[Timed<M::Op>]) -> Self {
         let mut uses = Self { of_value: BTreeMap::new(), of_anything: 0, of_any_value: 0 };
         for timed in operations {
-            // An operation that was never answered may look at any time.
+            // An unanswered operation may observe the state at any later time.
             let end = timed.returned.unwrap_or(u64::MAX);
             match model.wants(&timed.op) {
                 Wants::Nothing => {}
@@ -80,8 +81,8 @@ impl LastUses {
         uses
     }
 
-    /// When the last operation that may want this effect was answered; 0 when there is none. It is the same for all
-    /// operations that are alike.
+    /// Returns the last response of an operation that may depend on `op`, or 0 if there is none.
+    /// Equal operations give equal results.
     pub fn of<M: Model>(&self, model: &M, op: &M::Op) -> u64 {
         let of_value = match model.leaves(op) {
             Some(value) => self.of_value.get(&value).copied().unwrap_or(0),
@@ -90,13 +91,13 @@ impl LastUses {
         of_value.max(self.of_anything)
     }
 
-    /// Whether anybody may want the effect of this operation, which was never answered.
+    /// Returns true if some operation may depend on the effect of the unanswered operation `lost`.
     pub fn want<M: Model>(&self, model: &M, lost: &Timed<M::Op>) -> bool {
         !model.is_pure(&lost.op) && self.of(model, &lost.op) > lost.invoked
     }
 }
 
-/// The kinds of operations that were never answered, numbered in the order of the operations.
+/// The distinct unanswered operations, numbered in order of appearance.
 #[derive(Debug)]
 pub struct Kinds<'a, O> {
     by_op: BTreeMap<&'a O, u32>,
@@ -104,7 +105,7 @@ pub struct Kinds<'a, O> {
 }
 
 impl<'a, O: Ord> Kinds<'a, O> {
-    /// Of these operations.
+    /// Collects the kinds in `operations`.
     pub fn new(operations: &'a [Timed<O>]) -> Self {
         let mut by_op = BTreeMap::new();
         let mut all = Vec::new();
@@ -117,17 +118,17 @@ impl<'a, O: Ord> Kinds<'a, O> {
         Self { by_op, all }
     }
 
-    /// How many kinds.
+    /// Returns the number of kinds.
     pub fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// The kind of `op`, when there is one.
+    /// Returns the kind of `op`, if it has one.
     pub fn of(&self, op: &O) -> Option<u32> {
         self.by_op.get(op).copied()
     }
 
-    /// What each of a kind does if it takes effect.
+    /// Returns the operation that all members of `kind` perform.
     pub fn op(&self, kind: u32) -> &'a O {
         self.all[kind as usize]
     }

@@ -1,4 +1,4 @@
-//! Answers explained by what the model guesses: which operations lead to a state where the answer is right.
+//! Explains a response with the operation sets that [`Model::ways`] guesses.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,9 +8,11 @@ use super::{Effort, Sweep, Tasks};
 use crate::checker::model::{Bounds, Model};
 
 impl<'a, M: Model> Sweep<'a, M> {
-    /// Adds to `after` configurations in which `slot` has taken effect last, by ways that the model guesses, some of
-    /// which pass by what other open operations look for. Whether a lost operation took effect; `None` when nothing was
-    /// guessed. Only a search that may drop something does so.
+    /// Adds to `after` the configurations that end with `slot`, using the model's guesses. A path
+    /// may pass through the states that other open reads need.
+    ///
+    /// Returns true if a lost operation took effect, or `None` if the search did not guess. Only a
+    /// search that may drop configurations guesses.
     pub(super) fn guess(
         &mut self,
         slot: usize,
@@ -20,7 +22,7 @@ impl<'a, M: Model> Sweep<'a, M> {
         let Effort { width, spare: Some(spare), steps_max, .. } = self.effort else { return None };
         let mut seen = Frontier::empty(self.effort.rough);
         let mut by_hint = BTreeMap::new();
-        if tasks.0.values().flatten().any(|task| !self.course.model.guesses(&task.state)) {
+        if tasks.0.values().flatten().any(|task| !self.timeline.model.guesses(&task.state)) {
             return None;
         }
         let mut lost_used = false;
@@ -28,7 +30,7 @@ impl<'a, M: Model> Sweep<'a, M> {
         let mut left: VecDeque<(M::State, Marks)> =
             first.map(|task| (task.state.clone(), task.marks.clone())).collect();
         while let Some((state, marks)) = left.pop_front() {
-            let others = self.stand.quiet.iter().copied().filter(|other| *other != slot);
+            let others = self.position.quiet.iter().copied().filter(|other| *other != slot);
             let goals: Vec<usize> =
                 [slot].into_iter().chain(others).filter(|goal| marks.owed.has(*goal)).collect();
             for goal in goals {
@@ -38,9 +40,9 @@ impl<'a, M: Model> Sweep<'a, M> {
                     return Some(lost_used);
                 }
                 let all = by_hint.entry((goal, self.hint(&state))).or_insert_with_key(|(goal, hint)| {
-                    choices(self.course, &self.stand.slots, &self.stand.live, *goal, *hint)
+                    choices(self.timeline, &self.position.slots, &self.position.live, *goal, *hint)
                 });
-                // What is looked for besides is mostly out of reach, and that takes long to tell.
+                // The other reads are usually unreachable, and proving that is slow.
                 let lost_max = if goal == slot || spare > 0 { 2 } else { 1 };
                 let reached = self.guessed(goal, all, &state, &marks, Bounds { spare, lost_max });
                 self.complete = false;
@@ -57,7 +59,8 @@ impl<'a, M: Model> Sweep<'a, M> {
         Some(lost_used)
     }
 
-    /// The configurations in which `goal` has taken effect: at once, or by the ways that the model guesses.
+    /// Returns the configurations in which `goal` has taken effect, directly or after a guessed
+    /// set.
     fn guessed(
         &mut self,
         goal: usize,
@@ -74,14 +77,14 @@ impl<'a, M: Model> Sweep<'a, M> {
             Mover::Lost(_) => false,
         };
         let left = |choice: &Choice<'a, M::Op>| match choice.mover {
-            Mover::Lost(kind) => self.stand.asked[kind as usize].saturating_sub(marks.used.of(kind)),
+            Mover::Lost(kind) => self.position.asked[kind as usize].saturating_sub(marks.used.of(kind)),
             Mover::Slot(_) => 0,
         };
         let open: Vec<&Choice<'a, M::Op>> = all.open.iter().filter(is_available).collect();
         let open_ops: Vec<&M::Op> = open.iter().map(|choice| choice.op).collect();
         let lost_ops: Vec<(&M::Op, u32)> = all.lost.iter().map(|choice| (choice.op, left(choice))).collect();
-        let Some(operation) = self.stand.slots[goal] else { return Vec::new() };
-        let ways = self.course.model.ways(state, self.op(operation), &open_ops, &lost_ops, bounds);
+        let Some(operation) = self.position.slots[goal] else { return Vec::new() };
+        let ways = self.timeline.model.ways(state, self.op(operation), &open_ops, &lost_ops, bounds);
         self.steps += ways.steps;
         let choice_at =
             |at: usize| open.get(at).copied().or_else(|| all.lost.get(at.checked_sub(open.len())?));
@@ -93,7 +96,8 @@ impl<'a, M: Model> Sweep<'a, M> {
         reached
     }
 
-    /// The configuration after all of these effects, in whatever order they can be; `None` when they cannot.
+    /// Applies all operations of `set`, greedily in any legal order. Returns `None` if it gets
+    /// stuck.
     fn moved_all(
         &mut self,
         set: Vec<&Choice<'a, M::Op>>,

@@ -1,4 +1,4 @@
-//! One passage of the frontier through a history, event by event.
+//! One pass of the search frontier through a history, event by event.
 
 mod guess;
 
@@ -7,52 +7,54 @@ use std::collections::BTreeMap;
 use super::bits::Bits;
 use super::frontier::{Frontier, Marks};
 use super::movers::{Choice, Mover, choices};
-use super::timeline::Course;
+use super::timeline::Timeline;
 use super::unanswered::{Event, EventKind};
 use crate::checker::model::Model;
 
-/// How hard a sweep tries.
+/// The limits and approximations of a sweep.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Effort {
-    /// Configurations held at once, of all states.
+    /// Maximum number of configurations retained.
     pub width: usize,
-    /// How many lost operations more than the fewest possible explain one answer; all when `None`.
+    /// Number of lost operations, beyond the fewest possible, that may explain one response. `None`
+    /// is unlimited.
     pub spare: Option<u32>,
-    /// Lost operations may take effect any number of times.
+    /// True if a lost operation may take effect any number of times.
     pub loose: bool,
-    /// Lost operations of all kinds count as alike: more is dropped, and nothing is refuted.
+    /// True if all kinds of lost operations count as equal. The sweep then drops more, and cannot
+    /// refute a history.
     pub rough: bool,
-    /// Steps of the model, in all.
+    /// Maximum total number of model steps.
     pub steps_max: u64,
 }
 
-/// What an event left of the frontier.
+/// The result of processing one event.
 pub enum Passed<S> {
-    /// Something.
+    /// Some configuration remains.
     On,
-    /// Nothing: these states were possible just before.
+    /// No configuration remains. These states were possible just before.
     Unexplained(Vec<S>),
-    /// A limit was reached.
-    TooMuch,
+    /// The step limit was reached.
+    StepLimit,
 }
 
-/// Where a sweep is.
+/// The state of a sweep between two events.
 #[derive(Clone)]
-pub struct Stand<S> {
+pub struct SweepState<S> {
     frontier: Frontier<S>,
     /// The open operation of each slot.
     pub slots: Vec<Option<usize>>,
-    /// Slots of open operations that may take effect unnoticed: those that look, those that tell nothing.
+    /// Slots of open operations that may take effect unobserved: reads and blind operations.
     quiet: Vec<usize>,
     blind: Bits,
-    /// How many operations of each kind were asked for so far and lost, and may be wanted.
+    /// For each kind, the number of lost operations invoked so far that may still matter.
     asked: Vec<u32>,
-    /// Kinds of which some configuration has one left.
+    /// Kinds of which some configuration has an unused operation.
     pub live: Vec<u32>,
 }
 
-impl<S: Clone + Ord> Stand<S> {
-    /// How many configurations it holds.
+impl<S: Clone + Ord> SweepState<S> {
+    /// Returns the number of configurations.
     pub fn width(&self) -> usize {
         self.frontier.count()
     }
@@ -60,30 +62,30 @@ impl<S: Clone + Ord> Stand<S> {
 
 /// A sweep through a history.
 pub struct Sweep<'a, M: Model> {
-    course: &'a Course<'a, M>,
-    /// How hard it tries.
+    timeline: &'a Timeline<'a, M>,
+    /// The current limits.
     pub effort: Effort,
-    /// Where it is.
-    pub stand: Stand<M::State>,
-    /// Steps of the model so far.
+    /// The current state.
+    pub position: SweepState<M::State>,
+    /// Number of model steps so far.
     pub steps: u64,
-    /// Nothing was dropped that might have led somewhere.
+    /// True if no viable configuration has been dropped.
     complete: bool,
-    /// A lost operation took effect in a loose search.
+    /// True if a lost operation took effect in a loose search.
     reused: bool,
 }
 
-/// A configuration from which an answer is to be explained.
+/// A configuration to expand in order to explain a response.
 struct Task<S> {
     state: S,
     marks: Marks,
-    /// Where it started from, as far as that tells what matters.
+    /// The [`Model::hint`] of the state that the expansion started from.
     hint: u64,
-    /// What was not lost was tried.
+    /// True once the open operations were tried, so that only the lost ones remain.
     has_moved: bool,
 }
 
-/// The configurations from which one answer is to be explained, by what it costs to look at them.
+/// The tasks for one response, ordered by lost operations used and then by operations owed.
 struct Tasks<S>(BTreeMap<(u32, u32), Vec<Task<S>>>);
 
 impl<S> Tasks<S> {
@@ -92,7 +94,8 @@ impl<S> Tasks<S> {
         self.0.entry((used, task.marks.owed.count())).or_default().push(task);
     }
 
-    /// The cheapest, and how many lost operations it has used or is about to.
+    /// Removes the cheapest task. Also returns the number of lost operations that it has used or is
+    /// about to use.
     fn pop(&mut self) -> Option<(u32, Task<S>)> {
         let mut level = self.0.first_entry()?;
         let (used, _) = *level.key();
@@ -105,32 +108,32 @@ impl<S> Tasks<S> {
 }
 
 impl<'a, M: Model> Sweep<'a, M> {
-    /// At the start.
-    pub fn new(course: &'a Course<'a, M>, effort: Effort) -> Self {
+    /// Creates a sweep at the start of the history.
+    pub fn new(timeline: &'a Timeline<'a, M>, effort: Effort) -> Self {
         let mut frontier = Frontier::empty(effort.rough);
-        frontier.add(course.model.initial(), Marks::default());
-        let stand = Stand {
+        frontier.add(timeline.model.initial(), Marks::default());
+        let position = SweepState {
             frontier,
             slots: Vec::new(),
             quiet: Vec::new(),
             blind: Bits::default(),
-            asked: vec![0; course.kinds.count()],
+            asked: vec![0; timeline.kinds.count()],
             live: Vec::new(),
         };
-        Self { course, effort, stand, steps: 0, complete: !effort.rough, reused: false }
+        Self { timeline, effort, position, steps: 0, complete: !effort.rough, reused: false }
     }
 
-    /// Nothing was dropped so far that might have led somewhere.
+    /// Returns true if no viable configuration has been dropped.
     pub fn is_complete(&self) -> bool {
         self.complete
     }
 
-    /// A lost operation took effect, and might have again.
+    /// Returns true if a lost operation took effect in a loose search, possibly more than once.
     pub fn has_reused(&self) -> bool {
         self.reused
     }
 
-    /// Goes past the next event.
+    /// Processes the next event.
     pub fn pass(&mut self, event: &Event) -> Passed<M::State> {
         match event.kind {
             EventKind::Invoked => self.open(event.operation),
@@ -142,26 +145,26 @@ impl<'a, M: Model> Sweep<'a, M> {
     }
 
     fn op(&self, operation: usize) -> &'a M::Op {
-        &self.course.operations[operation].op
+        &self.timeline.operations[operation].op
     }
 
     fn take_frontier(&mut self) -> Frontier<M::State> {
-        std::mem::replace(&mut self.stand.frontier, Frontier::empty(self.effort.rough))
+        std::mem::replace(&mut self.position.frontier, Frontier::empty(self.effort.rough))
     }
 
     fn open(&mut self, operation: usize) {
         let op = self.op(operation);
         let slot = self.free_slot();
-        self.stand.slots[slot] = Some(operation);
-        let (looks, blind) = (self.course.model.looks(op), self.course.model.is_blind(op));
+        self.position.slots[slot] = Some(operation);
+        let (looks, blind) = (self.timeline.model.looks(op), self.timeline.model.is_blind(op));
         if looks || blind {
-            self.stand.quiet.push(slot);
+            self.position.quiet.push(slot);
         }
         if blind {
-            self.stand.blind.add(slot);
+            self.position.blind.add(slot);
         }
         let frontier = self.take_frontier();
-        self.stand.frontier = frontier.changed(|state, marks| {
+        self.position.frontier = frontier.changed(|state, marks| {
             marks.available.add(slot);
             marks.owed.add(slot);
             if looks || blind {
@@ -171,7 +174,7 @@ impl<'a, M: Model> Sweep<'a, M> {
     }
 
     fn free_slot(&mut self) -> usize {
-        let slots = &mut self.stand.slots;
+        let slots = &mut self.position.slots;
         match slots.iter().position(Option::is_none) {
             Some(slot) => slot,
             None => {
@@ -182,32 +185,32 @@ impl<'a, M: Model> Sweep<'a, M> {
     }
 
     fn lose(&mut self, operation: usize) {
-        if let Some(kind) = self.course.kinds.of(self.op(operation)) {
-            self.stand.asked[kind as usize] += 1;
-            if !self.stand.live.contains(&kind) {
-                self.stand.live.push(kind);
+        if let Some(kind) = self.timeline.kinds.of(self.op(operation)) {
+            self.position.asked[kind as usize] += 1;
+            if !self.position.live.contains(&kind) {
+                self.position.live.push(kind);
             }
         }
     }
 
-    /// No operation of its kind can be of use any more.
+    /// Retires the kind of `operation`, which nothing can depend on any more.
     fn forget(&mut self, operation: usize) {
-        if let Some(kind) = self.course.kinds.of(self.op(operation)) {
+        if let Some(kind) = self.timeline.kinds.of(self.op(operation)) {
             self.retire(kind);
         }
     }
 
     fn retire(&mut self, kind: u32) {
-        if std::mem::take(&mut self.stand.asked[kind as usize]) == 0 {
+        if std::mem::take(&mut self.position.asked[kind as usize]) == 0 {
             return;
         }
-        self.stand.live.retain(|live| *live != kind);
-        self.stand.frontier = self.take_frontier().changed(|_, marks| marks.used.forget(kind));
+        self.position.live.retain(|live| *live != kind);
+        self.position.frontier = self.take_frontier().changed(|_, marks| marks.used.forget(kind));
     }
 
-    /// Retires the kinds of which every configuration has used all.
+    /// Retires the kinds that every configuration has used up.
     fn retire_used_up(&mut self) {
-        let Stand { frontier, asked, live, .. } = &self.stand;
+        let SweepState { frontier, asked, live, .. } = &self.position;
         let Some((_, first)) = frontier.iter().next() else { return };
         let used_up = |marks: &Marks, kind: u32| marks.used.of(kind) >= asked[kind as usize];
         let mut kinds: Vec<u32> = live.iter().copied().filter(|kind| used_up(first, *kind)).collect();
@@ -218,11 +221,12 @@ impl<'a, M: Model> Sweep<'a, M> {
     }
 
     fn answer(&mut self, operation: usize) -> Passed<M::State> {
-        let slot = self.stand.slots.iter().position(|open| *open == Some(operation));
+        let slot = self.position.slots.iter().position(|open| *open == Some(operation));
         let slot = slot.expect("what is answered was open");
         let before = self.take_frontier();
-        let timed = &self.course.operations[operation];
-        let wanted = timed.returned.is_none_or(|at| self.course.uses.of(self.course.model, &timed.op) > at);
+        let timed = &self.timeline.operations[operation];
+        let wanted =
+            timed.returned.is_none_or(|at| self.timeline.uses.of(self.timeline.model, &timed.op) > at);
         let mut after = Frontier::empty(self.effort.rough);
         let mut seen = Frontier::empty(self.effort.rough);
         let mut tasks = Tasks(BTreeMap::new());
@@ -245,15 +249,15 @@ impl<'a, M: Model> Sweep<'a, M> {
             Some(lost_used) if after.count() > 0 => lost_used,
             _ => match self.explain(slot, tasks, seen, &mut after) {
                 Some(lost_used) => lost_used,
-                None => return Passed::TooMuch,
+                None => return Passed::StepLimit,
             },
         };
-        self.stand.slots[slot] = None;
-        self.stand.quiet.retain(|quiet| *quiet != slot);
-        self.stand.blind.remove(slot);
+        self.position.slots[slot] = None;
+        self.position.quiet.retain(|quiet| *quiet != slot);
+        self.position.blind.remove(slot);
         self.complete &= after.cut(self.effort.width);
-        self.stand.frontier = after;
-        if self.stand.frontier.count() == 0 {
+        self.position.frontier = after;
+        if self.position.frontier.count() == 0 {
             return Passed::Unexplained(before.into_states());
         }
         if lost_used {
@@ -264,17 +268,17 @@ impl<'a, M: Model> Sweep<'a, M> {
 
     fn hint(&self, state: &M::State) -> u64 {
         if self.effort.loose {
-            return self.course.model.hint(state, None);
+            return self.timeline.model.hint(state, None);
         }
-        let open = self.stand.slots.iter().flatten().map(|operation| self.op(*operation));
-        let lost = self.stand.live.iter().flat_map(|kind| {
-            std::iter::repeat_n(self.course.kinds.op(*kind), self.stand.asked[*kind as usize] as usize)
+        let open = self.position.slots.iter().flatten().map(|operation| self.op(*operation));
+        let lost = self.position.live.iter().flat_map(|kind| {
+            std::iter::repeat_n(self.timeline.kinds.op(*kind), self.position.asked[*kind as usize] as usize)
         });
-        self.course.model.hint(state, Some(&mut open.chain(lost)))
+        self.timeline.model.hint(state, Some(&mut open.chain(lost)))
     }
 
-    /// Adds to `after` every configuration in which `slot` has taken effect last. Whether a lost operation took effect;
-    /// `None` when a limit was reached.
+    /// Adds to `after` every configuration that ends with `slot`. Returns true if a lost operation
+    /// took effect, or `None` at the step limit.
     fn explain(
         &mut self,
         slot: usize,
@@ -283,7 +287,7 @@ impl<'a, M: Model> Sweep<'a, M> {
         after: &mut Frontier<M::State>,
     ) -> Option<bool> {
         let mut by_hint = BTreeMap::new();
-        // The fewest lost operations with which the answer was explained.
+        // The fewest lost operations that have explained the response so far.
         let mut fewest = after.iter().map(|(_, marks)| marks.used.total()).min();
         let mut lost_used = false;
         while let Some((used, task)) = tasks.pop() {
@@ -298,7 +302,7 @@ impl<'a, M: Model> Sweep<'a, M> {
                 return None;
             }
             let choices = by_hint.entry(task.hint).or_insert_with(|| {
-                choices(self.course, &self.stand.slots, &self.stand.live, slot, task.hint)
+                choices(self.timeline, &self.position.slots, &self.position.live, slot, task.hint)
             });
             for choice in if task.has_moved { &choices.lost } else { &choices.open } {
                 let Some((state, marks)) = self.moved(choice, &task.state, &task.marks) else { continue };
@@ -309,7 +313,7 @@ impl<'a, M: Model> Sweep<'a, M> {
                     continue;
                 }
                 if !marks.owed.has(slot) {
-                    // It may have taken effect unseen, before an operation that overwrote it.
+                    // The operation may have taken effect unobserved, before an overwrite.
                     let mut unseen = marks.clone();
                     unseen.available.remove(slot);
                     fewest = Some(fewest.unwrap_or(u32::MAX).min(unseen.used.total()));
@@ -326,7 +330,8 @@ impl<'a, M: Model> Sweep<'a, M> {
         Some(lost_used)
     }
 
-    /// The configuration after one more effect; `None` when it cannot be, or another one serves better.
+    /// Returns the configuration after `choice`, or `None` if it is illegal or another choice
+    /// dominates it.
     fn moved(
         &mut self,
         choice: &Choice<'_, M::Op>,
@@ -340,7 +345,7 @@ impl<'a, M: Model> Sweep<'a, M> {
             }
             Mover::Slot(_) => choice.earlier.meets(&marks.available),
             Mover::Lost(kind) => {
-                let used_up = !self.effort.loose && marks.used.of(kind) >= self.stand.asked[kind as usize];
+                let used_up = !self.effort.loose && marks.used.of(kind) >= self.position.asked[kind as usize];
                 used_up || choice.earlier.meets(&marks.available)
             }
         };
@@ -348,37 +353,37 @@ impl<'a, M: Model> Sweep<'a, M> {
             return None;
         }
         self.steps += 1;
-        let model = self.course.model;
+        let model = self.timeline.model;
         let next = model.step(state, choice.op)?;
-        let hides = model.overwrites(choice.op) && marks.owed.meets(&self.stand.blind);
+        let hides = model.overwrites(choice.op) && marks.owed.meets(&self.position.blind);
         let mut marks = marks.clone();
         match choice.mover {
             Mover::Slot(slot) => {
                 marks.available.remove(slot);
                 marks.owed.remove(slot);
             }
-            // A lost operation is for what it changes, or for what it hides.
+            // A lost operation is useful only if it changes the state or hides blind operations.
             Mover::Lost(_) if model.is_hopeless(&next) => return None,
             Mover::Lost(_) if next == *state && !hides => return None,
             Mover::Lost(_) if self.effort.loose => self.reused = true,
             Mover::Lost(kind) => marks.used.add(kind),
         }
         if hides {
-            marks.owed.remove_all(&self.stand.blind);
+            marks.owed.remove_all(&self.position.blind);
         }
-        for &slot in &self.stand.quiet {
+        for &slot in &self.position.quiet {
             self.settle_one(slot, &next, &mut marks);
         }
         Some((next, marks))
     }
 
-    /// Lets an open operation take effect that the state allows, if it changes nothing.
+    /// Linearizes the open operation in `slot` if it is legal and leaves the state unchanged.
     fn settle_one(&self, slot: usize, state: &M::State, marks: &mut Marks) {
-        let Some(operation) = self.stand.slots[slot].filter(|_| marks.owed.has(slot)) else { return };
+        let Some(operation) = self.position.slots[slot].filter(|_| marks.owed.has(slot)) else { return };
         let op = self.op(operation);
-        if self.course.model.step(state, op).is_some_and(|next| next == *state) {
+        if self.timeline.model.step(state, op).is_some_and(|next| next == *state) {
             marks.owed.remove(slot);
-            if self.course.model.looks(op) {
+            if self.timeline.model.looks(op) {
                 marks.available.remove(slot);
             }
         }
