@@ -1,5 +1,7 @@
-//! An application with a bug, for the tests of what finds bugs: it counts, and its snapshots do not hold all of the count. The world,
-//! which tries snapshots out itself, finds such a bug as soon as there is one; so this one is none at the events at which it does.
+//! A buggy test application: a counter whose snapshots lose part of the count.
+//!
+//! The world restores snapshots as a check of its own, which would expose the bug without any
+//! fault. So the snapshot is correct at exactly the events at which the world checks it.
 
 use bytes::Bytes;
 use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
@@ -14,7 +16,7 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::{Asking, Workload};
 use crate::world::RESTORED_EVERY;
 
-/// It forgets some of its count when a node comes back on a snapshot.
+/// A counter that loses increments when a node restarts from a snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct Forgetful;
 
@@ -50,7 +52,7 @@ impl ChrApplication for Forgetful {
     }
 }
 
-/// It asks to count.
+/// A workload that only increments.
 #[derive(Clone, Debug)]
 pub(crate) struct Counts;
 
@@ -60,19 +62,20 @@ impl Workload<Forgetful> for Counts {
     }
 
     fn command(&mut self, _group: &GroupInit, asking: Asking, _draw: &mut Draw) -> Bytes {
-        // Long, so that the journal rolls and snapshots are written.
+        // Long commands make the journal roll over and trigger snapshots.
         Bytes::from(vec![asking.number as u8; 900])
     }
 }
 
-/// The application under every oracle, and a run that shows its bug among much that does not matter: of its eleven
-/// faults one late restart does, and that it is a future of another one does not.
+/// Returns the simulation and a run that exposes the bug amid noise. Only one late crash of its
+/// eleven faults is needed, and its fork is irrelevant.
 pub(crate) fn failing() -> (Simulation<Forgetful, Counts>, WorldConfig) {
     let mut config = quiet_config(&nodes_up_to(4), &["count", "count"]);
     config.engine.segment_bytes = 112 << 10;
     config.engine.flush_bytes_max = 32 << 10;
     config.engine.sealed_segments_target = 3;
-    // Who lags is waited for: a snapshot of a peer would show the bug without any fault.
+    // Retain the log for lagging replicas: a snapshot transfer would expose the bug without a
+    // fault.
     config.engine.sealed_segments_max = 64;
     config.limits.batch_bytes_max = 8 << 10;
     config.limits.command_bytes_max = 1 << 10;

@@ -1,24 +1,30 @@
-//! The simulated driver: a cluster of real [`chronon_core::node::Node`]s in one thread, from one seed.
+//! A deterministic simulator that runs a cluster of real [`chronon_core::node::Node`]s in one
+//! thread, injects faults and checks invariants. One seed determines the whole run.
 //!
-//! # Attack an application of your own
+//! # Test your own application
 //!
 //! 1. Implement [`chronon_core::kernel::ChrApplication`].
-//! 2. Say what its clients ask and what must hold in the end: a [`workload::Workload`]. That page has a whole test.
-//! 3. [`run::Simulation`] runs the two under every fault there is, a seed at a time; a [`run::Report`] tells what broke.
-//! 4. [`cli::main_of`] gives your program the commands of `chronon-sim`: `swarm` prints the line that replays a failure, `shrink` makes
-//!    a small [`scenario`] of it, and `explain` tells its story.
+//! 2. Implement [`workload::Workload`], which generates client requests and checks the final state.
+//!    Its page has a complete test.
+//! 3. Run seeds with [`run::Simulation`]. Each [`run::Report`] names the failure, if any.
+//! 4. Call [`cli::main_of`] to give your program the commands of `chronon-sim`: `swarm` prints a
+//!    replay command for each failure, `shrink` reduces it to a small [`scenario`], and `explain`
+//!    prints its timeline.
 //!
 //! `examples/seats.rs` in the repository does all four.
 //!
-//! # The other modules
+//! # Modules
 //!
-//! | | |
+//! | Purpose | Modules |
 //! |---|---|
-//! | what a run is | [`config`], [`plan`] (its faults), [`changes`] (of members), [`scenario`] |
-//! | the world | [`world`], [`disk`], [`net`], [`clock`], [`client`], [`sink`], [`random`] |
-//! | the judges | [`oracle`], [`checker`], [`marks`] |
-//! | many runs | [`swarm`], [`futures`], [`exhaust`], [`mutants`] |
-//! | a run that failed | [`trace`], [`shrink`], [`explain`], [`picture`] |
+//! | Describe a run | [`config`], [`faults`], [`scenario`] |
+//! | Execute it | [`run`], [`world`], [`workload`], [`standard`] (the built-in applications) |
+//! | Simulate disks, network and clocks | [`env`](mod@env), [`random`], [`time`] |
+//! | Check it | [`oracle`] (invariants), [`checker`] (linearizability), [`panics`] |
+//! | Record it | [`record`]: trace, counters, coverage marks |
+//! | Search many runs | [`search`]: swarms, forks, exhaustive crashes, shrinking, mutants |
+//! | Present a failure | [`report`]: text explanation, HTML report |
+//! | Command line | [`cli`], [`units`] |
 
 pub mod checker;
 pub mod cli;

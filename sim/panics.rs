@@ -1,4 +1,4 @@
-//! Panics of the code under test, caught and named.
+//! Catches panics of the code under test, with their message and source location.
 
 use std::cell::RefCell;
 use std::panic::{self, AssertUnwindSafe};
@@ -7,25 +7,25 @@ use std::sync::Once;
 use chronon_core::kernel::Guard;
 
 thread_local! {
-    /// The panic being caught in this thread; nothing is caught while it is `None`.
+    /// The slot for this thread's panic. While it is `None`, panics go to the previous hook.
     static CAUGHT: RefCell<Option<Caught>> = const { RefCell::new(None) };
 }
 
 /// A panic that was caught.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Caught {
-    /// What it said, and where it happened.
+    /// The panic message, including its location.
     pub message: String,
-    /// Where it happened: file and line.
+    /// The file and line of the panic.
     pub site: String,
 }
 
 static HOOK: Once = Once::new();
 
-/// Runs `what`; a panic becomes its message and place, and prints nothing.
+/// Runs `what` and catches a panic without printing it.
 ///
 /// # Errors
-/// The panic.
+/// The message and location of the panic.
 pub fn catch(what: impl FnOnce()) -> Result<(), Caught> {
     HOOK.call_once(|| {
         let before = panic::take_hook();
@@ -51,7 +51,7 @@ pub fn catch(what: impl FnOnce()) -> Result<(), Caught> {
     result.map_err(|_| caught)
 }
 
-/// What a simulated node's application is run under.
+/// The panic guard around the application code of a simulated node.
 pub const GUARD: Guard = Guard::new(|run| catch(run).map_err(|caught| caught.message));
 
 #[cfg(test)]

@@ -1,17 +1,20 @@
-//! Keyed randomness: a draw is a function of (seed, branch, purpose, entity, what it is about).
+//! Keyed randomness: each draw is a pure function of seed, branch, purpose, entity and subject.
 //!
-//! Nothing here counts draws. So when one fault, client or node is taken out of a run, every other draw stays as it
-//! was, and a failure can be shrunk. A key is folded word by word through a 64x64 -> 128 bit multiplication; what
-//! comes out seeds a small generator, for the few numbers that one subject needs. Golden tests pin both: a seed means
-//! the same on every machine and in every version.
+//! There is no shared generator state. Removing one fault, client or node from a run therefore
+//! leaves all other draws unchanged, which makes shrinking possible.
+//!
+//! A key is folded word by word through a 64x64 -> 128 bit multiplication. The result seeds a small
+//! generator for the few numbers that one subject needs. Golden tests pin both steps, so a seed
+//! gives the same draws on every machine and in every version.
 
-/// The randomness of one run.
+/// The source of all random draws of one run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Randomness {
     root: u64,
 }
 
-/// What a draw decides. Two purposes never share a draw, even about the same subject.
+/// The decision that a draw makes. Different purposes get independent draws, even for the same
+/// subject.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[repr(u64)]
 pub enum Purpose {
@@ -21,50 +24,51 @@ pub enum Purpose {
     Plan = 2,
     /// The entropy that a node is started with.
     Entropy = 3,
-    /// What happens to a message on a link.
+    /// The delay, loss or duplication of a message.
     Message = 4,
-    /// How long a disk operation takes.
+    /// The latency of a disk operation.
     DiskLatency = 5,
-    /// Which atomic units survive a crash.
+    /// The atomic write units that survive a crash.
     DiskCrash = 6,
-    /// What a client asks, and when.
+    /// The content and timing of client requests.
     Client = 7,
     /// Offset and drift of a clock.
     Clock = 8,
-    /// What the workload does.
+    /// The choices of the workload.
     Workload = 9,
-    /// What a link repeats.
+    /// The old messages that a link replays.
     Echo = 10,
-    /// What of a flush rots.
+    /// The part of a flush that is corrupted.
     Rot = 11,
-    /// What is looked up.
+    /// The log lookups of readers.
     Reader = 12,
-    /// What a sink does with an attempt.
+    /// The response of a sink to an attempt.
     Sink = 13,
-    /// What an operator does about side effects that were given up.
+    /// The operator's handling of dead-lettered side effects.
     Operator = 14,
-    /// What workers do.
+    /// The actions of workers.
     Worker = 15,
 }
 
 impl Randomness {
-    /// The randomness of `seed`. Branches of the same seed share nothing: a forked world takes another one.
+    /// Creates the source for one branch of `seed`. Branches are independent, and a fork switches
+    /// to another.
     pub fn new(seed: u64, branch: u64) -> Self {
         Self { root: fold(fold(START, seed), branch) }
     }
 
-    /// The draw for `purpose` that belongs to `entity` and is about `about`.
+    /// Returns the draw for `purpose`, `entity` and the subject `about`.
     pub fn draw(&self, purpose: Purpose, entity: u64, about: &[u64]) -> Draw {
         self.key(purpose, entity).draw(about)
     }
 
-    /// What the draws for `purpose` that belong to `entity` have in common.
+    /// Returns the key prefix that all draws for `purpose` and `entity` share.
     pub fn key(&self, purpose: Purpose, entity: u64) -> Key {
         Key { state: fold(fold(self.root, purpose as u64), entity), words: 0 }
     }
 }
 
-/// The beginning of the keys of many draws, to be folded once for all of them.
+/// A key prefix, folded once and reused for many draws.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Key {
     state: u64,
@@ -72,13 +76,13 @@ pub struct Key {
 }
 
 impl Key {
-    /// The key that goes on with `word`.
+    /// Returns the key extended by `word`.
     #[must_use]
     pub fn and(self, word: u64) -> Self {
         Self { state: fold(self.state, word), words: self.words + 1 }
     }
 
-    /// The draw that is about what the key holds and about `about`.
+    /// Returns the draw for this key extended by `about`.
     pub fn draw(self, about: &[u64]) -> Draw {
         let Self { state, words } = about.iter().fold(self, |key, word| key.and(*word));
         // The length keeps ([1], [0]) and ([1, 0]) apart.
@@ -86,32 +90,32 @@ impl Key {
     }
 }
 
-/// The numbers of one keyed draw.
+/// The random number generator of one keyed draw.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Draw {
     state: u64,
 }
 
 impl Draw {
-    /// The next 64 bits.
+    /// Returns the next 64 bits.
     pub fn word(&mut self) -> u64 {
         self.state = self.state.wrapping_add(STEP);
         finish(self.state)
     }
 
-    /// A number below `bound`; the bias is below bound / 2^64.
+    /// Returns a number below `bound`, with a bias below bound / 2^64.
     ///
     /// # Panics
-    /// When `bound` is zero.
+    /// If `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "a number below zero does not exist");
         ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     ///
     /// # Panics
-    /// When `low` is above `high`.
+    /// If `low` is above `high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         assert!(low <= high, "the range {low}..={high} is empty");
         match (high - low).checked_add(1) {
@@ -120,26 +124,27 @@ impl Draw {
         }
     }
 
-    /// True with this probability, given in parts per million.
+    /// Returns true with a probability of `ppm` parts per million.
     pub fn chance(&mut self, ppm: u32) -> bool {
         self.below(MILLION) < u64::from(ppm)
     }
 
-    /// True in half of all draws.
+    /// Returns true with probability one half.
     pub fn coin(&mut self) -> bool {
         self.word() >> 63 == 1
     }
 
-    /// One of `choices`.
+    /// Returns one of `choices`.
     ///
     /// # Panics
-    /// When there is none.
+    /// If `choices` is empty.
     pub fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         &choices[self.below(choices.len() as u64) as usize]
     }
 
-    /// A number around `typical` with a long tail: half of it at least, twice it in one draw of four, and up to
-    /// `typical << 6` in about one draw of a hundred.
+    /// Returns a long-tailed number around `typical`. The base is uniform from 0.5 to 1.5 times
+    /// `typical`. It is doubled at least once in one of four draws, twice in one of 16, and at most
+    /// six times.
     pub fn tailed(&mut self, typical: u64) -> u64 {
         let word = self.word();
         // Each pair of low zero bits doubles the scale, at most six times.
@@ -148,7 +153,7 @@ impl Draw {
         base << doublings
     }
 
-    /// 32 bytes.
+    /// Returns 32 random bytes.
     pub fn bytes32(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
         for chunk in bytes.chunks_exact_mut(8) {
@@ -176,14 +181,14 @@ fn fold(state: u64, word: u64) -> u64 {
     )
 }
 
-/// Spreads every bit over all others (the finaliser of SplitMix64).
+/// Mixes all bits (the finaliser of SplitMix64).
 fn finish(word: u64) -> u64 {
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     word ^ (word >> 31)
 }
 
-/// A million, the whole of a chance.
+/// A probability of 1, in parts per million.
 const MILLION: u64 = 1_000_000;
 const START: u64 = 0x6368_726f_6e6f_6e21;
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -1,8 +1,9 @@
-//! World time: the one clock that only the simulator sees. Integer nanoseconds from the start of a run.
+//! Simulated time, in integer nanoseconds since the start of a run. Nodes never see this clock
+//! directly.
 
 use std::fmt;
 
-/// A moment of a run.
+/// An instant in a run.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct WorldTime(u64);
 
@@ -10,27 +11,27 @@ impl WorldTime {
     /// The start of the run.
     pub const ZERO: Self = Self(0);
 
-    /// The moment `ns` nanoseconds after the start.
+    /// Returns the instant `ns` nanoseconds after the start.
     pub const fn from_nanos(ns: u64) -> Self {
         Self(ns)
     }
 
-    /// Nanoseconds since the start.
+    /// Returns the nanoseconds since the start.
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// The moment `ns` nanoseconds later.
+    /// Returns the instant `ns` nanoseconds later.
     pub const fn after(self, ns: u64) -> Self {
         Self(self.0.saturating_add(ns))
     }
 
-    /// Nanoseconds since `earlier`; zero when it is not earlier.
+    /// Returns the nanoseconds since `earlier`, or zero if it is later.
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// Seconds since the start, for people.
+    /// Returns the seconds since the start, for display.
     pub fn as_secs_f64(self) -> f64 {
         self.0 as f64 / 1e9
     }

@@ -1,4 +1,4 @@
-//! Seeds, spans and shards as people write them.
+//! Parsing and formatting of seeds, durations, shards, views and shell words.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,10 +7,10 @@ use chronon_core::types::View;
 
 use crate::time::{MICROSECOND, MILLISECOND, SECOND};
 
-/// Reads a seed: decimal or 0x hex, 64 bits.
+/// Parses a 64-bit seed in decimal or 0x hex.
 ///
 /// # Errors
-/// What was found and what is allowed.
+/// A message with the invalid text and the expected form.
 pub fn parse_seed(text: &str) -> Result<u64, String> {
     let parsed = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(hex) if !hex.starts_with('+') => u64::from_str_radix(hex, 16),
@@ -18,20 +18,20 @@ pub fn parse_seed(text: &str) -> Result<u64, String> {
         _ => "".parse(),
     };
     parsed.map_err(|_| {
-        format!("`{text}` is not a seed: decimal or 0x hex, at most 64 bits, such as 17 or 0x11")
+        format!("`{text}` is not a seed: expected a 64-bit number in decimal or 0x hex, such as 17 or 0x11")
     })
 }
 
-/// Reads a span such as `10s`, `1.5ms`, `1m30s` or `PT5M`; in nanoseconds.
+/// Parses a duration such as `10s`, `1.5ms`, `1m30s` or `PT5M` into nanoseconds.
 ///
 /// # Errors
-/// What was found and what is allowed.
+/// A message with the invalid text and the expected form.
 pub fn parse_span(text: &str) -> Result<u64, String> {
     let total = chronon_text::parse_span(text).map_err(|error| error.to_string())?.as_nanos();
-    u64::try_from(total).map_err(|_| format!("`{text}` is longer than 64 bits of nanoseconds"))
+    u64::try_from(total).map_err(|_| format!("`{text}` is too long: the maximum is about 584 years"))
 }
 
-/// A span as [`parse_span`] reads it, exactly.
+/// Formats a duration so that [`parse_span`] reads it back exactly.
 pub fn show_span(ns: u64) -> String {
     let (word, scale) = match ns {
         0..MICROSECOND => ("ns", 1),
@@ -47,29 +47,29 @@ pub fn show_span(ns: u64) -> String {
     }
 }
 
-/// A share of the seeds: those whose number modulo `of` is `index - 1`.
+/// A subset of the seeds: those whose remainder modulo `of` is `index - 1`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Shard {
-    /// Which, from 1.
+    /// The shard's number, from 1.
     pub index: u64,
-    /// Of how many.
+    /// The total number of shards.
     pub of: u64,
 }
 
 impl Shard {
-    /// Reads `I/N`.
+    /// Parses `I/N`.
     ///
     /// # Errors
-    /// What was found and what is allowed.
+    /// A message with the invalid text and the expected form.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let refuse = || format!("`{text}` is not a shard: I/N with 1 <= I <= N, such as 2/8");
+        let refuse = || format!("`{text}` is not a shard: expected I/N with 1 <= I <= N, such as 2/8");
         let (index, of) = text.split_once('/').ok_or_else(refuse)?;
         let shard =
             Self { index: index.parse().map_err(|_| refuse())?, of: of.parse().map_err(|_| refuse())? };
         if shard.index == 0 || shard.index > shard.of { Err(refuse()) } else { Ok(shard) }
     }
 
-    /// Whether the seed belongs to the share.
+    /// Returns true if `seed` belongs to this shard.
     pub fn takes(self, seed: u64) -> bool {
         seed % self.of == self.index - 1
     }
@@ -81,7 +81,7 @@ impl fmt::Display for Shard {
     }
 }
 
-/// A view for people: its epoch, unless that is the first, is a word of its own.
+/// Formats a view as `3`, or as `3 of epoch 2` after the first epoch.
 pub fn in_words(view: View) -> String {
     match view.epoch().get() {
         0 => view.to_string(),
@@ -89,7 +89,7 @@ pub fn in_words(view: View) -> String {
     }
 }
 
-/// The text with each view that it names by its number, such as `view 17`, as [`in_words`] has it.
+/// Reformats each raw view number in `text`, such as `view 17`, with [`in_words`].
 pub fn with_epochs(text: &str) -> String {
     let mut parts = text.split(VIEW);
     let mut told = parts.next().unwrap_or_default().to_owned();
@@ -106,12 +106,18 @@ pub fn with_epochs(text: &str) -> String {
 
 const VIEW: &str = "view ";
 
-/// The name of a file as a command takes it for one, whatever it begins with.
+/// Returns `count` and `noun`, with an "s" unless the count is 1.
+pub(crate) fn plural(count: impl fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// Prefixes `./` to a file name that would otherwise parse as an option.
 pub fn as_file(name: &str) -> Cow<'_, str> {
     if name.starts_with('-') { Cow::Owned(format!("./{name}")) } else { Cow::Borrowed(name) }
 }
 
-/// `word` as a shell takes it for one word.
+/// Quotes `word` for a shell, if necessary.
 pub fn quoted(word: &str) -> Cow<'_, str> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:=,+@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {

@@ -1,35 +1,37 @@
-//! `chronon-sim check`: linearizability of a recorded history, from anywhere.
+//! `chronon-sim check`: checks a history recorded from any system for linearizability.
 
-use std::io::{IsTerminal, Read};
+use std::io::{Read, Write};
 use std::path::PathBuf;
 
 use chronon_text::escape_line;
 use clap::Args;
 
+use super::print;
 use crate::checker::{History, Limit, Limits, MODELS, Value, Verdict, Violation, check, picture, tell};
 use crate::run::{ALL_HELD, GAVE_UP, INVARIANT_BROKE, NOTHING_COMPARED};
+use crate::units::plural;
 
-/// What to check, and how hard.
+/// Arguments of `check`.
 #[derive(Debug, Args)]
 #[command(after_long_help = FORMAT)]
 pub(super) struct CheckArgs {
-    /// The history, an event a line; - reads standard input.
+    /// The history, one JSON event per line; - reads standard input.
     #[arg(value_name = "HISTORY.jsonl")]
     history: PathBuf,
-    /// What the object is: cas-register, bank, kv-append, mutex, queue or log.
+    /// The data type that the history is checked against.
     #[arg(long, value_name = "NAME", value_parser = MODELS)]
     model: String,
-    /// Give up on an object when more ways than this would have to be held at once.
+    /// Give up on a key if the search must hold more than N candidate states at once.
     #[arg(long, value_name = "N", default_value_t = Limits::default().configurations_max,
         value_parser = positive)]
     configurations_max: usize,
-    /// Give up on an object after so many steps of the model.
+    /// Give up on a key after N steps of the model.
     #[arg(long, value_name = "N", default_value_t = Limits::default().steps_max,
         value_parser = clap::value_parser!(u64).range(1..))]
     steps_max: u64,
 }
 
-/// Checks and prints the verdict; the exit status.
+/// Checks the history, prints the verdict and returns the exit status.
 pub(super) fn run(args: &CheckArgs, json: bool) -> Result<u8, String> {
     let CheckArgs { history: path, model, configurations_max, steps_max } = args;
     let limits = Limits { configurations_max: *configurations_max, steps_max: *steps_max };
@@ -39,7 +41,8 @@ pub(super) fn run(args: &CheckArgs, json: bool) -> Result<u8, String> {
     if json {
         println!("{}", to_json(model, &history, &verdict));
     } else {
-        print!("{}", to_text(model, &history, &verdict, limits, std::io::stdout().is_terminal()));
+        let text = to_text(model, &history, &verdict, limits, print::has_colour());
+        print::exit_on_error(std::io::stdout().write_all(text.as_bytes()));
     }
     Ok(match verdict {
         Verdict::Linearizable { operations: 0, .. } => NOTHING_COMPARED,
@@ -62,17 +65,21 @@ fn text_of(path: &PathBuf) -> Result<String, String> {
 fn positive(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(number) if number > 0 => Ok(number),
-        _ => Err(format!("`{text}` is not a whole number from 1")),
+        _ => Err(format!("`{text}` is not a positive integer")),
     }
 }
 
 fn to_text(model: &str, history: &History, verdict: &Verdict, limits: Limits, colours: bool) -> String {
     match verdict {
         Verdict::Linearizable { operations: 0, .. } => {
-            "compared nothing: the history holds no operation that tells anything\n".to_owned()
+            "compared nothing: the history has no operation that can be checked\n".to_owned()
         }
         Verdict::Linearizable { keys, operations } => {
-            format!("linearizable: {operations} operations on {keys} keys, as a {model}\n")
+            format!(
+                "linearizable: {} on {}, as a {model}\n",
+                plural(operations, "operation"),
+                plural(keys, "key")
+            )
         }
         Verdict::GaveUp { key, limit } => {
             let limit = match limit {
@@ -101,20 +108,23 @@ fn violation_text(model: &str, history: &History, violation: &Violation, colours
     );
     text += &match (count, evidence.is_smallest) {
         (1, _) => "this operation alone shows it:\n".to_owned(),
-        (_, true) => format!("{count} operations show it, and none can be left out:\n"),
+        (_, true) => format!("{count} operations show it, and all are needed:\n"),
         (_, false) => {
-            format!("{count} operations show it; the bound on searches ended before fewer were found:\n")
+            format!("{count} operations show it; the search limit was reached, so fewer may suffice:\n")
         }
     };
     if evidence.since.is_some() {
-        text += "what the object was before them is taken to be unknown\n";
+        text += "the state before these operations is treated as unknown\n";
     }
     text += "\n";
     text += &picture(history, violation, colours);
     let shown: Vec<String> = evidence.states.iter().take(STATES_SHOWN).map(ToString::to_string).collect();
     let more = evidence.states.len().saturating_sub(STATES_SHOWN);
-    let more = if more > 0 { format!(" or {more} others") } else { String::new() };
-    text + &format!("\npossible just before that answer: {}{more}\n", escape_line(&shown.join(" or ")))
+    let more = if more > 0 { format!(" or {}", plural(more, "other")) } else { String::new() };
+    text + &format!(
+        "\npossible states just before that response: {}{more}\n",
+        escape_line(&shown.join(" or "))
+    )
 }
 
 fn to_json(model: &str, history: &History, verdict: &Verdict) -> serde_json::Value {
@@ -153,31 +163,33 @@ fn to_json(model: &str, history: &History, verdict: &Verdict) -> serde_json::Val
     }
 }
 
-/// What a history looks like.
-const FORMAT: &str = r#"A history is JSON Lines, an event a line, in the order in which things happened:
+/// The description of the history format in `--help`.
+const FORMAT: &str = r#"A history is a JSON Lines file with one event per line, in real-time order:
 
   {"process":3,"type":"invoke","f":"cas","key":"r","value":[1,4]}
   {"process":3,"type":"ok","f":"cas","key":"r","value":[1,4]}
 
-  process  who asks: a whole number; a process has one open operation
-  type     invoke, then ok: it took effect in between; fail: it did not; info, or nothing: nobody knows
+  process  the client, a non-negative integer; it has at most one operation in progress
+  type     invoke, followed by ok (took effect), fail (did not), or info or nothing (unknown)
   f        the operation
-  key      the object, any value; each is judged for itself (default: there is one alone)
-  value    of invoke what is asked, of ok the answer
-  error    why it failed; a cas that fails with "mismatch" binds: the value was not the first of the two
-  time     when, a whole number; index: the number of the line. Neither may go back
+  key      the object, any value; each key is checked separately (default: a single object)
+  value    the argument in an invoke event, the result in an ok event
+  error    the reason for a fail; a cas with "mismatch" asserts that the value was not `from`
+  time     an optional integer timestamp; it must not decrease
+  index    an optional event number; it must not decrease
 
-Lines of a process "nemesis" are skipped.
+Lines of the process "nemesis" are skipped.
 
-  model         begins as    operations: what is asked -> what is answered
-  cas-register  null         read -> value; write value; cas [from, to]
-  kv-append     ""           get -> text; put text; append text
-  mutex         free         acquire; release
-  queue         empty        enqueue value; dequeue -> value, or null of an empty one
-  log           empty        append value -> [offset, value]; read -> [offset, value], with null beyond the end
-  bank          any          transfer [from, to, amount]; read -> {"account": balance}"#;
+  model         initially  operations (argument -> result)
+  cas-register  null       read -> value; write value; cas [from, to]
+  kv-append     ""         get -> text; put text; append text
+  mutex         free       acquire; release
+  queue         empty      enqueue value; dequeue -> value, or null if empty
+  log           empty      append value -> [offset, value];
+                           read -> [offset, value], with a null value past the end
+  bank          any        transfer [from, to, amount]; read -> {"account": balance}"#;
 
-/// Possible states that are printed.
+/// Maximum number of possible states that a violation lists.
 const STATES_SHOWN: usize = 5;
 
 #[cfg(test)]
@@ -197,17 +209,18 @@ mod tests {
         let held = r#"{"process":1,"type":"invoke","f":"acquire","key":"m"}
 {"process":1,"type":"ok","f":"acquire","key":"m"}
 "#;
-        assert_eq!(told("mutex", held), "linearizable: 1 operations on 1 keys, as a mutex\n");
+        assert_eq!(told("mutex", held), "linearizable: 1 operation on 1 key, as a mutex\n");
         assert!(told("mutex", "").starts_with("compared nothing"));
         let text = told("mutex", &held.repeat(2));
         assert!(text.starts_with(
             "not linearizable as a mutex, key \"m\": nothing explains acquire: ok of process 1"
         ));
-        assert!(text.contains("2 operations show it, and none can be left out"), "{text}");
-        assert!(text.contains("possible just before that answer: held"), "{text}");
+        assert!(text.contains("2 operations show it, and all are needed"), "{text}");
+        assert!(text.contains("possible states just before that response: held"), "{text}");
     }
 
-    /// What process 1 asks, one after the other, and is answered; of what changes something, what it asks is the answer.
+    /// Builds a history of sequential calls by process 1. A mutation's response repeats its
+    /// argument.
     fn calls(calls: &[(&str, &str)]) -> String {
         let lines = calls.iter().map(|(f, value)| {
             let asked = if *f == "read" { "null" } else { value };
@@ -223,7 +236,7 @@ mod tests {
     fn states_are_told_by_the_values_of_the_history() {
         let possible = |model, lines: &str| {
             let text = told(model, lines);
-            let (_, states) = text.split_once("possible just before that answer: ").expect(&text);
+            let (_, states) = text.split_once("possible states just before that response: ").expect(&text);
             states.trim_end().to_owned()
         };
         assert_eq!(
@@ -244,11 +257,11 @@ mod tests {
         let writes = calls(&[("write", "3"); 6]);
         let text = told("cas-register", &(lost(2) + &lost(3) + &writes + &calls(&[("read", "77")])));
         assert!(text.contains("nothing explains read -> 77"), "{text}");
-        assert!(text.contains("2 operations show it, and none can be left out"), "{text}");
+        assert!(text.contains("2 operations show it, and all are needed"), "{text}");
     }
 
-    /// Sixteen transfers of which nobody heard again, of amounts that make up every even sum in one way only, and a read
-    /// of an odd one.
+    /// Builds a history of 16 unanswered transfers and one read. Every even sum has exactly one
+    /// subset of the transfers, and the read sees an odd sum.
     fn hard_history() -> String {
         let read = |balances: &str| {
             format!(

@@ -1,4 +1,4 @@
-//! `chronon-sim exhaust`.
+//! `chronon-sim exhaust`: tries every crash of a scenario or of a small built-in cluster.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -9,53 +9,59 @@ use chronon_core::kernel::ChrApplication;
 use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
-use super::{print, tell_record};
+use super::{print, print_record};
 use crate::run::{ALL_HELD, NOTHING_COMPARED, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::search::exhaust::{Crashes, Explored, Scope, explore, little_to_do, run_with};
 use crate::search::swarm::Record;
 use crate::search::swarm::record::program;
 use crate::time::WorldTime;
-use crate::units::{parse_span, show_span};
+use crate::units::{parse_span, plural, show_span};
 use crate::workload::Workload;
 
-/// Every crash there can be in a scenario, or on a small cluster: whenever a disk takes or completes something, with everything that a
-/// crash can leave of it.
+/// Try every possible crash of a small cluster or a scenario.
 ///
-/// No crash is drawn. Each different state is run to its end once, and judged by every oracle; the first failure ends it. One
-/// node dies, with and without what it said last, or all at once.
+/// Crashes nodes each time a disk accepts or completes an operation, and tries every disk state
+/// that the crash can leave. Either one node crashes, before or after it sends the messages of its
+/// last step, or all nodes crash together.
+///
+/// Nothing is random. Each distinct state runs to its end once, under every oracle. The first
+/// failure stops the search.
 #[derive(Debug, Args)]
 pub(super) struct ExhaustArgs {
-    /// A scenario file. Without one, a client asks a small cluster for little.
+    /// A scenario file [default: a small cluster with one client].
     file: Option<PathBuf>,
-    /// No crash before this moment of the run, such as 1.5s.
+    /// Do not crash before this simulated time, such as 1.5s.
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = parse_span)]
     from: u64,
-    /// Nodes of the small cluster.
+    /// Number of nodes in the small cluster.
     #[arg(long, value_name = "N", default_value = "1", conflicts_with = "file", value_parser = clap::value_parser!(u32).range(1..=3))]
     nodes: u32,
-    /// Requests of the one client.
+    /// Number of requests that its client sends.
     #[arg(long, value_name = "N", default_value = "8", conflicts_with = "file", value_parser = clap::value_parser!(u64).range(1..=1000))]
     requests: u64,
-    /// Crashes of one run, at most.
+    /// Maximum number of crashes per run.
     #[arg(long, value_name = "N", default_value = "2", value_parser = clap::value_parser!(u8).range(1..=8))]
     crashes: u8,
-    /// The first crash leaves all that was durable, but for one part of one disk: each flush and each copy of a manifest in turn, as a
-    /// whole and block by block. Others must have what is lost: three nodes, or a file with as many voters.
-    #[arg(long)]
+    /// Corrupt one part of one disk after the first crash.
+    ///
+    /// The crash keeps exactly the durable data. Each flush and each manifest copy is then
+    /// corrupted in turn, entirely and block by block. Needs groups of at least three voters, so
+    /// that peers can repair the damage.
+    #[arg(long = "corruption", alias = "rot")]
     rot: bool,
-    /// Only these crashes, as a failure names them.
+    /// Run only these crashes, as printed in a failure's replay command.
     #[arg(long, value_name = "CRASHES", value_parser = Crashes::parse)]
     only: Option<Crashes>,
-    /// Print everything that happens, a line a step.
+    /// Print the trace, one line per step.
     #[arg(long, requires = "only")]
     trace: bool,
-    /// Threads; one a core when not given.
+    /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
 }
 
-/// Explores, or runs what is named; the exit status is that of the failure, if there is one.
+/// Runs the search, or the crashes of `--only`, and returns the exit status.
 pub(super) fn run<A, W>(simulation: &Simulation<A, W>, args: &ExhaustArgs, json: bool) -> Result<u8, String>
 where
     A: ChrApplication,
@@ -65,10 +71,11 @@ where
     let config = match &args.file {
         Some(file) => {
             let scenario = Scenario::load(file, simulation.kinds())?;
-            // Whether there is anything to crash in: no crash of ours has to leave what a scenario expects.
+            // The scenario must pass without crashes. Its expectations do not apply to the runs
+            // with crashes.
             let report = scenario.judge(simulation.run(scenario.config.clone(), None));
             if report.cause.is_some() {
-                tell_record(&Record::of_scenario(&report, &scenario.name, &args.of()), json);
+                print_record(&Record::of_scenario(&report, &scenario.name, &args.of()), json);
                 return Ok(report.exit_code());
             }
             scenario.config
@@ -79,13 +86,13 @@ where
     if args.from >= config.faults_ns {
         let end = show_span(config.faults_ns);
         return Err(format!(
-            "--from {}: no crash comes after the first {end} of this run",
+            "--from {}: crashes are injected only in the first {end} of this run; choose an earlier time",
             show_span(args.from)
         ));
     }
     if args.rot && config.groups.iter().any(|init| init.voters.len() < 3) {
         return Err(
-            "--rot needs groups of three voters or more, such as --nodes 3: others must have what is lost"
+            "--corruption needs groups of at least three voters, so that peers can repair the damage; try --nodes 3"
                 .to_owned(),
         );
     }
@@ -93,15 +100,19 @@ where
     if let Some(crashes) = &args.only {
         let nodes = scope.config.nodes.len();
         if let Some(place) = crashes.places().find(|place| *place >= nodes) {
-            return Err(format!("--only {crashes}: there is no node {} among {nodes}", place + 1));
+            return Err(format!(
+                "--only {crashes}: there is no node {}; the cluster has {}",
+                place + 1,
+                plural(nodes, "node")
+            ));
         }
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-        let mut tell = |line: &str| print::end_unless(writeln!(out, "{line}"));
+        let mut tell = |line: &str| print::exit_on_error(writeln!(out, "{line}"));
         let tell: Option<&mut dyn FnMut(&str)> = if args.trace { Some(&mut tell) } else { None };
         let report = run_with(simulation, &scope, crashes, tell);
-        print::end_unless(out.flush());
+        print::exit_on_error(out.flush());
         drop(out);
-        tell_record(&args.record(&report, crashes), json);
+        print_record(&args.record(&report, crashes), json);
         return Ok(report.exit_code());
     }
     let stop = interrupt::flag()?;
@@ -110,7 +121,7 @@ where
     let wall = began.elapsed().as_secs_f64();
     let failure = found.failure.as_ref().map(|(crashes, report)| args.record(report, crashes));
     if let Some(record) = &failure {
-        tell_record(record, json);
+        print_record(record, json);
     }
     let Explored { states, cut_short, .. } = found;
     let held = if states == 0 { NOTHING_COMPARED } else { ALL_HELD };
@@ -124,8 +135,11 @@ where
             })
         );
     } else {
-        let cut = if cut_short { "; at some moments more could be left than was looked at" } else { "" };
-        println!("{states} different states after crashes, each run to its end, in {wall:.1} s{cut}");
+        let cut = if cut_short { "; some crashes had too many possible disk states to try all" } else { "" };
+        println!(
+            "{} after crashes, each run to its end, in {wall:.1} s{cut}",
+            plural(states, "different state")
+        );
     }
     if stop.load(Ordering::Relaxed) && exit == held {
         eprintln!("{}: stopped before the end", program());
@@ -135,7 +149,7 @@ where
 }
 
 impl ExhaustArgs {
-    /// What is crashed, as on a command line.
+    /// Returns the arguments that select the cluster or scenario.
     fn of(&self) -> String {
         let Self { file, nodes, requests, .. } = self;
         let small = || format!("--nodes {nodes} --requests {requests}");

@@ -1,4 +1,4 @@
-//! `chronon-sim explain`.
+//! `chronon-sim explain`: prints the timeline and the causes of a failure.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -6,22 +6,22 @@ use chronon_core::kernel::ChrApplication;
 use clap::Args;
 
 use super::progress::Progress;
-use super::subject::What;
+use super::subject::SubjectArgs;
 use crate::report::explain::{Explanation, Need, NoReturn, explain};
 use crate::run::Simulation;
 use crate::workload::Workload;
 
-/// What to explain.
+/// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
     #[command(flatten)]
-    what: What,
-    /// Threads; one a core when not given.
+    what: SubjectArgs,
+    /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
 }
 
-/// Runs it and tells the story; the exit status is that of the run.
+/// Prints the explanation and returns the exit status of the run.
 pub(super) fn run<A, W>(simulation: &Simulation<A, W>, args: &ExplainArgs, json: bool) -> Result<u8, String>
 where
     A: ChrApplication,
@@ -31,10 +31,10 @@ where
     let subject = args.what.find(simulation)?;
     let judge = |report| subject.judge(report);
     let progress = Progress::new("runs", None);
-    progress.say("the run itself".to_owned());
+    progress.set_status("the original run".to_owned());
     let progress = Mutex::new(progress);
     let tell = |what: &'static str| {
-        progress.lock().unwrap_or_else(PoisonError::into_inner).advance(format!("the last was {what}"));
+        progress.lock().unwrap_or_else(PoisonError::into_inner).advance(format!("finished {what}"));
     };
     let explanation = explain(simulation, &subject.config, &judge, super::jobs(args.jobs), &tell);
     progress.into_inner().unwrap_or_else(PoisonError::into_inner).finish();
@@ -42,7 +42,7 @@ where
     if json {
         println!("{}", to_json(name, &explanation));
     } else {
-        println!("{name}: {explanation}");
+        super::print::verdicts(&format!("{name}: {explanation}"));
     }
     Ok(explanation.report.exit_code())
 }
@@ -74,7 +74,7 @@ fn to_json(name: &str, explanation: &Explanation) -> serde_json::Value {
     })
 }
 
-/// The steps between which the door closed, and the event that closed it, if it is known.
+/// Returns the steps around the point of no return and, if known, the event between them.
 fn no_return_to_json(no_return: &NoReturn) -> serde_json::Value {
     let (open, closed, event) = match no_return {
         NoReturn::Always => (None, Some(0), None),

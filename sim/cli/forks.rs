@@ -1,18 +1,19 @@
-//! `chronon-sim replay SEED|FILE --fork-at STEP --futures K`: many futures of one moment of a run.
+//! `chronon-sim replay SEED|FILE --fork-at STEP --forks K`: runs many forks of one run.
 
 use std::collections::BTreeMap;
 
 use chronon_core::kernel::ChrApplication;
 
-use super::subject::{What, over};
+use super::subject::{SubjectArgs, fork_past_end};
 use crate::run::{CauseKey, Simulation, gravest};
 use crate::search::swarm::Record;
+use crate::units::plural;
 use crate::workload::Workload;
 
-/// Runs branches 1 to `count` from `step` on; the exit status is that of the gravest failure among them.
+/// Runs branches 1 to `count` from `step`, and returns the exit status of the most severe failure.
 pub(super) fn run<A, W>(
     simulation: &Simulation<A, W>,
-    what: &What,
+    what: &SubjectArgs,
     (step, count): (u64, u64),
     json: bool,
 ) -> Result<u8, String>
@@ -24,19 +25,19 @@ where
     let subject = what.find(simulation)?;
     let (jobs, never) = (super::jobs(None), |_: &_| false);
     let reports = simulation.futures(&subject.config, (step, count), subject.ahead(), jobs, &never);
-    let reports = reports.map_err(|report| over(step, &report))?;
+    let reports = reports.map_err(|report| fork_past_end(step, &report))?;
     let records: Vec<Record> =
         reports.into_iter().map(|report| subject.record(&subject.judge(report))).collect();
     if json {
         records.iter().for_each(|record| println!("{}", record.to_line()));
     } else {
-        tell(&subject.name, step, &records);
+        print_causes(&subject.name, step, &records);
     }
     Ok(gravest(records.iter().map(|record| record.exit)))
 }
 
-/// How many fail, and for each cause the first that does.
-fn tell(name: &str, step: u64, records: &[Record]) {
+/// Prints the number of failed forks and the first fork of each cause.
+fn print_causes(name: &str, step: u64, records: &[Record]) {
     let mut causes: BTreeMap<CauseKey, Vec<&Record>> = BTreeMap::new();
     for record in records {
         if let Some(key) = record.key() {
@@ -44,9 +45,9 @@ fn tell(name: &str, step: u64, records: &[Record]) {
         }
     }
     let failed: usize = causes.values().map(Vec::len).sum();
-    println!("{name}, from step {step} on: {} futures, {failed} fail", records.len());
+    println!("{name}, from step {step} on: {}, {failed} fail", plural(records.len(), "fork"));
     for (CauseKey { exit, kind, site }, records) in &causes {
-        println!("FAILED {} x {kind} at {site} (exit {exit})", records.len());
+        super::print::verdicts(&format!("FAILED {} x {kind} at {site} (exit {exit})", records.len()));
         if let Some(Record { cause: Some(cause), replay, .. }) = records.first() {
             println!("  {cause}\n  replay: {replay}");
         }

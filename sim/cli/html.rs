@@ -1,4 +1,4 @@
-//! `chronon-sim replay --html`.
+//! `chronon-sim replay --html`: writes the HTML report of a run.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -6,14 +6,14 @@ use std::path::Path;
 
 use chronon_core::kernel::ChrApplication;
 
+use super::print_record;
 use super::subject::Subject;
-use super::tell_record;
 use crate::report::explain::point_of_no_return;
 use crate::report::html::watch;
 use crate::run::Simulation;
 use crate::workload::Workload;
 
-/// Runs it, and writes the page of it to `path`; the exit status is that of the run.
+/// Replays `subject`, writes its report to `path`, and returns the exit status of the run.
 pub(super) fn replay<A, W>(
     simulation: &Simulation<A, W>,
     subject: Subject,
@@ -26,7 +26,7 @@ where
     Simulation<A, W>: Sync,
 {
     let unwritable = |error: std::io::Error| format!("--html {}: {error}", path.display());
-    // Before the run, not after it.
+    // Open the file first, so that a bad path fails before the run.
     let mut file =
         OpenOptions::new().create(true).write(true).truncate(true).open(path).map_err(unwritable)?;
     let (report, picture) = watch(simulation, subject.config.clone());
@@ -35,9 +35,9 @@ where
     let no_return = point_of_no_return(simulation, &subject.config, &report, super::jobs(None));
     let page = picture.page(&subject.name, &record.replay, &report, no_return.as_ref());
     file.write_all(page.as_bytes()).map_err(unwritable)?;
-    tell_record(&record, json);
+    print_record(&record, json);
     if !json {
-        println!("  picture: {}", path.display());
+        println!("  HTML report: {}", path.display());
     }
     Ok(record.exit)
 }

@@ -1,4 +1,4 @@
-//! Ctrl-C: the first asks to stop, the second kills.
+//! Ctrl-C handling: the first signal requests a clean stop, and the second kills the process.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -6,18 +6,18 @@ use std::sync::atomic::AtomicBool;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-/// The exit status of a command that was stopped before anything failed.
+/// The exit status of a command that was interrupted before any failure.
 pub(super) const INTERRUPTED: u8 = 130;
 
-/// A flag that the first SIGINT or SIGTERM sets. The next one ends the process as if nobody had listened.
+/// Returns a flag that the first SIGINT or SIGTERM sets. The next signal has its default effect.
 ///
 /// # Errors
-/// When the system refuses.
+/// If a signal handler cannot be installed.
 pub(super) fn flag() -> Result<Arc<AtomicBool>, String> {
     let stop = Arc::new(AtomicBool::new(false));
-    let refuse = |error| format!("Ctrl-C cannot be listened to: {error}");
+    let refuse = |error| format!("cannot install the Ctrl-C handler: {error}");
     for signal in [SIGINT, SIGTERM] {
-        // In this order: the first signal finds the flag as it was, and then sets it.
+        // Handlers run in this order, so the first signal sees the flag unset and then sets it.
         flag::register_conditional_default(signal, Arc::clone(&stop)).map_err(refuse)?;
         flag::register(signal, Arc::clone(&stop)).map_err(refuse)?;
     }

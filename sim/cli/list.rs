@@ -1,4 +1,4 @@
-//! `chronon-sim list`.
+//! `chronon-sim list`: prints the names that scenarios and results use.
 
 use std::path::Path;
 
@@ -10,10 +10,10 @@ use crate::oracle;
 use crate::run::ALL_HELD;
 use crate::scenario::{self, Key, Scenario, Table};
 
-/// Where scenarios lie in the repository.
+/// The directory of the repository that holds the scenarios.
 const SCENARIOS: &str = "scenarios";
 
-/// Prints every key of scenario files: what its value is, what holds without it, and what it is for.
+/// Prints every key of scenario files with its type, default and meaning.
 pub(super) fn print_keys(json: bool) -> u8 {
     let tables = scenario::keys();
     if json {
@@ -23,18 +23,18 @@ pub(super) fn print_keys(json: bool) -> u8 {
     for Table { table, keys } in tables {
         println!("{table}");
         for Key { key, value, usual, meaning } in keys {
-            let usual = if usual.is_empty() { "must be given" } else { usual };
+            let usual = if usual.is_empty() { "required" } else { usual };
             println!("  {key:<22}{value:<24}{usual:<28}{meaning}");
         }
     }
     ALL_HELD
 }
 
-/// Prints what there is.
+/// Prints the protocols, workloads, faults, message kinds, oracles, marks and scenarios.
 pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
     let oracles: Vec<&str> =
         oracle::all().iter().flat_map(|oracle| oracle.invariants().iter().copied()).collect();
-    let beside = oracle::OF_THE_WORLD;
+    let world_oracles = oracle::OF_THE_WORLD;
     let files = scenario::files_of(Path::new(SCENARIOS)).unwrap_or_default();
     let scenarios: Vec<(String, String)> = files
         .iter()
@@ -53,7 +53,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
                 "workloads": kinds,
                 "faults": FaultKind::WORDS.map(|(word, _)| word),
                 "messages": MessageKind::WORDS.map(|(_, word)| word),
-                "oracles": oracles.iter().chain(&beside).collect::<Vec<_>>(),
+                "oracles": oracles.iter().chain(&world_oracles).collect::<Vec<_>>(),
                 "marks": marks,
                 "scenarios": scenarios,
             })
@@ -69,7 +69,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
         println!("  {key:<21}{meaning}{alias}");
     }
     println!("messages: {}", MessageKind::WORDS.map(|(_, word)| word).join(", "));
-    println!("oracles: {}", oracles.iter().chain(&beside).copied().collect::<Vec<_>>().join(", "));
+    println!("oracles: {}", oracles.iter().chain(&world_oracles).copied().collect::<Vec<_>>().join(", "));
     println!("marks:");
     for text in marks {
         println!("  {text}");

@@ -1,4 +1,4 @@
-//! `chronon-sim merge`.
+//! `chronon-sim merge`: combines the results files of several swarms.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -8,26 +8,29 @@ use clap::Args;
 
 use crate::search::swarm::{Known, News, merge};
 
-/// Add up the results of shards: seeds covered, failures by cause.
+/// Combine the results of swarm shards.
 ///
-/// Seeds without a result between the first and the last are named as gaps. Where a shard has no results, or a swarm of so
-/// many seeds has not run them all, the exit status is 14 if nothing graver happened. A seed with two results counts once, and
-/// is a failure (13) when they are not the same.
+/// Prints the seeds covered, the gaps between them, and the failures grouped by cause. The exit
+/// status is 14 if a shard has no results or a swarm with --seeds is incomplete, unless a more
+/// severe failure occurred. A seed with two results counts once; if they differ, it is a failure
+/// (13).
 #[derive(Debug, Args)]
 pub(super) struct MergeArgs {
-    /// Directories that `swarm --out DIR` wrote. A volume's lost+found among them is skipped.
+    /// Directories that `swarm --out DIR` wrote. A volume's lost+found is skipped.
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
-    /// What is known already, each with its reason: failures that do not count, and marks that no run can pass. Every
-    /// other mark must have been reached, or the exit status is 14.
+    /// TOML file of known failures and unreachable coverage marks.
+    ///
+    /// Known failures do not affect the exit status. Every mark that the file does not list must
+    /// have been reached, or the exit status is 14.
     #[arg(long, value_name = "FILE")]
     known: Option<PathBuf>,
-    /// Append what is new to FILE, in Markdown, for the page of a run in CI.
-    #[arg(long, value_name = "FILE", requires = "known")]
+    /// Append a Markdown report to FILE, such as a CI job summary.
+    #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
 }
 
-/// Reads, adds up and prints; the exit status.
+/// Merges the results, prints them and returns the exit status.
 pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
     let known = args.known.as_deref().map(Known::load).transpose()?;
     let merged = merge(&args.dirs).map_err(|error| error.to_string())?;
@@ -35,19 +38,19 @@ pub(super) fn run(args: &MergeArgs, json: bool) -> Result<u8, String> {
         println!("{}", merged.to_json());
         println!("{}", merged.summary.to_json());
     } else {
-        println!("{merged}");
+        super::print::verdicts(&merged.to_string());
     }
-    let Some(known) = known else { return Ok(merged.exit_code()) };
-    let news = News::new(&merged, &known);
-    if json {
-        println!("{}", news.to_json());
-    } else {
-        println!("{news}");
+    let nothing_known = Known::default();
+    let news = News::new(&merged, known.as_ref().unwrap_or(&nothing_known));
+    match (&known, json) {
+        (Some(_), true) => println!("{}", news.to_json()),
+        (Some(_), false) => println!("{news}"),
+        (None, _) => {}
     }
     if let Some(path) = &args.markdown {
         append(path, &news.markdown()).map_err(|error| format!("--markdown {}: {error}", path.display()))?;
     }
-    Ok(news.exit_code())
+    Ok(if known.is_some() { news.exit_code() } else { merged.exit_code() })
 }
 
 fn append(path: &Path, text: &str) -> std::io::Result<()> {

@@ -1,4 +1,4 @@
-//! `chronon-sim mutants`.
+//! `chronon-sim mutants`: mutation testing of the simulator with known bugs.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -14,53 +14,56 @@ use crate::search::mutants::{
 use crate::search::results_file::{Results, ResultsError};
 use crate::units::{parse_span, show_span};
 
-/// Plant each known bug and report the seeds and seconds that finding it took.
+/// Inject known bugs and verify that the simulator finds each.
 ///
-/// The mutants of sim/mutants are planted in a copy of the tree (in target/mutants, where it stays for the next time) and
-/// built together. Each is swarmed until a run fails or the budget is used up, or judged by the scenario that its file
-/// names. One that the swarm misses is given to `exhaust`, if its file says how.
-/// A run that found it is then run once more without the fault that the mutant names. Equivalents must survive
-/// their whole budget. Needs cargo.
+/// Copies the source tree to target/mutants, applies the mutants of sim/mutants and builds them
+/// together. The copy is kept for the next time. Needs cargo.
 ///
-/// Afterwards `CHRONON_MUTANT=NAME target/mutants/chronon-sim` is the simulator with that bug, to replay, explain or shrink.
+/// Each mutant gets a swarm until a run fails or the budget ends, or runs the scenario that its
+/// file names. If the swarm misses it and its file has an `exhaust` key, `exhaust` tries next. The
+/// failing run is then repeated without the fault that the mutant names. An equivalent (harmless)
+/// mutant must pass its whole budget.
 ///
-/// Exit status: 0 when every bug was found and no equivalent was, else 10. Ctrl-C ends it with what was judged, and
-/// with 130 if that was right; --resume goes on.
+/// Afterwards `CHRONON_MUTANT=NAME
+/// target/mutants/chronon-sim` is a simulator with that bug, for `replay`, `explain` and `shrink`.
+///
+/// Exit status: 0 if every bug was found and no equivalent mutant was flagged, otherwise 10. Ctrl-C
+/// prints the verdicts so far, and exits with 130 if they are all correct; --resume continues.
 #[derive(Debug, Args)]
 pub(super) struct MutantsArgs {
-    /// Which mutants; all when none is named.
+    /// The mutants to test [default: all].
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// The tree.
+    /// The root of the source tree.
     #[arg(long, value_name = "DIR", default_value = ".")]
     root: PathBuf,
-    /// Seeds for each mutant, at most.
+    /// Maximum number of seeds per mutant.
     #[arg(long, value_name = "N", default_value = "300", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// Time for the swarm of each mutant, at most.
+    /// Time limit of each mutant's swarm.
     #[arg(long = "for", id = "time", value_name = "SPAN", default_value = "5m", value_parser = parse_span)]
     time: u64,
-    /// Judge only those whose files say how `exhaust` finds them, and by that, not by a swarm.
+    /// Test only the mutants that have an `exhaust` key, with `exhaust` instead of a swarm.
     #[arg(long, conflicts_with_all = ["shrink", "seeds"])]
     exhaust: bool,
-    /// Shrink the failing run of each bug that is found, for so long at most, into the scenario DIR/MUTANT.toml.
+    /// Shrink each failing run for at most SPAN, and write it to DIR/MUTANT.toml.
     #[arg(long, value_name = "SPAN", requires = "out", value_parser = parse_span)]
     shrink: Option<u64>,
-    /// Write every verdict as JSON Lines into DIR/mutants.jsonl.
+    /// Write each verdict to DIR/mutants.jsonl.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Go on with the verdicts in DIR: mutants that they hold are not judged again, unless their file changed.
+    /// Skip the mutants that have a verdict in DIR, unless their file has changed.
     #[arg(long, requires = "out")]
     resume: bool,
 }
 
-/// Judges the mutants; the exit status.
+/// Tests the mutants and returns the exit status.
 pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
     let began = Instant::now();
     let root =
         args.root.canonicalize().map_err(|error| format!("--root {}: {error}", args.root.display()))?;
     let mut mutants = Mutant::load_all(&root, &args.names)?;
-    // A mistake in the last one shows before the first is built.
+    // Validate all mutants before the first build.
     mutants.iter().try_for_each(|mutant| mutant.planted(&root).map(drop))?;
     mutants.retain(|mutant| !args.exhaust || mutant.exhaust.is_some());
     mutants.sort_by_key(|mutant| mutant.equivalent.is_some());
@@ -88,14 +91,14 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
         Err(Ended::Stopped | Ended::OutOfTime) => {
             eprintln!(
                 "chronon-sim: stopped before the end{}",
-                if args.out.is_some() { "; --resume goes on" } else { "" }
+                if args.out.is_some() { "; continue with --resume" } else { "" }
             );
             Ok(if score.exit_code() == ALL_HELD { INTERRUPTED } else { score.exit_code() })
         }
     }
 }
 
-/// The file of verdicts, if there is to be one, and those it holds.
+/// Opens the verdicts file, if `--out` is given, and returns the verdicts that it holds.
 fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict>), String> {
     let Some(dir) = &args.out else { return Ok((None, Vec::new())) };
     let told = |error: ResultsError| error.to_string();
@@ -111,7 +114,7 @@ fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict
     }
     if past.header != header {
         return Err(format!(
-            "{}: these verdicts are of another tree or another budget (--seeds {}, --for {}{}{}): begin in another DIR",
+            "{}: these verdicts are from another source tree or budget (--seeds {}, --for {}{}{}); use another --out directory",
             past.path.display(),
             past.header.seeds,
             show_span(past.header.time_ns),
@@ -143,8 +146,8 @@ fn judge_all(
                     Some(programs) => programs,
                     None => programs.insert(build(trial, &progress)?),
                 };
-                let verdict = trial.judge(programs, mutant, &|how| progress.say(how))?;
-                // One that does not build here and now may do so the next time.
+                let verdict = trial.judge(programs, mutant, &|how| progress.set_status(how))?;
+                // A failed build or crashed trial may be transient, so its verdict is not stored.
                 let lasts = !matches!(verdict.outcome, Outcome::DoesNotBuild(_) | Outcome::Broke(_));
                 if let Some(results) = results.as_mut().filter(|_| lasts) {
                     results.add(&verdict).map_err(|error| Ended::Failed(error.to_string()))?;
@@ -152,9 +155,9 @@ fn judge_all(
                 verdict
             }
         };
-        progress.beside(|| {
+        progress.suspend(|| {
             if !json && !equivalents && verdict.equivalent {
-                println!("equivalents, which must not be found:");
+                println!("equivalent mutants, which must not be found:");
             }
             if json {
                 println!("{}", serde_json::to_string(&verdict).expect("plain data is always JSON"));
@@ -170,20 +173,20 @@ fn judge_all(
     Ok(())
 }
 
-/// With all mutants, whichever are asked for: what was built for others is of use then.
+/// Builds all mutants, not only the selected ones, so that the build cache serves every selection.
 fn build<'a>(trial: &Trial<'a>, progress: &Progress) -> Result<Programs<'a>, Ended> {
-    progress.say("building the tree with its mutants".to_owned());
+    progress.set_status("building the tree with its mutants".to_owned());
     let all = Mutant::load_all(&trial.tree.copied(), &[]).map_err(Ended::Failed)?;
     let programs = Programs::build(trial.tree, &all, trial.stop)?;
     if let Some(what) = &programs.apart {
-        progress.beside(|| {
+        progress.suspend(|| {
             eprintln!("chronon-sim: mutants do not build together, so each is built alone: {what}")
         });
     }
     Ok(programs)
 }
 
-/// Where in the tree the copy lies.
+/// The location of the copy, relative to the source tree.
 const WORK: &str = "target/mutants";
-/// The name of the file in its folder.
+/// The name of the verdicts file in the `--out` directory.
 const VERDICTS: &str = "mutants.jsonl";

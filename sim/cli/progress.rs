@@ -1,21 +1,22 @@
-//! How far a long command is: a bar on a terminal, a line now and then elsewhere. Both on standard error.
+//! Progress of long commands on standard error: a bar on a terminal, periodic lines otherwise.
 
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// A bar, or lines.
+/// A progress indicator.
 pub(super) struct Progress {
     bar: ProgressBar,
     what: &'static str,
     total: Option<u64>,
     done: u64,
     began: Instant,
-    told: Instant,
+    last_line_at: Instant,
 }
 
 impl Progress {
-    /// Of `total` things that are called `what`; without end when there is no total.
+    /// Creates an indicator that counts `total` items named `what`. Without a total it shows a
+    /// spinner.
     pub(super) fn new(what: &'static str, total: Option<u64>) -> Self {
         let (bar, template) = match total {
             Some(total) => {
@@ -30,15 +31,15 @@ impl Progress {
             Err(_) => bar,
         };
         let now = Instant::now();
-        Self { bar, what, total, done: 0, began: now, told: now }
+        Self { bar, what, total, done: 0, began: now, last_line_at: now }
     }
 
-    /// One more is done; `how` it stands beside.
+    /// Counts one finished item and shows `how` as the status.
     pub(super) fn advance(&mut self, how: String) {
         self.done += 1;
         if self.bar.is_hidden() {
-            if self.told.elapsed() >= BETWEEN_LINES {
-                self.told = Instant::now();
+            if self.last_line_at.elapsed() >= BETWEEN_LINES {
+                self.last_line_at = Instant::now();
                 let secs = self.began.elapsed().as_secs_f64();
                 let of = self.total.map_or_else(String::new, |total| format!("/{total}"));
                 eprintln!("{}{of} {} in {secs:.0} s, {how}", self.done, self.what);
@@ -49,17 +50,17 @@ impl Progress {
         self.bar.inc(1);
     }
 
-    /// What is being done just now; on a terminal only.
-    pub(super) fn say(&self, what: String) {
+    /// Shows the current activity, on a terminal only.
+    pub(super) fn set_status(&self, what: String) {
         self.bar.set_message(what);
     }
 
-    /// Prints while the bar is out of the way.
-    pub(super) fn beside(&self, print: impl FnOnce()) {
+    /// Hides the bar while `print` runs.
+    pub(super) fn suspend(&self, print: impl FnOnce()) {
         self.bar.suspend(print);
     }
 
-    /// Takes the bar away.
+    /// Removes the bar.
     pub(super) fn finish(self) {
         self.bar.finish_and_clear();
     }

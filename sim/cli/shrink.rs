@@ -1,95 +1,119 @@
-//! `chronon-sim shrink`.
+//! `chronon-sim shrink`: writes a minimal scenario file for a failing run.
 
 use std::fs::{self, OpenOptions};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
 use clap::Args;
 
+use super::format::{self, FILE_OR_FORMAT};
 use super::interrupt;
 use super::progress::Progress;
-use super::subject::What;
+use super::subject::SubjectArgs;
 use crate::oracle::promise_of;
 use crate::run::Simulation;
 use crate::scenario;
 use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable, shrink};
 use crate::search::swarm::record::program;
-use crate::units::{as_file, parse_span, quoted};
+use crate::units::{as_file, parse_span, plural, quoted};
 use crate::workload::Workload;
 
-/// What to shrink, and where to.
+/// Arguments of `shrink`.
 #[derive(Debug, Args)]
 pub(super) struct ShrinkArgs {
     #[command(flatten)]
-    what: What,
-    /// The scenario file to write.
-    #[arg(short, long, value_name = "OUT.toml")]
-    out: PathBuf,
-    /// Stop after this span with the smallest plan so far.
+    what: SubjectArgs,
+    /// The scenario file to write (required).
+    #[arg(long, value_name = "OUT.toml", required_unless_present = FILE_OR_FORMAT)]
+    out: Option<PathBuf>,
+    /// Short for `--output` if the value is a format, and for `--out` otherwise.
+    #[arg(short = 'o', id = FILE_OR_FORMAT, value_name = "FORMAT", hide = true)]
+    file_or_format: Vec<PathBuf>,
+    /// Stop after this time and write the smallest run found so far.
     #[arg(long = "for", value_name = "SPAN", value_parser = parse_span, default_value = "1m")]
     time: u64,
-    /// Threads; one a core when not given.
+    /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
 }
 
-/// Shrinks and tells; the exit status is that of the run that is left.
+impl ShrinkArgs {
+    /// Returns the scenario file to write, which either `--out` or `-o` names.
+    pub(super) fn out(&self) -> Result<&Path, String> {
+        let short = self.file_or_format.iter().filter(|value| format::named_by(value).is_none());
+        let mut files = self.out.iter().chain(short);
+        match (files.next(), files.next()) {
+            (Some(file), None) => Ok(file),
+            (Some(one), Some(other)) => Err(format!(
+                "two output files are given, {} and {}; choose one",
+                one.display(),
+                other.display()
+            )),
+            (None, _) => Err("`-o json` and `-o text` select the output format; name the scenario file to \
+                              write with --out FILE"
+                .to_owned()),
+        }
+    }
+}
+
+/// Shrinks the run, writes the scenario, and returns the exit status of its failure.
 pub(super) fn run<A, W>(simulation: &Simulation<A, W>, args: &ShrinkArgs, json: bool) -> Result<u8, String>
 where
     A: ChrApplication,
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    args.what.refuse_one_file_twice(&[("-o", Some(&args.out))])?;
+    let out = args.out()?;
+    args.what.check_distinct_files(&[("--out", Some(out))])?;
     let stop = interrupt::flag()?;
     let is_stopped = || stop.load(Ordering::Relaxed);
     let subject = args.what.find(simulation)?;
-    // It goes into a comment.
+    // The name goes into a one-line TOML comment.
     let name = subject.name.replace(char::is_control, " ");
     let config = subject.config.clone();
     let first = simulation.run_unless(config.clone(), is_stopped);
     if is_stopped() {
-        eprintln!("stopped before {name} had failed: there is nothing to write yet");
+        eprintln!("interrupted before {name} failed; no file was written");
         return Ok(interrupt::INTERRUPTED);
     }
     let first = simulation.confirm(first, config.clone());
     let Some(cause) = first.cause.clone() else {
         return Err(match subject.judge(first).cause {
-            // A run of nothing would lack it as well.
+            // An unmet expectation cannot be shrunk: an empty run would miss it too.
             Some(cause) => format!(
-                "{name} breaks no invariant ({cause}): there is nothing to shrink; `explain` tells which parts it \
-                 hangs by"
+                "{name} violates no invariant ({cause}): there is nothing to shrink; `explain` shows which \
+                 parts of the run cause this"
             ),
-            None => format!("{name} holds: there is nothing to shrink"),
+            None => format!("{name} does not fail: there is nothing to shrink"),
         });
     };
     if !is_shrinkable(&cause) {
-        return Err(format!("{name}: {cause}: a smaller run would say nothing about that"));
+        return Err(format!("{name}: {cause}; this kind of failure cannot be shrunk"));
     }
-    let unwritable = |error: std::io::Error| format!("{}: {error}", args.out.display());
-    // Before a minute's work, not after it.
-    OpenOptions::new().create(true).append(true).open(&args.out).map_err(unwritable)?;
+    let unwritable = |error: std::io::Error| format!("{}: {error}", out.display());
+    // Open the file first, so that a bad path fails before the search.
+    OpenOptions::new().create(true).append(true).open(out).map_err(unwritable)?;
     let (before, began) = (Size::of(&config), Instant::now());
     let mut progress = Progress::new("smaller runs", None);
     let effort = Effort { jobs: super::jobs(args.jobs), time: Some(Duration::from_nanos(args.time)) };
-    // Of what is stopped the smallest run so far is written, and no other one is waited for.
+    // Ctrl-C abandons the runs in progress. The smallest run so far is still written.
     let run = |config| simulation.run_unless(config, is_stopped);
     let tell = &mut |standing: Standing| {
-        progress.advance(format!("{}, {} runs tried", told(standing.size), standing.tried));
+        progress.advance(format!("{}, {} runs tried", size_text(standing.size), standing.tried));
     };
     let shrunk = shrink(&run, config, (cause, first.simulated), effort, &stop, tell);
     progress.finish();
     let text = text_of(&name, before, &shrunk);
-    fs::write(&args.out, text).map_err(unwritable)?;
-    tell_shrunk(args, &name, before, &shrunk, began.elapsed(), json);
+    fs::write(out, text).map_err(unwritable)?;
+    print_shrunk(out, &name, before, &shrunk, began.elapsed(), json);
     Ok(shrunk.cause.exit_code())
 }
 
-fn tell_shrunk(args: &ShrinkArgs, name: &str, before: Size, shrunk: &Shrunk, took: Duration, json: bool) {
+fn print_shrunk(out: &Path, name: &str, before: Size, shrunk: &Shrunk, took: Duration, json: bool) {
     let Shrunk { config, cause, at, tried, finished } = shrunk;
-    let (after, file) = (Size::of(config), args.out.display());
+    let (after, file) = (Size::of(config), out.display());
     if json {
         println!(
             "{}",
@@ -112,11 +136,11 @@ fn tell_shrunk(args: &ShrinkArgs, name: &str, before: Size, shrunk: &Shrunk, too
         );
         return;
     }
-    println!("{name}: {}", told(before));
-    println!("{file}: {}, in {:.1} s and {tried} runs", told(after), took.as_secs_f64());
+    println!("{name}: {}", size_text(before));
+    println!("{file}: {}, in {:.1} s and {}", size_text(after), took.as_secs_f64(), plural(tried, "run"));
     println!("  {at}: {cause}");
     if !finished {
-        println!("  stopped before everything was tried: shrink {file} again to go on");
+        println!("  stopped before all reductions were tried; shrink {file} again to continue");
     }
     let file = file.to_string();
     let file = as_file(&file);
@@ -125,21 +149,22 @@ fn tell_shrunk(args: &ShrinkArgs, name: &str, before: Size, shrunk: &Shrunk, too
     println!("  explain: {} explain {quoted}", program());
 }
 
-fn told(size: Size) -> String {
+fn size_text(size: Size) -> String {
     let Size { faults, nodes, groups, clients } = size;
-    format!("{faults} faults, {nodes} nodes, {groups} groups, {clients} clients")
+    let counts = [(faults, "fault"), (nodes, "node"), (groups, "group"), (clients, "client")];
+    counts.map(|(count, noun)| plural(count, noun)).join(", ")
 }
 
-/// The scenario, under a comment that says what it breaks.
+/// Returns the scenario file, headed by a comment that describes the failure.
 fn text_of(name: &str, before: Size, shrunk: &Shrunk) -> String {
     let Shrunk { config, cause, at, .. } = shrunk;
     let promise =
-        promise_of(cause.word()).map_or_else(String::new, |promise| format!("\n# The promise: {promise}."));
+        promise_of(cause.word()).map_or_else(String::new, |promise| format!("\n# The invariant: {promise}."));
     let cause = cause.to_string().replace('\n', "\n# ");
     let title = format!("{name} breaks {}", shrunk.cause.word());
     format!(
-        "# Broke at {at}: {cause}{promise}\n#\n# Shrunk from {name}, which has {}.\n{}",
-        told(before),
+        "# Failed at {at}: {cause}{promise}\n#\n# Shrunk from {name}, which has {}.\n{}",
+        size_text(before),
         scenario::text_of(&title, config)
     )
 }

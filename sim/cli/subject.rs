@@ -1,4 +1,5 @@
-//! What a command runs once more: a seed, a scenario file, or a future of one.
+//! The run that `replay`, `shrink` and `explain` work on: a seed, a scenario file, or a fork of
+//! one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,59 +11,63 @@ use crate::config::{Ahead, WorldConfig};
 use crate::run::{Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::search::swarm::Record;
-use crate::units::parse_seed;
+use crate::units::{parse_seed, plural};
 use crate::workload::Workload;
 
-/// How it is named on a command line.
+/// The arguments that select a run.
 #[derive(Clone, Debug, Args)]
-pub(super) struct What {
+pub(super) struct SubjectArgs {
     /// A seed (decimal or 0x hex) or a scenario file.
     #[arg(value_name = "SEED|FILE")]
     what: String,
-    /// Go on in another way once nodes have taken so many steps: what comes is drawn anew, and so are a seed's later faults.
+    /// Fork the run after STEP node steps.
+    ///
+    /// From there on all random choices differ, and so do the remaining faults of a seed. A
+    /// scenario keeps its faults.
     #[arg(long, value_name = "STEP", requires = "ways")]
     pub(super) fork_at: Option<u64>,
-    /// In which way.
+    /// The branch to follow after the fork. Each number gives different random choices.
     #[arg(long, value_name = "B", requires = "fork_at", group = "ways")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     branch: Option<u64>,
 }
 
-/// What was found under that name.
+/// The selected run.
 #[derive(Debug)]
 pub(super) struct Subject {
-    /// What it is called.
+    /// Its name in messages.
     pub(super) name: String,
-    /// The run.
+    /// Its configuration.
     pub(super) config: WorldConfig,
     what: String,
     future: Option<Future>,
     scenario: Option<Scenario>,
 }
 
-impl What {
-    /// Refuses to write to the file that is read, or twice to one; `outputs` are the options that name files, and what they name.
+impl SubjectArgs {
+    /// Checks that no output file is the input file or another output file. `outputs` pairs each
+    /// option with its path.
     ///
     /// # Errors
-    /// Which option names a file that is taken.
-    pub(super) fn refuse_one_file_twice(&self, outputs: &[(&str, Option<&Path>)]) -> Result<(), String> {
+    /// A message that names the option with the clashing path.
+    pub(super) fn check_distinct_files(&self, outputs: &[(&str, Option<&Path>)]) -> Result<(), String> {
         let read = Some(Path::new(&self.what)).filter(|what| what.exists());
-        let read = read.map(|what| ("this is what is read".to_owned(), place_of(what)));
+        let read = read.map(|what| ("this is the input file".to_owned(), canonical_path(what)));
         let mut taken = Vec::from_iter(read);
         for (option, path) in outputs.iter().filter_map(|(option, path)| Some((option, (*path)?))) {
-            let place = place_of(path);
+            let place = canonical_path(path);
             if let Some((why, _)) = taken.iter().find(|(_, other)| *other == place) {
-                return Err(format!("{option} {}: {why}; name another file", path.display()));
+                return Err(format!("{option} {}: {why}; choose another file", path.display()));
             }
-            taken.push((format!("{option} writes there as well"), place));
+            taken.push((format!("{option} writes to the same file"), place));
         }
         Ok(())
     }
 
-    /// Reads it; a future is run up to its fork.
+    /// Loads the run. For a fork, this simulates the run up to the fork point.
     ///
     /// # Errors
-    /// What cannot be read, or a run that is over before its fork.
+    /// If the seed or file is invalid, or the run ends before the fork point.
     pub(super) fn find<A: ChrApplication, W: Workload<A>>(
         &self,
         simulation: &Simulation<A, W>,
@@ -74,14 +79,14 @@ impl What {
             let (name, config) = (scenario.name.clone(), scenario.config.clone());
             Subject { name, config, what: what.clone(), future: None, scenario: Some(scenario) }
         } else {
-            let seed = parse_seed(what).map_err(|error| format!("{error}; and there is no such file"))?;
+            let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
             let (name, config) = (format!("seed {seed}"), simulation.config_of_seed(seed));
             Subject { name, config, what: what.clone(), future: None, scenario: None }
         };
         if let (Some(step), Some(branch)) = (*fork_at, *branch) {
             let future = Future { step, branch };
             let config = simulation.config_of_future(subject.config.clone(), future, subject.ahead());
-            subject.config = config.map_err(|report| over(step, &report))?;
+            subject.config = config.map_err(|report| fork_past_end(step, &report))?;
             subject.name = format!("{}, branch {branch} from step {step} on", subject.name);
             subject.future = Some(future);
         }
@@ -89,25 +94,25 @@ impl What {
     }
 }
 
-/// Where a file lies, or is going to, by whatever name it goes.
-fn place_of(path: &Path) -> PathBuf {
+/// Returns the canonical path of a file that may not exist yet.
+fn canonical_path(path: &Path) -> PathBuf {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let coming = || Some(fs::canonicalize(folder).ok()?.join(path.file_name()?));
     fs::canonicalize(path).ok().or_else(coming).unwrap_or_else(|| path.to_owned())
 }
 
 impl Subject {
-    /// What a scenario expects of its run, as its file says it; nothing of a seed.
+    /// Returns the scenario's expectations as TOML, or an empty string for a seed.
     pub(super) fn expectations(&self) -> String {
         self.scenario.as_ref().map(Scenario::expectations).unwrap_or_default()
     }
 
-    /// The faults of its futures.
+    /// Returns the source of the faults after a fork.
     pub(super) fn ahead(&self) -> Ahead {
         if self.scenario.is_some() { Ahead::Planned } else { Ahead::Drawn }
     }
 
-    /// The report, failed if the run lacks what a scenario expects.
+    /// Marks the report as failed if the run misses the scenario's expectations.
     pub(super) fn judge(&self, report: Report) -> Report {
         let report = Report { future: report.future.or(self.future), ..report };
         match &self.scenario {
@@ -116,7 +121,7 @@ impl Subject {
         }
     }
 
-    /// What is kept of a run of it that was judged.
+    /// Converts a report that [`Self::judge`] returned into a result record.
     pub(super) fn record(&self, report: &Report) -> Record {
         match &self.scenario {
             Some(_) => Record::of_scenario(report, &self.name, &self.what),
@@ -125,8 +130,11 @@ impl Subject {
     }
 }
 
-/// There is no such step.
-pub(super) fn over(step: u64, report: &Report) -> String {
+/// Returns the error for a `--fork-at` step beyond the end of the run.
+pub(super) fn fork_past_end(step: u64, report: &Report) -> String {
     let how = report.cause.as_ref().map_or_else(|| "all held".to_owned(), ToString::to_string);
-    format!("--fork-at {step}: the run is over after {} steps: {how}", report.steps)
+    format!(
+        "--fork-at {step}: the run ends after {} ({how}); choose an earlier step",
+        plural(report.steps, "step")
+    )
 }

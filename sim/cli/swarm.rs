@@ -1,4 +1,4 @@
-//! `chronon-sim swarm`.
+//! `chronon-sim swarm`: runs many seeds in parallel and summarizes their results.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,59 +8,69 @@ use chronon_core::kernel::ChrApplication;
 use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
+use super::print_record;
 use super::progress::Progress;
-use super::tell_record;
 use crate::config::BEYOND_BUDGET;
 use crate::run::Simulation;
 use crate::search::results_file::{Results, ResultsError};
 use crate::search::swarm::{self, Header, Past, Record, Summary, SwarmPlan, swarm};
 use crate::time::SECOND;
-use crate::units::{Shard, parse_seed, parse_span, show_span};
+use crate::units::{Shard, parse_seed, parse_span, plural, show_span};
 use crate::workload::Workload;
 
-/// Run many seeds.
+/// Run many seeds, each a random cluster with random faults.
 ///
-/// With --out, each result is a line of DIR/results.jsonl as soon as it is there. Ctrl-C ends a swarm after the runs
-/// that it is in: what was done is summed up, and the exit status is that of the gravest failure, or 130 when nothing
-/// failed. However a swarm ends, --resume goes on after its last result. A second Ctrl-C kills.
+/// With --out, each result is appended to DIR/results.jsonl at once, and --resume continues after
+/// the last one, however the swarm ended.
+///
+/// Ctrl-C finishes the runs in progress and prints the summary. The exit status is that of the most
+/// severe failure, or 130 if nothing failed. A second Ctrl-C kills the process.
 #[derive(Debug, Args)]
 pub(super) struct SwarmArgs {
-    /// How many seeds; 100 when neither this nor --for is given.
+    /// Number of seeds [default: 100, unless --for is given].
     #[arg(long, value_name = "N", conflicts_with = "time", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) seeds: Option<u64>,
-    /// For how long, such as 10m; with --resume, for how long from now.
+    /// Run for this long, such as 10m. With --resume, the time counts from now.
     #[arg(long = "for", id = "time", value_name = "SPAN", value_parser = parse_span)]
     pub(super) time: Option<u64>,
-    /// The first seed; 1 when not given.
+    /// The first seed [default: 1].
     #[arg(long, value_name = "S", value_parser = parse_seed)]
     pub(super) start: Option<u64>,
-    /// Only seeds that harm disks beyond the fault budget: nothing may be lost or forged, and a stall must name its cause. These are the
-    /// seeds from 0xbad0000000000000 on, and --start counts from there.
+    /// Run only seeds that damage more disks than the cluster is designed to survive.
+    ///
+    /// Such a run may stall if it reports the cause, but it must not lose or invent data. These
+    /// seeds begin at 0xbad0000000000000, and --start counts from there.
     #[arg(long)]
     beyond_budget: bool,
-    /// Threads; one a core when not given.
+    /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
-    /// Only the seeds whose number modulo N is I - 1.
+    /// Run shard I of N: the seeds whose remainder modulo N is I - 1.
     #[arg(long, value_name = "I/N", value_parser = Shard::parse)]
     shard: Option<Shard>,
-    /// Write every result as JSON Lines into DIR/results.jsonl.
+    /// Write each result to DIR/results.jsonl.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Go on with the results in DIR: the seeds that they hold are not run again. Whatever of --start, --seeds, --shard
-    /// and --check-determinism is given must be as it was. Without results in DIR, begin.
+    /// Skip the seeds that already have a result in DIR.
+    ///
+    /// If given, --start, --seeds, --shard and --check-determinism must match the earlier swarm. If
+    /// DIR has no results, a new swarm starts.
     #[arg(long, requires = "out")]
     resume: bool,
     /// Run every seed twice and report the first difference.
     #[arg(long)]
     check_determinism: bool,
-    /// Of all steps, the share in percent that goes into other futures of moments at which a run reached what few others did.
+    /// Spend this percentage of all steps on forks from moments that reached a rare coverage mark.
     #[arg(long, value_name = "PERCENT", default_value = "0", conflicts_with = "check_determinism")]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=90))]
     fork_share: u8,
+    /// Print all statistics and the coverage marks that no run reached. JSON output always has
+    /// them.
+    #[arg(short, long)]
+    verbose: bool,
 }
 
-/// Runs the swarm; the exit status.
+/// Runs the swarm and returns the exit status.
 pub(super) fn run<A, W>(simulation: &Simulation<A, W>, args: &SwarmArgs, json: bool) -> Result<u8, String>
 where
     A: ChrApplication,
@@ -87,7 +97,8 @@ where
         told["wall_secs"] = wall.into();
         println!("{told}");
     } else {
-        println!("{summary}, in {wall:.1} s");
+        let text = if args.verbose { summary.to_string() } else { summary.brief().to_string() };
+        super::print::verdicts(&format!("{text}, in {wall:.1} s"));
     }
     if let Some(error) = broken {
         return Err(format!("{error}: the swarm was stopped"));
@@ -95,7 +106,7 @@ where
     if stop.load(Ordering::Relaxed) {
         eprintln!(
             "chronon-sim: stopped before the end{}",
-            args.out.as_ref().map_or("", |_| "; --resume goes on")
+            args.out.as_ref().map_or("", |_| "; continue with --resume")
         );
         if summary.failed() == 0 {
             return Ok(INTERRUPTED);
@@ -104,7 +115,7 @@ where
     Ok(summary.exit_code())
 }
 
-/// The results file, if there is to be one, and what it holds.
+/// Opens the results file, if `--out` is given, and reads its contents.
 fn open(args: &SwarmArgs) -> Result<(Option<Results>, Option<Past>), ResultsError> {
     let Some(dir) = &args.out else { return Ok((None, None)) };
     let (results, past) = swarm::open(dir)?;
@@ -114,11 +125,11 @@ fn open(args: &SwarmArgs) -> Result<(Option<Results>, Option<Past>), ResultsErro
     }
 }
 
-/// What the swarm is: as the arguments say, and where they are silent as it was.
+/// Builds the swarm's header. Options that are not given keep their values from `past`.
 fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
     let header = |start, seeds, shard, check_determinism| {
         Header::new(start, seeds, shard, check_determinism).map_err(|error| {
-            format!("this program cannot read itself, to tell its results from others': {error}")
+            format!("cannot read this executable, whose hash identifies its results: {error}")
         })
     };
     let start = if args.beyond_budget { Some(beyond_budget(args)?) } else { args.start };
@@ -136,24 +147,24 @@ fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
     if is.arguments() != was.arguments() {
         let (is, was) = (is.arguments(), was.arguments());
         return Err(format!(
-            "{file}: these are results of a swarm {was}, not of {is}: leave that out to go on with it, or begin in \
-             another DIR"
+            "{file}: these results are from a swarm with {was}, not {is}; omit the differing options to \
+             resume it, or use another --out directory"
         ));
     }
     if is != *was {
         return Err(format!(
-            "{file}: these results are of another build (version {}, program {}), which may run a seed another way: \
-             begin in another DIR",
+            "{file}: these results are from another build (version {}, executable {}), which may run seeds \
+             differently; use another --out directory",
             was.version, was.program
         ));
     }
     if is.seeds.is_none() && args.time.is_none() {
-        return Err(format!("{file}: this swarm has no end: say --for how long it is to go on"));
+        return Err(format!("{file}: this swarm has no seed count; pass --for to set how long it continues"));
     }
     Ok(is)
 }
 
-/// The first seed of a swarm beyond the budget.
+/// Returns the first seed for `--beyond-budget`.
 fn beyond_budget(args: &SwarmArgs) -> Result<u64, String> {
     let start = BEYOND_BUDGET.start.checked_add(args.start.unwrap_or(1));
     let last = start.and_then(|start| start.checked_add(args.seeds.unwrap_or(SEEDS_DEFAULT) - 1));
@@ -176,8 +187,8 @@ fn plan_of(
         summary.add(record);
     }
     if let Some(Past { path, torn, .. }) = past {
-        let torn = if *torn { "; its last line was cut off, that seed runs again" } else { "" };
-        eprintln!("{}: {} seeds are done{torn}", path.display(), records.len());
+        let torn = if *torn { "; the last line was incomplete, so that seed runs again" } else { "" };
+        eprintln!("{}: {} already done{torn}", path.display(), plural(records.len(), "seed"));
     }
     Ok(SwarmPlan {
         seeds: header.seeds()?,
@@ -189,7 +200,7 @@ fn plan_of(
     })
 }
 
-/// Runs what is left; why results could not be written, if they could not.
+/// Runs the remaining seeds. Returns the error, if a result could not be written.
 fn run_plan<A, W>(
     simulation: &Simulation<A, W>,
     plan: &SwarmPlan,
@@ -215,20 +226,20 @@ where
             broken = Some(error);
             stop.store(true, Ordering::Relaxed);
         }
-        // Of failures that are alike the first is told as it comes, and the summary counts the others.
+        // Print only the first failure of each cause. The summary counts the rest.
         if summary.add(&record) || json {
-            progress.beside(|| tell_record(&record, json));
+            progress.suspend(|| print_record(&record, json));
         }
-        progress.advance(standing(summary, plan.time.map(|time| time.saturating_sub(began.elapsed()))));
+        progress.advance(progress_text(summary, plan.time.map(|time| time.saturating_sub(began.elapsed()))));
     });
     progress.finish();
     broken
 }
 
-fn standing(summary: &Summary, left: Option<Duration>) -> String {
+fn progress_text(summary: &Summary, left: Option<Duration>) -> String {
     let left = left.map_or_else(String::new, |left| format!(", {} left", show_span(left.as_secs() * SECOND)));
     format!("{} failed, {:.0} s simulated{left}", summary.failed(), summary.simulated_secs())
 }
 
-/// Seeds of a swarm when nobody says how many.
+/// The default for `--seeds`.
 const SEEDS_DEFAULT: u64 = 100;

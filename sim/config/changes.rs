@@ -1,4 +1,4 @@
-//! Who has replicas in a world whose operator changes groups.
+//! Queries and validation for the membership changes of a configuration.
 
 use chronon_core::types::{GroupId, GroupInit, Membership, MembershipChange, NodeId};
 
@@ -6,7 +6,8 @@ use super::WorldConfig;
 use crate::faults::changes::{Change, Wanted};
 
 impl WorldConfig {
-    /// The nodes that have a replica of a group, ascending: its voters, and whoever is to join.
+    /// Returns the nodes that host a replica of the group, ascending: its initial voters and all
+    /// nodes that join later.
     pub fn hosts(&self, init: &GroupInit) -> Vec<NodeId> {
         let joining = self.changes_of(init.group).filter_map(|change| match change.what {
             Wanted::Members(MembershipChange::AddLearner { node, .. }) => Some(node),
@@ -18,25 +19,25 @@ impl WorldConfig {
         hosts
     }
 
-    /// The groups that a node has a replica of.
+    /// Returns the groups that `node` hosts a replica of.
     pub fn hosted_by(&self, node: NodeId) -> impl Iterator<Item = &GroupInit> {
         self.groups.iter().filter(move |init| self.hosts(init).contains(&node))
     }
 
-    /// What the operator wants of a group, in order.
+    /// Returns the changes planned for `group`, in order.
     pub fn changes_of(&self, group: GroupId) -> impl Iterator<Item = &Change> {
         self.changes.iter().filter(move |change| change.group == group)
     }
 
-    /// Whether the members of a group come and go.
+    /// Returns true if the membership of `group` changes during the run.
     pub fn changes_members_of(&self, group: GroupId) -> bool {
         self.changes_of(group).any(|change| matches!(change.what, Wanted::Members(_)))
     }
 
-    /// What is wrong with the changes: one that the ones before it do not allow.
+    /// Checks that each change is valid after the changes before it.
     ///
     /// # Errors
-    /// The place of the change, and why it cannot be.
+    /// The index of the first invalid change, and the reason.
     pub fn check_changes(&self) -> Result<(), (usize, String)> {
         for init in &self.groups {
             let mut membership = Membership::founding(init);

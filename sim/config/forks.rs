@@ -1,34 +1,36 @@
-//! Runs that go on as another branch of their seed.
+//! Forks in a configuration: points after which a run follows another branch of its seed.
 
 use super::{Fork, WorldConfig};
 use crate::faults::plan::{Fault, PlanShape, draw_plan};
 use crate::random::Randomness;
 
-/// What goes wrong from outside after a fork.
+/// The source of the faults after a fork.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Ahead {
-    /// What the branch draws.
+    /// The branch draws new faults.
     Drawn,
-    /// What was planned: somebody wrote it down.
+    /// The planned faults remain, as in a scenario.
     Planned,
-    /// Nothing more than what is at work.
+    /// No new faults start. Active ones run their course.
     Nothing,
 }
 
 impl WorldConfig {
-    /// The faults that a branch of the seed draws for this cluster.
+    /// Returns the faults that `branch` of the seed draws for this cluster.
     pub fn plan_of_branch(&self, branch: u64) -> Vec<Fault> {
         let (nodes, clients) = (self.nodes.len() as u32, self.client_ids().len() as u32);
         let shape = PlanShape { nodes, clients, until_ns: self.faults_ns };
         let mut plan = draw_plan(&Randomness::new(self.seed, branch), shape);
         if self.groups.iter().any(|init| self.changes_members_of(init.group)) {
-            // Who can tell that a disk was lost is known while the members stay.
+            // The set of nodes that can detect a lost disk is known only while the membership is
+            // fixed.
             plan.retain(|fault| !fault.what.loses_a_disk());
         }
         plan
     }
 
-    /// From now on the run is one that goes on as `fork` says.
+    /// Adds `fork`, drops any fork that is not earlier, and chooses the later faults according to
+    /// `ahead`.
     pub fn fork(&mut self, fork: Fork, ahead: Ahead) {
         self.forks.retain(|known| known.at < fork.at);
         self.forks.push(fork);
@@ -38,12 +40,13 @@ impl WorldConfig {
             Ahead::Nothing => Vec::new(),
         };
         if self.groups.iter().any(|init| self.changes_members_of(init.group)) {
-            // A loss that the operator answers by a change of members comes in every branch.
+            // A disk loss that the operator answers with a membership change happens in every
+            // branch.
             later.extend(self.plan.iter().filter(|fault| fault.what.loses_a_disk()).cloned());
             later.sort_by_key(|fault| fault.at);
         }
         later.retain(|fault| fault.at > fork.at);
-        // What has begun is known by its place.
+        // Faults that have begun are identified by their index, so they stay in place.
         self.plan.retain(|fault| fault.at <= fork.at);
         self.plan.extend(later);
     }

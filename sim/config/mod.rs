@@ -1,4 +1,6 @@
-//! What one run is made of. A seed draws its own; a scenario file writes it down.
+//! The configuration of one run: cluster, clients, environment and fault plan.
+//!
+//! A seed draws a configuration at random, and a scenario file states one.
 
 mod changes;
 mod forks;
@@ -19,128 +21,131 @@ use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 pub use forks::Ahead;
 
-/// A run has at most this many nodes.
+/// Maximum number of nodes in a run.
 pub const NODES_MAX: u32 = 7;
-/// A run has at most this many groups.
+/// Maximum number of groups in a run.
 pub const GROUPS_MAX: u32 = 8;
-/// A run has at most this many clients.
+/// Maximum number of clients in a run.
 pub const CLIENTS_MAX: u32 = 512;
 
-/// A seed commits at least so many client operations.
+/// Minimum number of client operations that a seed must commit.
 pub const OPERATIONS_MIN: u64 = 200;
 
-/// One seed in so many has a group of the workload's rare kind.
+/// One in this many seeds has a group of the workload's rare kind.
 pub const RARE_KIND_EVERY: u64 = 8;
 
-/// One run, before it begins.
+/// The complete description of one run.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct WorldConfig {
-    /// Keys every draw.
+    /// The seed of all random draws.
     pub seed: u64,
     /// The nodes, ascending.
     pub nodes: Vec<NodeId>,
     /// The groups, ascending.
     pub groups: Vec<GroupInit>,
-    /// Every node's engine.
+    /// The storage engine settings of every node.
     pub engine: EngineConfig,
-    /// Every node's bounds.
+    /// The limits of every node.
     pub limits: Limits,
-    /// Every node's timers.
+    /// The timeouts of every node.
     pub timeouts: Timeouts,
-    /// Every node's disk.
+    /// The behaviour of every disk.
     pub disk: DiskModel,
-    /// Every link.
+    /// The behaviour of every network link.
     pub net: NetModel,
-    /// The outside world.
+    /// The behaviour of the external systems that receive side effects.
     pub sinks: SinkModel,
-    /// Who looks after side effects that were given up.
+    /// The behaviour of the operator who handles dead-lettered side effects.
     pub operator: OperatorModel,
-    /// What is asked of event partitions.
+    /// The workload of event partitions.
     pub events: EventsModel,
-    /// Every node's clocks.
+    /// The drift and offset of the nodes' clocks.
     pub clocks: ClockModel,
-    /// How clients behave.
+    /// The behaviour of clients.
     pub clients: ClientModel,
-    /// Who asks what group, ascending.
+    /// The client sessions, ascending.
     pub asking: Vec<Asks>,
-    /// Messages between nodes go through the codec as bytes, not as values.
+    /// True if messages between nodes are encoded and decoded, instead of passed as values.
     pub bytes_on_the_wire: bool,
-    /// The latest protocol version that nodes speak at first.
+    /// The highest protocol version that nodes support at the start.
     pub protocol: ProtocolVersion,
-    /// How long the first phase lasts; the faults are in it.
+    /// The length of the fault phase, which the healing phase follows.
     pub faults_ns: u64,
-    /// Clients go on in the healed world until so many operations are acknowledged.
+    /// Clients continue in the healing phase until this many operations are acknowledged.
     pub operations_min: u64,
-    /// How long the healed world may take to get there, and to converge.
+    /// The time limit for the healing phase to reach `operations_min` and converge.
     pub heal_ns: u64,
-    /// What goes wrong, by when it begins.
+    /// The faults, ordered by start time.
     pub plan: Vec<Fault>,
-    /// Who joins, leaves and is to lead, by when that is due.
+    /// The membership changes and leadership transfers, ordered by due time.
     pub changes: Vec<Change>,
-    /// Rot may take every copy of an entry, and what names it: the run may end in a stall or with halted nodes, if they
-    /// say why.
+    /// True if corruption may destroy every copy of an entry and of the metadata that names it. The
+    /// run may then end in a stall or with halted nodes, provided that they report the cause.
     pub beyond_budget: bool,
-    /// So many disks may be wiped or put back. A second one needs a scenario that keeps up whoever knows that the two are
-    /// not what they were: nobody else could tell them.
+    /// Maximum number of disks that may be wiped or rolled back. For a second one, the scenario
+    /// must keep running the nodes that can detect both losses, because no other node could.
     pub disks_lost_max: u32,
-    /// A run that takes more steps is a failure: something loops.
+    /// The step limit. A run that exceeds it fails, because it is probably looping.
     pub steps_max: u64,
-    /// Where it goes on as another branch, ascending.
+    /// The points at which the run switches to another branch, ascending.
     pub forks: Vec<Fork>,
 }
 
-/// What comes after a moment is drawn anew, as that of another branch of the seed.
+/// A point after which all random draws come from another branch of the seed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Fork {
-    /// The last moment before.
+    /// The last instant before the switch.
     pub at: WorldTime,
-    /// The branch; 0 is that of every run before its first fork.
+    /// The new branch. Every run starts on branch 0.
     pub branch: u64,
 }
 
-/// What an operator does about side effects that were given up, while faults go on.
+/// The behaviour of an operator who handles dead-lettered side effects during the fault phase.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct OperatorModel {
-    /// Between two looks; nobody looks when it is zero.
+    /// The interval between inspections. Zero disables the operator.
     pub every_ns: u64,
-    /// The share of those it sees that it has tried again, each time, in parts per million.
+    /// The share of dead letters redriven per inspection, in parts per million.
     pub redrive_ppm: u32,
-    /// The share of the others that it has forgotten, each time, in parts per million.
+    /// The share of the remaining dead letters discarded per inspection, in parts per million.
     pub discard_ppm: u32,
 }
 
-/// What clients of event partitions do: each publishes, and consumes what it is granted.
+/// The workload of event partitions. Each client publishes events and consumes its deliveries.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct EventsModel {
     /// The share of requests that publish, in parts per million.
     pub publish_ppm: u32,
-    /// Events of a publish, at most.
+    /// Maximum number of events per publish.
     pub batch: u32,
-    /// An event is due this long after it was accepted, at most.
+    /// Maximum delay from accepting an event to its due time.
     pub delay_ns: u64,
-    /// The share of events whose name is an earlier one's, in parts per million.
+    /// The share of events that reuse an earlier message id, in parts per million.
     pub again_ppm: u32,
-    /// The share of events that no consumer ever gets done, in parts per million.
+    /// The share of events that every consumer fails to process, in parts per million.
     pub poison_ppm: u32,
-    /// The share of events that are of no use some time after they are due, in parts per million.
+    /// The share of events that expire some time after they are due, in parts per million.
     pub expires_ppm: u32,
-    /// The share of requests that take an event back or put it off, in parts per million.
+    /// The share of requests that cancel or reschedule an event, in parts per million.
     pub change_ppm: u32,
-    /// Of new times for events, the share that are over already, in parts per million.
+    /// The share of reschedules to a time in the past, in parts per million.
     pub past_ppm: u32,
-    /// The share of requests by which a consumer goes, in parts per million.
+    /// The share of requests with which a consumer leaves its group, in parts per million.
     pub leave_ppm: u32,
-    /// The share of requests that pause a consumer group, set it to another place, alter or delete it, in parts per million.
+    /// The share of requests that pause, seek, alter or delete a consumer group, in parts per
+    /// million.
     pub administer_ppm: u32,
-    /// The share of clients that forward what they are granted of one topic to another, in parts per million.
+    /// The share of clients that forward their deliveries to another topic, in parts per million.
     pub forward_ppm: u32,
-    /// A session makes so many requests before it consumes.
+    /// Number of requests that a session makes before it joins a consumer group.
     pub attach_after: u64,
-    /// It makes so many before it wants any delivery: until then it is a member without credits.
+    /// Number of requests that a session makes before it accepts deliveries. Until then it is a
+    /// member without credits.
     pub credits_after: u64,
-    /// Events are due together, at the next multiple of this time; not when it is zero.
+    /// Due times are rounded up to a multiple of this span, so that events are due together. Zero
+    /// disables this.
     pub together_ns: u64,
-    /// A delivery has failed if it is not settled for so long.
+    /// The time after which an unacknowledged delivery fails.
     pub ack_timeout_ns: u64,
 }
 
@@ -166,41 +171,41 @@ impl Default for EventsModel {
     }
 }
 
-/// How clocks differ.
+/// The differences between the nodes' clocks.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ClockModel {
-    /// Drift at most, either way, in parts per million.
+    /// Maximum drift in either direction, in parts per million.
     pub drift_ppm: u32,
-    /// Offset of a wall clock at most, either way.
+    /// Maximum offset of a wall clock in either direction.
     pub offset_ns: u64,
 }
 
-/// How clients behave.
+/// The behaviour of clients.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct ClientModel {
-    /// Between an answer and the next request of a session, typically.
+    /// Typical time between a reply and the session's next request.
     pub think_ns: u64,
-    /// Before an unanswered request is sent again, to another node.
+    /// Time before an unanswered request is resent to another node.
     pub resend_ns: u64,
-    /// Before a client gives a request up and begins again under another name.
+    /// Time before a client abandons a request and starts again with a new client id.
     pub give_up_ns: u64,
-    /// The share of answered requests that are sent once more, in parts per million.
+    /// The share of answered requests that are sent again, in parts per million.
     pub repeat_ppm: u32,
-    /// A session asks no more than this before the end of the run.
+    /// Maximum number of requests per session before the end of the run.
     pub requests_max: u64,
 }
 
-/// One client holds a session in one group. A session has one open request at most.
+/// The session of one client in one group. A session has at most one request in flight.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Asks {
     /// The client, from 1.
     pub client: u32,
-    /// The group it asks.
+    /// The group that receives its requests.
     pub group: GroupId,
 }
 
 impl Asks {
-    /// Every one of `clients` asks every one of `groups`.
+    /// Returns a session for each of `clients` clients in each of `groups`.
     pub fn everything(clients: u32, groups: &[GroupInit]) -> Vec<Self> {
         let of = |client| groups.iter().map(move |init| Self { client, group: init.group });
         (1..=clients).flat_map(of).collect()
@@ -208,7 +213,7 @@ impl Asks {
 }
 
 impl WorldConfig {
-    /// Leaves as usual what only groups of this kind use, unless there is one.
+    /// Resets the settings that only groups of `kind` use, unless such a group exists.
     pub(crate) fn forget_unused(&mut self, kind: &str) {
         match kind {
             _ if self.groups.iter().any(|init| init.kind == kind) => {}
@@ -218,7 +223,7 @@ impl WorldConfig {
         }
     }
 
-    /// Makes one group of this kind, if the seed is one of those that have one.
+    /// Changes one group to `kind`, in one of [`RARE_KIND_EVERY`] seeds.
     pub(crate) fn draw_rare_kind(&mut self, kind: &str) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[RARE_KIND]);
         if draw.below(RARE_KIND_EVERY) == 0 {
@@ -228,7 +233,7 @@ impl WorldConfig {
         }
     }
 
-    /// What `node` is told when it is made.
+    /// Returns the configuration that `node` starts with.
     pub fn node(&self, node: NodeId) -> NodeConfig {
         NodeConfig {
             cluster: self.groups[0].cluster,
@@ -239,17 +244,17 @@ impl WorldConfig {
         }
     }
 
-    /// The clients that ask anything, ascending.
+    /// Returns the clients that have a session, ascending.
     pub fn client_ids(&self) -> Vec<u32> {
         let mut clients: Vec<u32> = self.asking.iter().map(|asks| asks.client).collect();
         clients.dedup();
         clients
     }
 
-    /// The configuration of `seed`, for a workload that runs on groups of `kinds`.
+    /// Draws the configuration of `seed`, for a workload that runs on groups of `kinds`.
     ///
     /// # Panics
-    /// When there are no kinds.
+    /// If `kinds` is empty.
     pub fn of_seed(seed: u64, kinds: &[&str]) -> Self {
         let randomness = Randomness::new(seed, 0);
         let mut draw = randomness.draw(Purpose::Config, 0, &[]);
@@ -265,27 +270,29 @@ impl WorldConfig {
             (limits.command_bytes_max, limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
         }
         draw_snapshots(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[SNAPSHOTS]));
-        draw_hurry(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[HURRY]));
-        // Some journals write as little at once as the bounds allow, so that one step's records take several flushes.
+        draw_large_segment_mode(&mut engine, &mut randomness.draw(Purpose::Config, 0, &[LARGE_SEGMENTS]));
+        // Some journals use the smallest legal flush size, so that one step's records need several
+        // flushes.
         if randomness.draw(Purpose::Config, 0, &[FLUSH]).below(4) == 0 {
             engine.flush_bytes_max = flush_bytes_least(&limits) as u32;
         }
         let mut scrub = randomness.draw(Purpose::Config, 0, &[SCRUB]);
         engine.scrub_every = Nanos::from_millis(scrub.between(500, 15_000));
         engine.scrub_bytes_per_second = *scrub.pick(&[64 << 10, 512 << 10, 4 << 20]);
-        // In some worlds members come and go, one node more among them.
+        // Some runs change membership, with one extra node that can join.
         let mut members = randomness.draw(Purpose::Config, 0, &[MEMBERS]);
-        // In some worlds of two one is lost for good, and the other one goes on alone.
+        // Some two-node runs lose one node permanently, and force a reconfiguration to the
+        // survivor.
         let mut survival = randomness.draw(Purpose::Config, 0, &[SURVIVAL]);
         let is_excessive = BEYOND_BUDGET.contains(&seed);
         let loses_one = nodes == 2 && survival.coin() && !is_excessive;
-        // In some worlds of more a disk is lost for good, and another node comes in its place.
+        // Some larger runs lose a disk permanently, and replace its node with a new one.
         let mut replacement = randomness.draw(Purpose::Config, 0, &[REPLACEMENT]);
         let replaces_one = (3..NODES_MAX).contains(&nodes) && replacement.below(6) == 0 && !is_excessive;
         let changes_members = members.below(5) == 0 && !is_excessive || loses_one || replaces_one;
         let all = if changes_members { (nodes + 1).min(NODES_MAX) } else { nodes };
         let node_ids: Vec<NodeId> = (1..=u64::from(all)).map(NodeId::new).collect();
-        // In some others groups are handed over to who is to lead them.
+        // Some further runs only transfer leadership.
         let hands_over = changes_members || members.below(4) == 0;
         let mut changes = Vec::new();
         for init in groups.iter().filter(|_| hands_over && !loses_one && !replaces_one && members.coin()) {
@@ -305,11 +312,11 @@ impl WorldConfig {
                 let of = (lost, node_ids[2]);
                 changes.extend(draw_survival(&mut survival, init, of, (at, faults_ns)));
             }
-            // Now and then the survivor has lost something as well.
+            // Sometimes the survivor has lost data too.
             if survival.below(6) == 0 {
                 beyond_budget = true;
                 let survivor = node_ids[usize::from(lost == node_ids[0])];
-                loss.extend(draw_rot_and_crash(&mut survival, survivor, fault.at));
+                loss.extend(draw_corruption_and_crash(&mut survival, survivor, fault.at));
             }
             loss.push(fault);
         }
@@ -318,7 +325,7 @@ impl WorldConfig {
             let (lost, at, fault) = draw_loss(&mut replacement, founders, faults_ns);
             loss.push(fault);
             for init in groups.iter_mut().filter(|init| init.voters.contains(&lost)) {
-                // A smaller group does not go on without it.
+                // A group of fewer than three voters would lose its quorum.
                 if init.voters.len() < 3 {
                     init.voters = founders.to_vec();
                 }
@@ -374,24 +381,24 @@ impl WorldConfig {
     }
 }
 
-/// Seeds that all go beyond their fault budget; of others one in twenty does.
+/// The seeds that always exceed their fault budget. About one in twenty other seeds does.
 pub const BEYOND_BUDGET: Range<u64> = 0xbad0_0000_0000_0000..0xbad1_0000_0000_0000;
 
-/// One of these nodes loses its disk for good: which, and when.
+/// Draws the permanent loss of one node's disk. Returns the node, the time and the fault.
 fn draw_loss(draw: &mut Draw, nodes: &[NodeId], faults_ns: u64) -> (NodeId, u64, Fault) {
     let (node, at) = (*draw.pick(nodes), draw.between(5 * SECOND, faults_ns / 2));
     let what = FaultKind::Wipe { node, down_ns: draw.tailed(400 * MILLISECOND) };
     (node, at, Fault { at: WorldTime::from_nanos(at), what })
 }
 
-/// A late flush of `node` rots, and the process dies that has it in memory.
-fn draw_rot_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [Fault; 2] {
+/// Corrupts a recent flush of `node`, and crashes the node so that it loses its copy in memory.
+fn draw_corruption_and_crash(draw: &mut Draw, node: NodeId, at: WorldTime) -> [Fault; 2] {
     let rot = FaultKind::Rot { node, how: Damage::Block, nth: draw.between(1, 4) };
     let crash = FaultKind::Crash { node, down_ns: draw.tailed(400 * MILLISECOND) };
     [rot, crash].map(|what| Fault { at, what })
 }
 
-/// A cluster in which another build is installed begins with the one before.
+/// Starts on the older protocol version if the plan installs another build.
 fn draw_protocol(plan: &[Fault]) -> ProtocolVersion {
     let installs = plan.iter().any(|fault| matches!(fault.what, FaultKind::Install { .. }));
     if installs { ProtocolVersion::V1 } else { ProtocolVersion::LATEST }
@@ -404,7 +411,8 @@ fn draw_group(draw: &mut Draw, cluster: ClusterId, group: u32, nodes: u32, kinds
         voters.truncate(draw.between(1, u64::from(nodes)) as usize);
         voters.sort_unstable();
     }
-    // With six, seven clients evict each other all the time, and fewer only who began again.
+    // With a limit of six, seven clients evict each other constantly. Fewer clients evict only
+    // abandoned sessions.
     let sessions_max = *draw.pick(&[6, 32, 256, 256]);
     GroupInit {
         cluster,
@@ -416,14 +424,14 @@ fn draw_group(draw: &mut Draw, cluster: ClusterId, group: u32, nodes: u32, kinds
     }
 }
 
-/// Two groups of three archive; chunks are short, and often few of them are kept.
+/// Two in three groups get an archive, with small chunks and often few retained.
 fn draw_archive(draw: &mut Draw) -> Option<Archiving> {
     let chunk_bytes = *draw.pick(&[1 << 10, 4 << 10, 16 << 10, 64 << 10]);
     let chunks_max = *draw.pick(&[2, 8, 1000]);
     (draw.below(3) < 2).then_some(Archiving { chunk_bytes, chunks_max })
 }
 
-/// How many clients there are, and how they behave.
+/// Draws the number of clients and their behaviour.
 fn draw_clients(draw: &mut Draw, groups: u32, faults_ns: u64) -> (u32, ClientModel) {
     let count = draw.between(2, 8) as u32;
     let requests = draw.between(500, 1400);
@@ -438,7 +446,8 @@ fn draw_clients(draw: &mut Draw, groups: u32, faults_ns: u64) -> (u32, ClientMod
 }
 
 fn draw_engine(draw: &mut Draw) -> EngineConfig {
-    // Small segments roll often; each must hold the largest flush, which may be twice its bound.
+    // Small segments roll over often. Each must fit the largest flush, which may be twice its
+    // limit.
     let (segment_bytes, flush_bytes_max) = *draw.pick(&[
         (112 << 10, 32 << 10),
         (160 << 10, 64 << 10),
@@ -455,16 +464,17 @@ fn draw_engine(draw: &mut Draw) -> EngineConfig {
     }
 }
 
-/// In half of the clusters who lags is left behind soon. States are small, and so are chunks.
+/// In half of the clusters a lagging replica soon needs a snapshot. Chunks are small, because
+/// states are.
 fn draw_snapshots(engine: &mut EngineConfig, draw: &mut Draw) {
     let spare = if draw.coin() { draw.between(0, 2) } else { draw.between(4, 40) };
     engine.sealed_segments_max = engine.sealed_segments_target + spare as u32;
     engine.snapshot_chunk_bytes = *draw.pick(&[4 << 10, 4 << 10, 8 << 10, 64 << 10]);
 }
 
-/// Clients of a simulated world are slow, and their commands short: in a third of the worlds their pace counts as a hurry, and in a
-/// third a few of their commands as a long flush.
-fn draw_hurry(engine: &mut EngineConfig, draw: &mut Draw) {
+/// Simulated clients are slow and send short commands, so the thresholds are lowered. A third of
+/// the runs can enter large-segment mode, and in a third a few commands count as a long flush.
+fn draw_large_segment_mode(engine: &mut EngineConfig, draw: &mut Draw) {
     let within_ms = *draw.pick(&[0, 0, 0, 0, 0, 0, 500, 2_000, 10_000]);
     engine.segment_hurried_within = Nanos::from_millis(within_ms);
     if within_ms > 0 {
@@ -487,13 +497,13 @@ fn draw_limits(draw: &mut Draw) -> Limits {
         repair_bytes_max: *draw.pick(&[4 << 10, 16 << 10]),
         side_effects_max,
         outbox_bytes_max: *draw.pick(&[64, 4 << 10, 64 << 10]),
-        // Few enough that a slow sink has taken them all when the healed world is looked at.
+        // Small enough for a slow sink to drain the outbox before the final checks.
         outbox_max: side_effects_max * draw.pick(&[2, 16]),
     }
 }
 
 fn draw_timeouts(draw: &mut Draw) -> Timeouts {
-    // The spans keep their proportions; some clusters are quick and some slow.
+    // One unit scales all timeouts, so fast and slow clusters keep the same proportions.
     let unit = draw.between(MILLISECOND, 3 * MILLISECOND);
     let span = |draw: &mut Draw, low: u64, high: u64| Nanos::from_nanos(unit * draw.between(low, high));
     Timeouts {
@@ -508,12 +518,12 @@ fn draw_timeouts(draw: &mut Draw) -> Timeouts {
     }
 }
 
-/// Enough for clocks that only drift and were set within half a second: those that jump leave it, or not.
+/// Covers drift and an initial offset of half a second. A clock jump may or may not exceed it.
 fn draw_tolerance(draw: &mut Draw) -> Nanos {
     Nanos::from_nanos(draw.between(600 * MILLISECOND, 2 * SECOND))
 }
 
-/// Some clusters follow every leap of a clock at once.
+/// Half of the clusters follow every clock jump immediately.
 fn draw_leap(draw: &mut Draw) -> Nanos {
     Nanos::from_nanos(if draw.coin() { draw.between(SECOND, 8 * SECOND) } else { 0 })
 }
@@ -526,7 +536,7 @@ fn draw_disk(draw: &mut Draw, allocation: &mut Draw) -> DiskModel {
         barrier_ns: draw.between(50 * MICROSECOND, 3 * MILLISECOND),
         allocate_ns: 0,
     };
-    // On some disks zeros are so slow that a segment is full before the next one is there.
+    // Some disks preallocate so slowly that a segment fills before the next one is ready.
     let slow = allocation.below(4) == 0;
     model.allocate_ns =
         if slow { allocation.between(20 * MILLISECOND, 200 * MILLISECOND) } else { model.barrier_ns };
@@ -547,12 +557,12 @@ fn draw_sinks(draw: &mut Draw) -> SinkModel {
     SinkModel { delay_ns, fail_ppm, silent_ppm, lie_ppm, down_ppm, refuse_ppm: 0 }
 }
 
-/// In one cluster of three sinks refuse now and then what they would have done at another time.
+/// In one of three clusters, sinks sometimes refuse a side effect that they would otherwise accept.
 fn draw_refusals(draw: &mut Draw) -> u32 {
     if draw.below(3) == 0 { draw.between(50_000, 500_000) as u32 } else { 0 }
 }
 
-/// In half of the clusters somebody looks after what was given up.
+/// Half of the clusters have an operator who handles dead letters.
 fn draw_operator(draw: &mut Draw) -> OperatorModel {
     if draw.coin() {
         return OperatorModel::default();
@@ -564,7 +574,7 @@ fn draw_operator(draw: &mut Draw) -> OperatorModel {
     }
 }
 
-/// Half of the clusters have events as usual.
+/// Half of the clusters keep most defaults of the event workload.
 fn draw_events(draw: &mut Draw) -> EventsModel {
     if draw.coin() {
         let (administer_ppm, forward_ppm) = (*draw.pick(&[0, 50_000]), *draw.pick(&[0, 300_000]));
@@ -596,43 +606,43 @@ fn draw_clocks(draw: &mut Draw) -> ClockModel {
     }
 }
 
-/// Keys the draw of how long allocations take.
+/// Draw key for the latency of file allocation.
 const ALLOCATION: u64 = 1;
-/// Keys the draw of what becomes of snapshots.
+/// Draw key for the snapshot settings.
 const SNAPSHOTS: u64 = 4;
-/// Keys the draw of what counts as a hurry.
-const HURRY: u64 = 17;
-/// Keys the draw of how much a flush holds.
+/// Draw key for the thresholds of large-segment mode.
+const LARGE_SEGMENTS: u64 = 17;
+/// Draw key for the flush size.
 const FLUSH: u64 = 2;
-/// Keys the draw of whether the run goes beyond its fault budget.
+/// Draw key for exceeding the fault budget.
 const BUDGET: u64 = 3;
-/// Keys the draw of what a group archives.
+/// Draw key for a group's archive settings.
 const ARCHIVE: u64 = 5;
-/// Keys how sinks behave.
+/// Draw key for the behaviour of sinks.
 const SINKS: u64 = 6;
-/// Keys when sinks refuse.
+/// Draw key for the refusal rate of sinks.
 const REFUSALS: u64 = 8;
-/// Keys what an operator does.
+/// Draw key for the behaviour of the operator.
 const OPERATOR: u64 = 9;
-/// Keys what is asked of event partitions.
+/// Draw key for the event workload.
 const EVENTS: u64 = 10;
-/// Keys how far off clocks may be.
+/// Draw key for the clock tolerance.
 const TOLERANCE: u64 = 7;
-/// Keys how long a leap of a clock must last before it is followed.
+/// Draw key for the time that a clock jump must persist before the cluster follows it.
 const LEAP: u64 = 15;
-/// Keys who comes and goes, and who is to lead.
+/// Draw key for membership changes and leadership transfers.
 const MEMBERS: u64 = 13;
-/// Keys who of two is lost.
+/// Draw key for the loss of one of two nodes.
 const SURVIVAL: u64 = 11;
-/// Whether a disk is lost for good and another node comes in its place, which, and when.
+/// Draw key for the permanent loss of a disk and the replacement of its node.
 const REPLACEMENT: u64 = 14;
-/// Keys how often the scrub reads everything, and how fast.
+/// Draw key for the interval and rate of scrubbing.
 const SCRUB: u64 = 12;
-/// Keys how long commands may be.
+/// Draw key for the maximum command length.
 const LENGTH: u64 = 18;
-/// Where commands may be so long, some payloads are written from where they lie.
+/// A command limit large enough that some payloads are written without being copied.
 pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
-/// Keys which group is of the rare kind.
+/// Draw key for the group of the rare kind.
 const RARE_KIND: u64 = 16;
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Coverage marks in the simulator: one recorder a process, added up over a run, and counted by seeds over a swarm.
+//! Counts of coverage marks, which label rare code paths of the core.
 //!
-//! A mark that many seeds never reach says that a fault, a workload or a configuration is missing, or that the path
-//! cannot be taken at all.
+//! Each process has one recorder. A run adds up its processes, and a swarm counts the runs that
+//! reach each mark. A mark that many seeds never reach points to a missing fault, workload or
+//! configuration, or to dead code.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +13,7 @@ use serde_json::{Map, Value};
 
 const COUNT: usize = Mark::ALL.len();
 
-/// How often each mark was passed. One number a mark, in place: a clone costs a copy of a few hundred bytes.
+/// The hit count of each mark. The counts are stored inline, so a clone allocates nothing.
 #[derive(Clone, Debug, Eq, PartialEq, Deserialize, Serialize)]
 #[serde(try_from = "Value", into = "Value")]
 pub struct MarkCounts([u64; COUNT]);
@@ -45,29 +46,29 @@ impl Marks for MarkCounts {
 }
 
 impl MarkCounts {
-    /// Adds what another recorder counted.
+    /// Adds the counts of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (own, more) in self.0.iter_mut().zip(&other.0) {
             *own += more;
         }
     }
 
-    /// How often `mark` was passed.
+    /// Returns the hit count of `mark`.
     pub fn of(&self, mark: Mark) -> u64 {
         self.0[mark as usize]
     }
 
-    /// The marks that were passed, and how often.
+    /// Returns the marks that were hit, with their counts.
     pub fn reached(&self) -> impl Iterator<Item = (Mark, u64)> {
         Mark::ALL.iter().map(|mark| (*mark, self.of(*mark))).filter(|(_, count)| *count > 0)
     }
 
-    /// Text to count, of the marks that were passed.
+    /// Returns an object that maps the text of each hit mark to its count.
     fn to_json(&self) -> Value {
         self.reached().map(|(mark, count)| (mark.text().to_owned(), Value::from(count))).collect()
     }
 
-    /// What [`MarkCounts::to_json`] gave; which mark this build does not know, or what is not a count.
+    /// Parses the output of [`MarkCounts::to_json`]. Fails on an unknown mark or an invalid count.
     fn from_json(value: &Value) -> Result<Self, String> {
         let mut counts = Self::default();
         for (mark, count) in entries(value)? {
@@ -77,7 +78,7 @@ impl MarkCounts {
     }
 }
 
-/// Of many runs: how many of them passed each mark.
+/// The number of runs that reached each mark.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct MarkTally {
     runs: u64,
@@ -93,12 +94,12 @@ impl MarkTally {
         }
     }
 
-    /// The marks that no run passed.
+    /// Returns the marks that no run reached.
     pub fn never_reached(&self) -> impl Iterator<Item = Mark> {
         Mark::ALL.iter().copied().filter(|mark| self.seeds.of(*mark) == 0)
     }
 
-    /// How many marks there are, how many were reached, by how many runs each, and which never.
+    /// Returns the totals, the number of runs per mark, and the unreached marks as JSON.
     pub fn to_json(&self) -> Value {
         let never: Vec<&str> = self.never_reached().map(Mark::text).collect();
         serde_json::json!({

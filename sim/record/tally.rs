@@ -1,4 +1,4 @@
-//! What there was of everything in a run.
+//! Counters of the operations, messages and faults in a run.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::env::sink::Verdict;
 
-/// Counts of one run, or of many.
+/// The counters of one run, or their aggregate over many runs.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tally {
     /// Client operations that were acknowledged.
     pub committed: u64,
-    /// Client operations that were given up.
+    /// Client operations that were abandoned without a reply.
     pub abandoned: u64,
-    /// Acknowledged operations that were asked for once more, and answered.
+    /// Acknowledged operations that were resent and answered again.
     pub repeated: u64,
     /// Requests sent, repetitions included.
     pub requests: u64,
@@ -25,53 +25,54 @@ pub struct Tally {
     pub lost: u64,
     /// Messages that arrived twice, clients' included.
     pub duplicated: u64,
-    /// Messages that came again long after.
+    /// Old messages that were replayed much later.
     pub echoed: u64,
     /// Disk operations submitted.
     pub disk_ops: u64,
-    /// Flushes that rotted.
+    /// Flushes that were corrupted.
     pub rotted: u64,
-    /// Nodes that stopped over what rotted, and said what.
+    /// Nodes that halted because of corruption and reported it.
     pub halts: u64,
-    /// Disks that were wiped or put back.
+    /// Disks that were wiped or rolled back.
     #[serde(default)]
     pub disks_lost: u64,
-    /// The longest that a data directory ever was, in bytes.
+    /// The peak size of any data directory, in bytes.
     #[serde(default)]
     pub disk_bytes_max: u64,
-    /// The most commands that one entry held.
+    /// The largest number of commands in one entry.
     #[serde(default)]
     pub entry_commands_max: u64,
-    /// Runs beyond the fault budget.
+    /// Runs that exceeded the fault budget.
     pub beyond_budget: u64,
-    /// Those of them that ended in a stall, or with a node that had stopped.
+    /// Runs over the fault budget that ended in a stall or with a halted node.
     pub stalled: u64,
-    /// Processes started.
+    /// Node boots.
     pub starts: u64,
-    /// Processes that died.
+    /// Node crashes.
     pub crashes: u64,
-    /// Views that began, beyond the first of each group.
+    /// Views started, excluding the first of each group.
     pub view_changes: u64,
-    /// Faults of the plan that were carried out, by kind.
+    /// Planned faults that were injected, by kind.
     pub faults: BTreeMap<Cow<'static, str>, u64>,
-    /// Faults of the plan that were not, by kind: the budget, or how things stood, had no room for them.
+    /// Planned faults that were skipped, by kind. They exceeded the fault budget or did not apply
+    /// at their time.
     #[serde(default)]
     pub spared: BTreeMap<Cow<'static, str>, u64>,
-    /// Attempts at side effects, by what became of them.
+    /// Side effect attempts, by outcome.
     #[serde(default)]
     pub attempts: BTreeMap<Cow<'static, str>, u64>,
-    /// What became of events, deliveries and their consumers.
+    /// Outcomes of events, deliveries and consumers.
     #[serde(default)]
     pub fates: BTreeMap<Cow<'static, str>, u64>,
 }
 
 impl Tally {
-    /// Counts a fault that was carried out.
+    /// Counts an injected fault.
     pub fn fault(&mut self, word: &'static str) {
         *self.faults.entry(Cow::Borrowed(word)).or_default() += 1;
     }
 
-    /// Counts a fault that was not carried out.
+    /// Counts a skipped fault.
     pub fn spare(&mut self, word: &'static str) {
         *self.spared.entry(Cow::Borrowed(word)).or_default() += 1;
     }
@@ -81,7 +82,7 @@ impl Tally {
         *self.attempts.entry(Cow::Borrowed(verdict.word())).or_default() += 1;
     }
 
-    /// Counts what became of events.
+    /// Adds `count` to an event outcome.
     pub fn fate(&mut self, word: &'static str, count: u64) {
         *self.fates.entry(Cow::Borrowed(word)).or_default() += count;
     }

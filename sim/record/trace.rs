@@ -1,10 +1,11 @@
-//! The trace of a run: a running blake3 over the raw fields of everything that happens, and lines for people.
+//! The trace of a run: a running BLAKE3 hash of every event's raw fields, and optional text lines.
 //!
-//! What happens is hashed by whom it happens to: each node, each client, the world as a whole. The hash of the trace is
-//! the hash of these. So it can be seen that what does not concern a node leaves it as it was.
+//! Each node, each client and the world have their own hash, and the trace hash combines them. This
+//! shows that a change which does not concern a node leaves that node's history intact.
 //!
-//! Hashing is always on; a line is formatted only when somebody asked for it. Two runs of one seed must have the same
-//! hash, in debug and in release, so nothing that depends on addresses or on the machine may enter it.
+//! Hashing is always on, but lines are formatted only on request. Two runs of one seed must have
+//! the same hash, in debug and release builds. Nothing that depends on addresses or on the machine
+//! may be hashed.
 
 use std::fmt::{Display, Write};
 use std::ops::Range;
@@ -21,30 +22,31 @@ use crate::env::disk::without_zeros;
 use crate::env::net::Subject;
 use crate::time::WorldTime;
 
-/// To whom things happen.
+/// The owner of one part of the trace.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Entity {
-    /// To the world as a whole: faults begin, the world heals, the run ends.
+    /// The world as a whole: faults, the start of healing, and the end of the run.
     World,
-    /// To a node.
+    /// A node.
     Node(NodeId),
-    /// To a client, counted from 1.
+    /// A client, counted from 1.
     Client(u32),
 }
 
-/// A running hash an entity, and the lines since they were last taken.
+/// One running hash per entity, and the lines that have not been taken yet.
 #[derive(Clone, Debug)]
 pub struct Trace {
-    /// Ascending.
+    /// Sorted in ascending order.
     entities: Vec<Entity>,
-    /// In the same order.
+    /// The hash of each entity, in the order of `entities`.
     parts: Vec<Part>,
     nodes: usize,
     lines: Option<Vec<String>>,
 }
 
 impl Trace {
-    /// A trace of these nodes and clients (both ascending) that hashes, and keeps lines if asked.
+    /// Creates a trace for `nodes` and `clients`, both ascending. It records text if `lines` is
+    /// true.
     pub fn new(nodes: &[NodeId], clients: &[u32], lines: bool) -> Self {
         let mut entities = vec![Entity::World];
         entities.extend(nodes.iter().copied().map(Entity::Node));
@@ -53,7 +55,7 @@ impl Trace {
         Self { entities, parts, nodes: nodes.len(), lines: lines.then(Vec::new) }
     }
 
-    /// The hash of everything so far.
+    /// Returns the hash of all events so far.
     pub fn hash(&self) -> Hash {
         let mut hasher = blake3::Hasher::new();
         for part in &self.parts {
@@ -62,22 +64,22 @@ impl Trace {
         Hash::from_bytes(*hasher.finalize().as_bytes())
     }
 
-    /// The hash of everything so far, by entity.
+    /// Returns the current hash of each entity.
     pub fn parts(&self) -> Vec<(Entity, Hash)> {
         self.entities.iter().copied().zip(self.parts.iter().map(Part::hash)).collect()
     }
 
-    /// Keeps lines from now on.
+    /// Starts recording text lines.
     pub fn keep_lines(&mut self) {
         self.lines.get_or_insert_default();
     }
 
-    /// Takes the lines since the last call; always none when nobody asked for lines.
+    /// Returns and clears the recorded lines. The result is empty unless lines are enabled.
     pub fn take_lines(&mut self) -> Vec<String> {
         self.lines.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// The node at `place` among the nodes takes an input.
+    /// Records an input of the node with index `place`.
     pub fn input(&mut self, at: WorldTime, place: usize, input: &Input) {
         let part = &mut self.parts[FIRST_NODE + place];
         part.begin(STEP, at);
@@ -89,7 +91,7 @@ impl Trace {
         }
     }
 
-    /// What came of it.
+    /// Records the effects of that node's last input.
     pub fn effects(&mut self, place: usize, effects: &[Effect]) {
         let part = &mut self.parts[FIRST_NODE + place];
         effects.iter().for_each(|effect| part.effect(effect));
@@ -101,7 +103,8 @@ impl Trace {
         }
     }
 
-    /// Something else happened to `whom`, told by two numbers and, for people, by `line`.
+    /// Records any other event of `whom`. The time, `what` and `numbers` are hashed; `line` is only
+    /// displayed.
     pub fn note(
         &mut self,
         at: WorldTime,
@@ -120,7 +123,8 @@ impl Trace {
         }
     }
 
-    /// Tells people what became of a fault. It is not hashed: what happens is, and this only says so.
+    /// Adds a line about the outcome of a fault. It is not hashed, because the fault's consequences
+    /// are.
     pub fn remark(&mut self, at: WorldTime, line: impl Display) {
         if let Some(lines) = &mut self.lines {
             lines.push(format!("{at} fault {line}"));
@@ -133,18 +137,18 @@ impl Trace {
             Entity::Node(_) => FIRST_NODE..FIRST_NODE + self.nodes,
             Entity::Client(_) => FIRST_NODE + self.nodes..self.entities.len(),
         };
-        // A handful: looking at each is quicker than halving.
+        // With so few entities, a linear search is faster than a binary one.
         let place = self.entities[among.clone()].iter().position(|entity| *entity == whom);
         let place = place.unwrap_or_else(|| panic!("{whom:?} is not in this trace"));
         &mut self.parts[among.start + place]
     }
 }
 
-/// Writes the notation of what happens without the ends of long strings: what disks read would fill a gigabyte. A checksum stands for
-/// each, so that lines which differ are different.
+/// A writer that truncates long quoted strings, because disk reads alone would fill a gigabyte. A
+/// checksum replaces the omitted part, so different lines stay different.
 struct Abridged<'a> {
     line: &'a mut String,
-    /// Characters of the string that is being written, and the checksum of those that are left out.
+    /// Inside a string: its length so far, and the checksum of the omitted characters.
     within: Option<(usize, u32)>,
 }
 
@@ -158,7 +162,7 @@ impl Write for Abridged<'_> {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
         for character in text.chars() {
             match &mut self.within {
-                // No string has a quotation mark in it.
+                // The notation never has a quotation mark inside a string.
                 Some((length, rest)) if character == '"' => {
                     if *length > SHOWN_MAX {
                         write!(self.line, "... {} more, {rest:08x}", *length - SHOWN_MAX)?;
@@ -186,7 +190,7 @@ impl Write for Abridged<'_> {
 struct Part {
     hasher: blake3::Hasher,
     buffer: Vec<u8>,
-    /// When something happened last.
+    /// The time of the previous event.
     last: WorldTime,
 }
 
@@ -197,7 +201,7 @@ impl Part {
         Hash::from_bytes(*hasher.finalize().as_bytes())
     }
 
-    /// Something happens at `at`, told by the time since the last one.
+    /// Starts an event at `at`, hashing the time since the previous one.
     fn begin(&mut self, tag: u64, at: WorldTime) {
         self.words([tag, at.since(self.last)]);
         self.last = at;
@@ -211,7 +215,8 @@ impl Part {
             Input::Disk(done) => {
                 let outcome = match &done.outcome {
                     DiskOutcome::Done => 1,
-                    // The bytes follow from what was written and from what crashes kept, which is in the trace.
+                    // The bytes need no hashing: they follow from the writes and crashes, which are
+                    // in the trace.
                     DiskOutcome::Read(data) => 2 | (data.as_slice().len() as u64) << 3,
                     DiskOutcome::Missing => 3,
                     DiskOutcome::Full => 4,
@@ -333,8 +338,9 @@ impl Part {
         }
     }
 
-    /// A message by what it is about. Its contents differ only if something else did before: entries go by a hash that
-    /// both sides computed, and the disks' bytes are in the trace.
+    /// Hashes only a message's subject. Its contents can differ only after an earlier difference:
+    /// entries are identified by a hash that both sides compute, and disk contents are in the
+    /// trace.
     fn message(&mut self, tag: u64, peer: u64, message: &Message) {
         self.subject(tag, peer, Subject::of_message(message));
     }
@@ -390,7 +396,7 @@ impl Part {
         }
     }
 
-    /// What is written where: a flush by the hash that it carries, and an oracle sees to it that it is the right one.
+    /// Hashes a disk write. A flush is represented by its embedded hash, which an oracle verifies.
     fn written(&mut self, [place, id, offset]: [u64; 3], data: &[u8]) {
         let length = data.len() as u64;
         match data.get(FLUSH_HASH).filter(|_| data.starts_with(FLUSH_MAGIC)) {
@@ -408,7 +414,8 @@ impl Part {
         self.words([first, peer, view, op, bytes]);
     }
 
-    /// Words of which the first holds a tag. Small ones, which most are, take half the room.
+    /// Hashes words, the first of which holds a tag. Most words are small, and then take 4 bytes
+    /// instead of 8.
     fn words<const N: usize>(&mut self, mut words: [u64; N]) {
         if words.iter().fold(0, |all, word| all | word) >> u32::BITS == 0 {
             self.buffer.extend_from_slice(words.map(|word| (word as u32).to_le_bytes()).as_flattened());
@@ -426,7 +433,7 @@ impl Part {
     }
 }
 
-/// How an attempt ended, as a number, and what was said.
+/// Returns the outcome of an attempt as a number, and its response or error.
 fn word_of(result: &AttemptResult) -> (u64, &[u8]) {
     match result {
         AttemptResult::Done(answer) => (0, answer.as_slice()),
@@ -435,25 +442,25 @@ fn word_of(result: &AttemptResult) -> (u64, &[u8]) {
     }
 }
 
-/// A checksum and the length of `bytes` in one word.
+/// Packs the length and a checksum of `bytes` into one word.
 fn bytes_word(bytes: &[u8]) -> u64 {
     (bytes.len() as u64) << 32 | u64::from(crc32c::crc32c(bytes))
 }
 
-/// Characters of a string that a line shows: 128 bytes in hex.
+/// Maximum number of characters shown per string: 128 bytes in hex.
 const SHOWN_MAX: usize = 256;
-/// Hashing goes by pieces of this many bytes: blake3 is several times faster on long inputs.
+/// The buffer size for hashing. BLAKE3 is several times faster on long inputs.
 const BUFFER_BYTES: usize = 16 << 10;
-/// The first word of whatever is hashed says in its low bits what it is.
+/// Number of low bits in an event's first word that hold its tag.
 const TAG_BITS: u32 = 8;
-/// No tag has this bit: it says that the words are not small.
+/// A bit that no tag uses. It marks words that are hashed with 8 bytes each.
 const LONG: u64 = 0x80;
-/// The world as a whole comes before the nodes.
+/// The index of the first node. The world has index 0.
 const FIRST_NODE: usize = 1;
 const STEP: u64 = 0x53;
 const NOTE: u64 = 0x4e;
 const FLUSH_MAGIC: &[u8] = b"CHRNFLSH";
-/// Where a flush has its hash, which is of all that it means.
+/// The position of a flush's hash, which covers all its meaningful bytes.
 const FLUSH_HASH: Range<usize> = 16..48;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One run from its configuration to its verdict.
+//! Runs one configuration to its verdict, and defines the failure causes and exit statuses.
 //!
 //! ```
 //! use chronon_core::builtin::Builtin;
@@ -27,7 +27,7 @@ use crate::units::with_epochs;
 use crate::workload::Workload;
 use crate::world::{Deviation, Failure, IdleChange, Progress, World};
 
-/// An application, what clients ask of it, and what judges it.
+/// An application, its client workload, and the oracles that check it.
 pub struct Simulation<A, W> {
     application: A,
     workload: W,
@@ -35,119 +35,120 @@ pub struct Simulation<A, W> {
     oracles: fn() -> Vec<Box<dyn Oracle>>,
 }
 
-/// Which future of a run.
+/// The identity of one fork of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Future {
-    /// It begins once nodes have taken so many steps and that moment is over.
+    /// The fork starts once nodes have taken this many steps and all events of that instant are
+    /// done.
     pub step: u64,
-    /// The branch, from 1; 0 is the run itself.
+    /// The branch, from 1. Branch 0 is the original run.
     pub branch: u64,
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// What went wrong.
+    /// The failure, or `None` if the run passed.
     pub cause: Option<Cause>,
     /// The hash of the trace.
     pub hash: Hash,
-    /// Steps of nodes.
+    /// Number of node steps.
     pub steps: u64,
-    /// World time at the end.
+    /// Simulated time at the end.
     pub simulated: WorldTime,
-    /// Time on the wall.
+    /// Wall-clock duration.
     pub wall: Duration,
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: u32,
-    /// How many groups.
+    /// Number of groups.
     pub groups: usize,
-    /// What there was of everything.
+    /// The run's counters.
     pub tally: Tally,
-    /// How much the oracles compared.
+    /// Number of oracle comparisons, by invariant.
     pub counts: Counts,
-    /// The marks that nodes passed.
+    /// Hit counts of the coverage marks.
     pub marks: MarkCounts,
-    /// Faults that were not carried out as they were planned.
+    /// Faults that did not run as planned.
     pub deviations: Vec<Deviation>,
-    /// Changes that were due and of which nothing came.
+    /// Changes that were due but had no effect.
     pub idle_changes: Vec<IdleChange>,
-    /// What stood still to the end, and may, for the run goes beyond its fault budget.
+    /// The stall that the run ended in, which is allowed because the run exceeds its fault budget.
     pub stall: Option<String>,
-    /// Which future of the run it was; none of the run itself.
+    /// The fork that this report describes, or `None` for the original run.
     pub future: Option<Future>,
 }
 
-/// What was wrong with a run.
+/// The reason why a run failed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Cause {
-    /// The world says so.
+    /// The world detected a violated invariant, a halt, a busy loop or too many steps.
     World(Failure),
-    /// Something panicked.
+    /// The code under test, or the simulator, panicked.
     Panic {
-        /// The message, and where.
+        /// The panic message, including its location.
         message: String,
-        /// Where: file and line.
+        /// The file and line of the panic.
         site: String,
     },
-    /// The same run went another way.
+    /// Two runs of the same configuration differed.
     NotDeterministic {
         /// The first difference.
         what: String,
-        /// What was wrong with one of the two.
+        /// The more severe failure of the two runs, if either failed.
         beside: Option<Box<Cause>>,
     },
-    /// An oracle reached its limits: it knows neither.
+    /// An oracle reached its limits without a verdict.
     GaveUp {
-        /// Which, and how often.
+        /// A description of the undecided checks.
         what: String,
     },
-    /// No oracle had anything to compare.
+    /// No oracle had anything to check.
     ComparedNothing,
-    /// No invariant broke, and the run is not what its scenario expects.
+    /// All invariants held, but the run missed expectations of its scenario.
     Unexpected {
         /// Every expectation that was not met.
         unmet: Vec<Unmet>,
     },
-    /// The cluster cannot be.
+    /// The cluster's configuration is invalid.
     Config(FormatError),
 }
 
 /// An expectation of a scenario that a run did not meet.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Unmet {
-    /// The key that asks for it, or the mark.
+    /// The scenario key or the mark that states the expectation.
     pub key: String,
-    /// What there was, and what there was to be.
+    /// The observed and the expected value, in words.
     pub what: String,
 }
 
-/// The exit status when all held.
+/// The exit status when all invariants held.
 pub const ALL_HELD: u8 = 0;
 /// The exit status for wrong usage and unreadable files.
 pub const WRONG_USAGE: u8 = 2;
-/// The exit status when a safety invariant broke, or something that is judged is not as it must be.
+/// The exit status when a safety invariant was violated or another check failed.
 pub const INVARIANT_BROKE: u8 = 10;
-/// The exit status when there was no progress that nothing excuses.
+/// The exit status when the cluster made no progress and no fault explains it.
 pub const NO_PROGRESS: u8 = 11;
 /// The exit status after a panic or a halt.
 pub const STOPPED: u8 = 12;
-/// The exit status when the same run went two ways.
+/// The exit status when two runs of one configuration differed.
 pub const NOT_DETERMINISTIC: u8 = 13;
-/// The exit status when nothing was compared, or a scenario did not show what it is for.
+/// The exit status when nothing was checked, or a scenario's expectations were not met.
 pub const NOTHING_COMPARED: u8 = 14;
-/// The exit status when limits were reached before the answer was known.
+/// The exit status when a limit was reached before there was a verdict.
 pub const GAVE_UP: u8 = 15;
 
 impl Cause {
-    /// The exit status of the command.
+    /// Returns the exit status for this failure.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::World(Failure::Violation(violation)) if violation.invariant == "Heals" => NO_PROGRESS,
             Self::World(Failure::Violation(_)) => INVARIANT_BROKE,
             Self::World(Failure::Halt { .. } | Failure::Spins { .. }) | Self::Panic { .. } => STOPPED,
-            // Whatever else was wrong with one of the runs may be its doing.
+            // Nondeterminism takes precedence, because it may have caused the other failure.
             Self::NotDeterministic { .. } => NOT_DETERMINISTIC,
             Self::ComparedNothing | Self::Unexpected { .. } => NOTHING_COMPARED,
             Self::World(Failure::OutOfSteps { .. }) | Self::GaveUp { .. } => GAVE_UP,
@@ -155,7 +156,7 @@ impl Cause {
         }
     }
 
-    /// A word for the kind of failure, to count alike ones together.
+    /// Returns the kind of failure: an invariant's name, or a fixed word such as `panic`.
     pub fn word(&self) -> &'static str {
         match self {
             Self::World(Failure::Violation(violation)) => violation.invariant,
@@ -171,9 +172,9 @@ impl Cause {
         }
     }
 
-    /// Whether another run of the same might not fail like this: what replicas or nodes did is not as it must be, and not because
-    /// an oracle saw an application answer differently, which it says itself.
-    fn may_be_chance(&self) -> bool {
+    /// Returns true if a nondeterministic application could have caused this failure. That excludes
+    /// the two invariants that already blame the application.
+    fn may_be_nondeterminism(&self) -> bool {
         match self {
             Self::World(Failure::Violation(violation)) => {
                 !matches!(violation.invariant, "ApplyPure" | "ErrorKeepsState")
@@ -183,8 +184,8 @@ impl Cause {
         }
     }
 
-    /// Where it was noticed: the line of an oracle that reported it, the line that panicked, what a node said when it
-    /// halted.
+    /// Returns the place that detected the failure: the source line of an oracle or panic, or a
+    /// halt reason without its numbers.
     pub fn site(&self) -> String {
         match self {
             Self::World(Failure::Violation(Violation { site, .. })) => {
@@ -202,16 +203,16 @@ impl Cause {
         }
     }
 
-    /// What is the same for failures that are taken for one bug.
+    /// Returns the key that groups failures of one bug.
     pub fn key(&self) -> CauseKey {
         CauseKey { exit: self.exit_code(), kind: self.word().to_owned(), site: self.site() }
     }
 }
 
-/// What failures of one bug share: they are counted as one.
+/// The identity of a bug. Failures with equal keys are counted together.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct CauseKey {
-    /// The exit status of the command.
+    /// The exit status.
     pub exit: u8,
     /// [`Cause::word`].
     pub kind: String,
@@ -223,7 +224,7 @@ fn joined(unmet: &[Unmet], part: impl Fn(&Unmet) -> &str) -> String {
     unmet.iter().map(part).collect::<Vec<_>>().join("; ")
 }
 
-/// The text with `#` for each word that holds a digit: numbers and hashes differ from run to run.
+/// Replaces each word that contains a digit with `#`, because numbers and hashes vary between runs.
 fn without_numbers(text: &str) -> String {
     let words =
         text.split(' ').map(|word| if word.contains(|c: char| c.is_ascii_digit()) { "#" } else { word });
@@ -231,8 +232,8 @@ fn without_numbers(text: &str) -> String {
 }
 
 impl Cause {
-    /// Whether both are failures of one kind: the same invariant broke, or the same line panicked, or a node halted for
-    /// the same reason, or the same expectations were not met.
+    /// Returns true if both failures are alike: the same invariant, the same panicking line, the
+    /// same halt reason, or the same unmet expectations.
     pub fn is_like(&self, other: &Self) -> bool {
         let same_place = match self {
             Self::World(Failure::Halt { .. }) | Self::Panic { .. } | Self::Unexpected { .. } => {
@@ -259,34 +260,39 @@ impl fmt::Display for Cause {
             }
             Self::World(Failure::Halt { node, reason }) => write!(f, "node {node} halted: {reason}"),
             Self::World(Failure::Spins { node }) => {
-                write!(f, "node {node} steps and steps, and time stands still")
+                write!(
+                    f,
+                    "node {node} is in a busy loop: it keeps taking steps while simulated time does not advance"
+                )
             }
             Self::World(Failure::OutOfSteps { steps }) => write!(f, "gave up after {steps} steps"),
             Self::Panic { message, .. } => write!(f, "panic: {message}"),
             Self::NotDeterministic { what, beside: None } => {
-                write!(f, "not deterministic: the same seed went another way: {what}")
+                write!(f, "not deterministic: two runs of the same seed differ: {what}")
             }
             Self::NotDeterministic { what, beside: Some(cause) } => {
                 write!(
                     f,
-                    "not deterministic: the same seed went another way, and one of the runs fails: {cause}; the first \
+                    "not deterministic: two runs of the same seed differ, and one of them fails: {cause}; the first \
                      difference: {what}"
                 )
             }
             Self::GaveUp { what } => write!(f, "gave up: {what}"),
-            Self::ComparedNothing => f.write_str("the run compared nothing"),
+            Self::ComparedNothing => f.write_str(
+                "the run compared nothing: no operation committed, or no oracle had data to check",
+            ),
             Self::Unexpected { unmet } => write!(f, "unexpected: {}", joined(unmet, |unmet| &unmet.what)),
             Self::Config(error) => write!(f, "configuration: {error}"),
         }
     }
 }
 
-/// The gravest of several exit statuses: 10, 12, 11, 13, 14, then the rest.
+/// Returns the most severe exit status, in the order 10, 12, 11, 13, 14, then any other failure.
 pub fn gravest(codes: impl IntoIterator<Item = u8>) -> u8 {
     codes.into_iter().filter(|code| *code != ALL_HELD).min_by_key(|code| gravity(*code)).unwrap_or(ALL_HELD)
 }
 
-/// The place of an exit status among the others, the gravest first.
+/// Returns the severity rank of an exit status. Zero is the most severe.
 pub(crate) fn gravity(code: u8) -> usize {
     GRAVITY.iter().position(|other| *other == code).unwrap_or(GRAVITY.len())
 }
@@ -294,18 +300,18 @@ pub(crate) fn gravity(code: u8) -> usize {
 const GRAVITY: [u8; 5] = [INVARIANT_BROKE, STOPPED, NO_PROGRESS, NOT_DETERMINISTIC, NOTHING_COMPARED];
 
 impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
-    /// The application and the workload, under every oracle.
+    /// Creates a simulation that checks `application` with all oracles.
     pub fn new(application: A, workload: W) -> Self {
         let kinds = workload.kinds().iter().copied().chain(workload.rare_kind()).collect();
         Self { application, workload, kinds, oracles: oracle::all }
     }
 
-    /// The kinds of groups that the workload knows.
+    /// Returns the group kinds that the workload supports.
     pub fn kinds(&self) -> &[&'static str] {
         &self.kinds
     }
 
-    /// What `seed` draws for this workload.
+    /// Draws the configuration of `seed` for this workload.
     pub fn config_of_seed(&self, seed: u64) -> WorldConfig {
         let mut config = WorldConfig::of_seed(seed, self.workload.kinds());
         if let Some(kind) = self.workload.rare_kind() {
@@ -314,20 +320,21 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         config
     }
 
-    /// The world before its first step.
+    /// Creates the world, ready for its first step. `lines` enables trace text.
     ///
     /// # Errors
-    /// [`FormatError`] when the configuration names a cluster that cannot be.
+    /// [`FormatError`] if the cluster's configuration is invalid.
     pub fn world(&self, config: WorldConfig, lines: bool) -> Result<World<A, W>, FormatError> {
         World::new(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
     }
 
-    /// Runs to the end, and gives each trace line to `tell` if there is one.
+    /// Runs `config` to its end, and passes each trace line to `tell`, if given.
     pub fn run(&self, config: WorldConfig, tell: Option<&mut dyn FnMut(&str)>) -> Report {
         self.run_beside(config, Vec::new(), tell)
     }
 
-    /// The same without lines, given up as soon as `is_over`: the report is that of the run up to there.
+    /// Runs without trace lines, and stops as soon as `is_over` returns true. The report covers the
+    /// run up to that point.
     pub fn run_unless(&self, config: WorldConfig, is_over: impl Fn() -> bool) -> Report {
         match self.begin(config, Vec::new(), false) {
             Ok(mut world) => world.run_while(Instant::now(), &mut None, |_| !is_over()),
@@ -335,7 +342,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         }
     }
 
-    /// The same, with others that watch beside the oracles.
+    /// Like [`Self::run`], with `watchers` as additional oracles.
     pub fn run_beside(
         &self,
         config: WorldConfig,
@@ -349,7 +356,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         }
     }
 
-    /// The world before its first step; or the report of a run that never begins.
+    /// Creates the world, or returns the report of a run that cannot start.
     pub(crate) fn begin(
         &self,
         config: WorldConfig,
@@ -372,29 +379,33 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Err(Box::new(Report::of_nothing(seed, nodes, groups, cause)))
     }
 
-    /// Runs to the end, and once more if that may be the application's doing ([`Self::confirm`]).
+    /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm`]).
     pub fn run_and_confirm(&self, config: WorldConfig) -> Report {
         let report = self.run(config.clone(), None);
         self.confirm(report, config)
     }
 
-    /// The report of a run of `config`; of one that failed and goes another way when it is run once more, that it is not
-    /// deterministic. An application that reads a clock makes replicas differ and asserts fail, which says nothing of either.
+    /// Reruns `config` if nondeterminism could explain the failure in `report`, and reports
+    /// [`Cause::NotDeterministic`] if the runs differ.
+    ///
+    /// An application that reads a clock makes replicas diverge and assertions fail. That must not
+    /// be reported as a bug in replication.
     pub fn confirm(&self, report: Report, config: WorldConfig) -> Report {
-        if report.cause.as_ref().is_some_and(Cause::may_be_chance) {
+        if report.cause.as_ref().is_some_and(Cause::may_be_nondeterminism) {
             self.compare_with_another(report, config)
         } else {
             report
         }
     }
 
-    /// Runs twice, side by side, and compares what happens line by line.
+    /// Runs `config` twice. If the runs differ, the report has the first differing trace line.
     pub fn check_determinism(&self, config: WorldConfig) -> Report {
         let once = self.run(config.clone(), None);
         self.compare_with_another(once, config)
     }
 
-    /// The report of a run of `config`, unless another run differs.
+    /// Reruns `config`. Returns `once` if the runs are equal, and a nondeterminism failure
+    /// otherwise.
     pub(crate) fn compare_with_another(&self, once: Report, config: WorldConfig) -> Report {
         let began = Instant::now();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
@@ -417,7 +428,8 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
-    /// Steps while `goes_on`, at most to the end, and gives each trace line to `tell` if there is one. How the run stands then.
+    /// Steps until `goes_on` returns false or the run ends, and returns the report at that point.
+    /// Passes each trace line to `tell`, if given.
     pub(crate) fn run_while(
         &mut self,
         began: Instant,
@@ -442,7 +454,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 }
 
-/// Steps two worlds side by side to the first line that differs.
+/// Steps two worlds in lockstep and returns the first trace lines that differ.
 fn first_difference<A: ChrApplication, W: Workload<A>>(
     one: &mut World<A, W>,
     other: &mut World<A, W>,
@@ -486,7 +498,8 @@ impl Report {
         let config = world.config();
         let (tally, counts) = (world.tally(), world.counts());
         let mut cause = world.failure().cloned().map(Cause::World);
-        // Beyond its budget a cluster may lose what it needs before it has committed anything: that it says so was judged then.
+        // Beyond its fault budget a cluster may stall before its first commit. The oracles have
+        // then checked that it reports the cause.
         let is_void = tally.committed == 0 && tally.stalled == 0 || counts.total() == 0;
         if cause.is_none() && is_void {
             cause = Some(Cause::ComparedNothing);
@@ -514,7 +527,7 @@ impl Report {
         }
     }
 
-    /// The exit status of the command, had this been the only run.
+    /// Returns the exit status for this run alone.
     pub fn exit_code(&self) -> u8 {
         self.cause.as_ref().map_or(ALL_HELD, Cause::exit_code)
     }

@@ -48,7 +48,7 @@ fn what_a_halt_says_counts_without_its_numbers() {
     assert_ne!(halt("storage: no manifest 17"), halt("disk: write 17 failed"));
 }
 
-/// It answers by a clock that ticks now and then.
+/// A nondeterministic application that replies from a global clock, which ticks every 101 calls.
 #[derive(Clone, Debug)]
 struct Clocked;
 
@@ -81,7 +81,7 @@ impl ChrApplication for Clocked {
     }
 }
 
-/// It asks for the time.
+/// A workload that requests the time.
 #[derive(Clone, Debug)]
 struct Asks;
 
@@ -96,21 +96,22 @@ impl Workload<Clocked> for Asks {
 }
 
 #[test]
-fn a_failure_that_does_not_repeat_is_the_applications_and_hangs_by_nothing() {
+fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
     let simulation = Simulation::new(Clocked, Asks);
     let mut config = quiet_config(&nodes_up_to(3), &["clocked"]);
     config.faults_ns = 5 * SECOND;
-    // Sometimes the clock ticks while an oracle looks, and that tells what is wrong by itself.
+    // Skip runs in which the clock ticks during an oracle's own check, which detects the cause
+    // directly.
     let mut runs = (0..50).map(|_| simulation.run(config.clone(), None));
     let differs = |report: &Report| report.cause.as_ref().is_some_and(|cause| cause.word() == "StateSafety");
     let first = runs.find(differs).expect("the clock ticks between two replicas");
     let cause = simulation.confirm(first, config.clone()).cause.expect("it fails");
     assert_eq!(cause.exit_code(), 13);
     let told = cause.to_string();
-    assert!(told.starts_with("not deterministic: the same seed went another way"), "{told}");
+    assert!(told.starts_with("not deterministic: two runs of the same seed differ"), "{told}");
     let explanation = explain(&simulation, &config, &|report| report, 2, &|_| ());
     assert!(explanation.parts.is_empty() && explanation.no_return.is_none());
-    assert!(explanation.to_string().ends_with("the run does not repeat"), "{explanation}");
+    assert!(explanation.to_string().ends_with("the run is not deterministic"), "{explanation}");
 }
 
 #[test]

@@ -1,4 +1,6 @@
-//! Smaller runs: a configuration without one of its parts. What remains keeps its names, and with them its draws.
+//! Removes faults, clients, groups or nodes from a configuration, for shrinking and explaining.
+//!
+//! The remaining parts keep their ids, and therefore their random draws.
 
 use chronon_core::types::{GroupId, NodeId};
 
@@ -7,7 +9,7 @@ use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
 
 impl WorldConfig {
-    /// The run without the faults that `keeps` refuses, by their place in the plan.
+    /// Returns the run with only the faults whose index in the plan `keeps` accepts.
     #[must_use]
     pub fn with_faults(&self, keeps: impl Fn(usize) -> bool) -> Self {
         let mut smaller = self.clone();
@@ -19,13 +21,15 @@ impl WorldConfig {
         smaller
     }
 
-    /// The run without `client`; none when nobody would ask anything.
+    /// Returns the run without `client`, or `None` if no session would remain.
     pub fn without_client(&self, client: u32) -> Option<Self> {
         self.asked_by(|asks| asks.client != client)
     }
 
-    /// The run in which nobody asks what `keeps` refuses; none when nobody would ask anything. Clients that ask nothing
-    /// more leave the faults of links, and fewer of them need not have as much acknowledged.
+    /// Returns the run with only the sessions that `keeps` accepts, or `None` if none would remain.
+    ///
+    /// Clients without a session are removed from link faults, and `operations_min` shrinks in
+    /// proportion.
     pub fn asked_by(&self, keeps: impl Fn(&Asks) -> bool) -> Option<Self> {
         let mut smaller = self.clone();
         smaller.asking.retain(keeps);
@@ -39,7 +43,7 @@ impl WorldConfig {
         (!smaller.asking.is_empty()).then_some(smaller)
     }
 
-    /// The run without group `group`; none when it is the only one that is asked anything.
+    /// Returns the run without `group`, or `None` if no other group has a session.
     pub fn without_group(&self, group: GroupId) -> Option<Self> {
         let mut smaller = self.asked_by(|asks| asks.group != group)?;
         let gone = smaller.groups.extract_if(.., |init| init.group == group).collect::<Vec<_>>();
@@ -48,8 +52,8 @@ impl WorldConfig {
         Some(smaller)
     }
 
-    /// The run without `node`: it leaves every group, and a group of which it was the only voter is gone. None when
-    /// nothing would be left.
+    /// Returns the run without `node`, or `None` if nothing would remain. The node leaves every
+    /// group, and a group whose only voter it was is removed.
     pub fn without_node(&self, node: NodeId) -> Option<Self> {
         let mut smaller = self.clone();
         smaller.nodes.retain(|other| *other != node);
@@ -63,13 +67,13 @@ impl WorldConfig {
         let mut smaller =
             empty.into_iter().try_fold(smaller, |smaller, group| smaller.without_group(group))?;
         if smaller.check_changes().is_err() {
-            // What is left does not follow from what was taken out.
+            // The remaining changes depended on the removed ones.
             smaller.changes.clear();
         }
         Some(smaller)
     }
 
-    /// Takes every endpoint that `keeps` refuses out of the plan.
+    /// Removes from the plan every endpoint that `keeps` rejects.
     fn keep_ends(&mut self, keeps: impl Fn(Endpoint) -> bool) {
         let plan = std::mem::take(&mut self.plan);
         let kept = plan.into_iter().filter_map(|Fault { at, what }| {
@@ -81,7 +85,8 @@ impl WorldConfig {
 }
 
 impl FaultKind {
-    /// The same fault among the endpoints that `keeps` accepts; none when it befalls nobody then.
+    /// Restricts the fault to the endpoints that `keeps` accepts. Returns `None` if it then affects
+    /// none.
     pub(crate) fn among(self, keeps: impl Fn(Endpoint) -> bool) -> Option<Self> {
         match self {
             Self::Crash { node, .. }

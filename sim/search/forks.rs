@@ -1,14 +1,15 @@
-//! Futures of one moment of a run.
+//! Forks: different continuations of a run from one step. The API also calls them futures.
 //!
 //! ```text
-//!  seed -- step --*-- branch 1 -> report
-//!                 |-- branch 2 -> report
-//!                 '-- branch 3 -> report
+//! seed -- step --*-- branch 1 -> report
+//!                |-- branch 2 -> report
+//!                '-- branch 3 -> report
 //! ```
 //!
-//! What a seed draws is drawn anew in each branch, the faults still to come as well; a scenario keeps those that somebody wrote
-//! down. A future goes on from a clone of the world, and is the run of a configuration that says so ([`crate::config::Fork`]): it is
-//! replayed, shrunk and explained like any other.
+//! Each branch makes new random draws. For a seed that includes the remaining faults; a scenario
+//! keeps its written ones. A fork continues from a clone of the world. It equals the run of a
+//! configuration with a [`crate::config::Fork`], so it can be replayed, shrunk and explained like
+//! any run.
 
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,10 +24,10 @@ use crate::workload::Workload;
 use crate::world::World;
 
 impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
-    /// The world once nodes have taken `step` steps and that moment is over.
+    /// Runs until nodes have taken `step` steps and all events of that instant are done.
     ///
     /// # Errors
-    /// The report of a run that was over before.
+    /// The report of the run, if it ends earlier.
     pub fn run_to(&self, config: WorldConfig, step: u64) -> Result<World<A, W>, Box<Report>> {
         let began = Instant::now();
         let mut world = self.begin(config, Vec::new(), false)?;
@@ -36,10 +37,10 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         if has_failed || is_before(&world) { Err(Box::new(report)) } else { Ok(world) }
     }
 
-    /// What is to be run to have one future of a run from its beginning.
+    /// Returns the configuration that reproduces one fork from the start of the run.
     ///
     /// # Errors
-    /// The report of a run that was over before that step.
+    /// The report of the run, if it ends before the fork's step.
     pub fn config_of_future(
         &self,
         config: WorldConfig,
@@ -51,7 +52,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Ok(world.config().clone())
     }
 
-    /// Runs one future of `moment` to its end.
+    /// Runs one fork of `moment` to its end.
     pub fn future(&self, moment: &World<A, W>, branch: u64, ahead: Ahead) -> Report {
         let began = Instant::now();
         let mut world = moment.clone();
@@ -60,10 +61,11 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Report { future: Some(Future { step: moment.steps(), branch }), ..report }
     }
 
-    /// Runs branches 1 to `count` from `step` on, on several threads, until `is_enough` of a report; in order.
+    /// Runs forks 1 to `count` from `step` on `jobs` threads, and returns their reports in order.
+    /// Stops early once `is_enough` accepts a report.
     ///
     /// # Errors
-    /// The report of a run that was over before that step.
+    /// The report of the run, if it ends before `step`.
     pub fn futures(
         &self,
         config: &WorldConfig,
@@ -76,7 +78,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Self: Sync,
     {
         let next = AtomicU64::new(1);
-        // A state need not be one that threads hand over: each runs to the moment by itself.
+        // An application's state need not be `Send`, so each thread runs to the fork point itself.
         let work = || {
             let moment = self.run_to(config.clone(), step)?;
             let mut reports = Vec::new();

@@ -1,7 +1,7 @@
-//! Files of results: what they are results of in the first line, then a line a result, all of it JSON.
+//! Results files in JSON Lines: a header line that identifies the job, then one line per result.
 //!
-//! Lines are appended whole, each by one write, as the results come. Whoever stops the writer, and however, leaves a
-//! file that can be read: only its last line may be cut off, and that one is left out by whoever reads it.
+//! Each line is appended with a single write as soon as its result exists. However the writer
+//! stops, the file stays readable: only the last line can be incomplete, and readers ignore it.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom, Write};
@@ -11,55 +11,55 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-/// What a file of results holds.
+/// The contents of a results file.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Past<H, R> {
     /// The file.
     pub path: PathBuf,
-    /// What they are results of.
+    /// The header, which identifies the job.
     pub header: H,
-    /// The results, as they came.
+    /// The results, in file order.
     pub records: Vec<R>,
-    /// The last line was cut off, and is left out.
+    /// True if the last line was incomplete and was ignored.
     pub torn: bool,
-    /// Where the last whole line ends.
+    /// The byte offset after the last complete line.
     end: u64,
 }
 
-/// What is wrong with a line: the column, from 1 in bytes, and what was found and is allowed.
+/// An error in a line: the column in bytes, from 1, and a message.
 pub type LineError = (usize, String);
 
-/// Why results cannot be read or written.
+/// An error in reading or writing results.
 #[derive(Debug, Error)]
 pub enum ResultsError {
-    /// A file or folder refuses.
+    /// A file system operation failed.
     #[error("{}: {error}", path.display())]
     Io {
-        /// Which.
+        /// The file or directory.
         path: PathBuf,
-        /// What it says.
+        /// The error of the operating system.
         error: io::Error,
     },
-    /// A line is not what it must be.
+    /// A line is invalid.
     #[error("{}:{line}:{column}: {what}", path.display())]
     Line {
-        /// Of which file.
+        /// The file.
         path: PathBuf,
-        /// From 1.
+        /// The line number, from 1.
         line: u64,
-        /// From 1, in bytes.
+        /// The column in bytes, from 1.
         column: usize,
-        /// What was found and what is allowed.
+        /// The invalid content and the expected form.
         what: String,
     },
-    /// There are no results.
-    #[error("{}: no results: `swarm --out DIR` writes them into DIR", dir.display())]
+    /// A directory has no results.
+    #[error("{}: no results here; pass a directory that `swarm --out DIR` wrote", dir.display())]
     Missing {
-        /// Where they were looked for.
+        /// The directory.
         dir: PathBuf,
     },
-    /// There are results already.
-    #[error("{} exists: --resume goes on with it, and another DIR begins anew", path.display())]
+    /// Results exist, and the caller did not ask to resume.
+    #[error("{} already exists; pass --resume to continue it, or use another --out directory", path.display())]
     Exists {
         /// The file.
         path: PathBuf,
@@ -70,37 +70,37 @@ pub enum ResultsError {
         /// The file.
         path: PathBuf,
     },
-    /// Results of different programs do not add up.
+    /// The results come from different builds and cannot be merged.
     #[error(
-        "{} and {} come from different programs ({} and {}): only results of one build can be put together",
+        "{} and {} come from different builds ({} and {}); only results of the same build can be merged",
         one.0.display(), other.0.display(), one.1, other.1
     )]
     Programs {
-        /// A file, and the program that wrote it.
+        /// One file, and the hash of the executable that wrote it.
         one: (PathBuf, String),
-        /// Another one.
+        /// Another file, with a different hash.
         other: (PathBuf, String),
     },
 }
 
-/// Reads one JSON value.
+/// Parses a line as one JSON value.
 ///
 /// # Errors
-/// [`LineError`] when the line is not such a value.
+/// [`LineError`] if the line is not a valid `T`.
 pub fn read_json<T: DeserializeOwned>(line: &[u8]) -> Result<T, LineError> {
     serde_json::from_slice(line).map_err(|error| {
         let what = error.to_string();
-        // The line is this one alone: its place in the file is for the caller to say.
+        // The parser saw only this line. The caller adds the line number in the file.
         let what = what.rsplit_once(" at line ").map_or(what.as_str(), |(what, _)| what);
         (error.column().max(1), what.to_owned())
     })
 }
 
-/// Reads a file by what reads its first line and what reads the others; `None` when it is not there, or has not even a
-/// whole first line.
+/// Reads a results file with the given parsers. Returns `None` if the file is missing or has no
+/// complete first line.
 ///
 /// # Errors
-/// [`ResultsError`] when the file cannot be read, or a whole line of it is not what it must be.
+/// [`ResultsError`] if the file cannot be read or a complete line is invalid.
 pub fn read_lines<H, R>(
     path: &Path,
     read_header: impl Fn(&[u8]) -> Result<H, LineError>,
@@ -111,7 +111,7 @@ pub fn read_lines<H, R>(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(ResultsError::Io { path: path.to_owned(), error }),
     };
-    let mut lines = WholeLines { file: BufReader::new(file), path, line: Vec::new(), number: 0, end: 0 };
+    let mut lines = CompleteLines { file: BufReader::new(file), path, line: Vec::new(), number: 0, end: 0 };
     let Some(header) = lines.next(read_header)? else { return Ok(None) };
     let mut records = Vec::new();
     while let Some(record) = lines.next(&read_record)? {
@@ -121,17 +121,17 @@ pub fn read_lines<H, R>(
     Ok(Some(Past { path: path.to_owned(), header, records, torn, end }))
 }
 
-/// The lines of a file that have an end.
-struct WholeLines<'a> {
+/// A reader of the newline-terminated lines of a file.
+struct CompleteLines<'a> {
     file: BufReader<File>,
     path: &'a Path,
-    /// The last line read; not empty after the last one when that was cut off.
+    /// The last line read. At the end of the file it is empty, unless the last line is incomplete.
     line: Vec<u8>,
     number: u64,
     end: u64,
 }
 
-impl WholeLines<'_> {
+impl CompleteLines<'_> {
     fn next<T>(
         &mut self,
         read: impl FnOnce(&[u8]) -> Result<T, LineError>,
@@ -151,7 +151,7 @@ impl WholeLines<'_> {
     }
 }
 
-/// A file of results that is being written. It is locked as long as this lives.
+/// A results file that is open for writing. The file stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct Results {
     file: File,
@@ -159,11 +159,11 @@ pub struct Results {
 }
 
 impl Results {
-    /// Opens the file, which is made with its folder if it is not there, and reads what it holds, as [`read_lines`] does.
-    /// Then [`Self::begin`] or [`Self::go_on`].
+    /// Opens the file, creating it and its directory if necessary, and reads it like
+    /// [`read_lines`]. Call [`Self::begin`] or [`Self::go_on`] next.
     ///
     /// # Errors
-    /// [`ResultsError`] when the file cannot be written or read, or another process writes to it.
+    /// [`ResultsError`] if the file cannot be written or read, or another process is writing to it.
     pub fn open<H, R>(
         path: &Path,
         read_header: impl Fn(&[u8]) -> Result<H, LineError>,
@@ -172,7 +172,7 @@ impl Results {
         let refuse = |error| ResultsError::Io { path: path.to_owned(), error };
         fs::create_dir_all(path.parent().unwrap_or(Path::new("."))).map_err(refuse)?;
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path).map_err(refuse)?;
-        // Before it is read: whoever is just ending must not add lines after that.
+        // Lock before reading, so that an exiting writer cannot append after the read.
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(ResultsError::Busy { path: path.to_owned() }),
@@ -181,19 +181,19 @@ impl Results {
         Ok((Self { file, path: path.to_owned() }, read_lines(path, read_header, read_record)?))
     }
 
-    /// Makes it a new file, of what `header` says.
+    /// Empties the file and writes `header`.
     ///
     /// # Errors
-    /// [`ResultsError`] when the file cannot be written.
+    /// [`ResultsError`] if the file cannot be written.
     pub fn begin(&mut self, header: &impl Serialize) -> Result<(), ResultsError> {
         self.cut(0)?;
         self.add(header)
     }
 
-    /// Goes on after what was read; a line that was cut off is taken away.
+    /// Prepares to append after `past`, and removes an incomplete last line.
     ///
     /// # Errors
-    /// [`ResultsError`] when the file cannot be written.
+    /// [`ResultsError`] if the file cannot be written.
     pub fn go_on<H, R>(&mut self, past: &Past<H, R>) -> Result<(), ResultsError> {
         self.cut(past.end)
     }

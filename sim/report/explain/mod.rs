@@ -1,5 +1,5 @@
-//! A failing run in words: what happened, in order, which promise it broke, and which parts of it are needed, and from
-//! when on it could not be escaped any more.
+//! Explains a failing run in text: its timeline, the violated invariant, the point of no return,
+//! and the parts of the run that the failure needs.
 
 mod needs;
 mod no_return;
@@ -13,10 +13,12 @@ use std::time::{Duration, Instant};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::GroupId;
 
+use super::fault_text::describe;
 use crate::config::WorldConfig;
 use crate::oracle::promise_of;
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
+use crate::units::plural;
 use crate::workload::Workload;
 use crate::world::{Deviation, Failure};
 pub use needs::{Need, Part};
@@ -24,27 +26,29 @@ pub use no_return::NoReturn;
 pub(crate) use story::Narrator;
 pub use story::Told;
 
-/// A run in words.
+/// The explanation of one run.
 #[derive(Clone, Debug)]
 pub struct Explanation {
-    /// What was run.
+    /// A description of the groups, clients and fault count.
     pub setup: String,
-    /// What happened, in order.
+    /// The timeline, in order.
     pub story: Vec<Told>,
-    /// How it ended.
+    /// The result of the run.
     pub report: Report,
-    /// The promise that was broken; none when all held or no invariant broke.
+    /// The statement of the violated invariant, if there is one.
     pub promise: Option<&'static str>,
-    /// The last step before the end, as the trace shows it; empty when all held.
+    /// The trace of the last step. Empty if the run passed.
     pub last_step: String,
-    /// When it could be escaped no more; none when all held, or only what a scenario expects was missing.
+    /// The point of no return. `None` if the run passed or its failure cannot be shrunk.
     pub no_return: Option<NoReturn>,
-    /// What happens without each part; empty when all held, and of a run that does not repeat.
+    /// The result of removing each part. Empty if the run passed or is not deterministic.
     pub parts: Vec<Part>,
 }
 
-/// Runs `config` and tells what happened. `judge` has the last word on a run: a scenario may expect something. `tell` hears of each run
-/// that is over, and what it was for.
+/// Runs `config` and explains the result.
+///
+/// `judge` may turn a report into a failure, for example because of a scenario's expectations.
+/// `tell` is called with the purpose of each finished run, for progress output.
 pub fn explain<A, W>(
     simulation: &Simulation<A, W>,
     config: &WorldConfig,
@@ -59,10 +63,10 @@ where
 {
     let (listener, told) = mpsc::channel();
     let narrator = Box::new(story::Narrator::new(listener));
-    // Without lines, which take several times as long as what they tell of.
+    // Trace lines stay off: formatting them takes several times as long as the run.
     let report = simulation.run_beside(config.clone(), vec![narrator], None);
-    tell("the run itself");
-    // What a run hangs by is known only if it repeats, whatever it fails by.
+    tell("the original run");
+    // The analysis is valid only for a deterministic run, so check that for every kind of failure.
     let report = match &report.cause {
         Some(cause) if is_shrinkable(cause) => simulation.compare_with_another(report, config.clone()),
         _ => report,
@@ -76,7 +80,7 @@ where
     }
     let promise = report.cause.as_ref().and_then(|cause| promise_of(cause.word()));
     let parts = match &report.cause {
-        // What it hangs by is another thing each time.
+        // Each run would give a different answer.
         Some(Cause::NotDeterministic { .. }) | None => Vec::new(),
         Some(cause) => needs::parts(simulation, config, (judge, cause), jobs, tell),
     };
@@ -85,14 +89,14 @@ where
     Explanation { setup: setup(config), story, report, promise, last_step, no_return, parts }
 }
 
-/// The last thing that happens in a run of so many steps, as the trace shows it.
+/// Returns the last trace line of a run that takes `steps` steps.
 fn last_step<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
     config: &WorldConfig,
     steps: u64,
 ) -> String {
     let Ok(mut world) = simulation.begin(config.clone(), Vec::new(), false) else { return String::new() };
-    // A node that was paused takes several steps at once.
+    // Stop well before the end, because a resumed node takes several steps at once.
     let near = steps.saturating_sub(STEPS_NEAR);
     world.run_while(Instant::now(), &mut None, |world| world.steps() < near);
     world.keep_lines();
@@ -102,10 +106,11 @@ fn last_step<A: ChrApplication, W: Workload<A>>(
     shortened(&last)
 }
 
-/// Steps before the end of a run from which on its lines are kept.
+/// Number of final steps for which trace lines are recorded.
 const STEPS_NEAR: u64 = 1_000;
 
-/// When the failure of a run could be escaped no more; none when all held, or only what a scenario expects was missing.
+/// Finds the point after which the failure in `report` was unavoidable. Returns `None` if the run
+/// passed or its failure cannot be shrunk, such as an unmet expectation.
 pub fn point_of_no_return<A, W>(
     simulation: &Simulation<A, W>,
     config: &WorldConfig,
@@ -121,10 +126,10 @@ where
     has_futures.then(|| no_return::find(simulation, config, report, jobs, NO_RETURN_TIME_MAX))
 }
 
-/// How long the point of no return is looked for.
+/// The time limit of the search for the point of no return.
 const NO_RETURN_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// What a narrator told of a run of `config`, and its faults, in order.
+/// Merges the narrator's lines and the planned faults and changes into one timeline.
 pub(crate) fn story_of(
     config: &WorldConfig,
     told: impl IntoIterator<Item = Told>,
@@ -132,15 +137,15 @@ pub(crate) fn story_of(
 ) -> Vec<Told> {
     let mut story = plan_story(config, report);
     story.extend(told);
-    // What a fault does is told after the fault.
+    // The sort is stable, so a fault comes before its consequences.
     story.sort_by_key(|told| told.at);
     story
 }
 
-/// Characters of a line of the trace that are shown.
+/// Maximum number of characters shown per trace line.
 const SHOWN_MAX: usize = 600;
 
-/// Each line of a step up to a bound: entries are long.
+/// Truncates each line of a step, because log entries are long.
 fn shortened(step: &str) -> String {
     let cut = |line: &str| match line.char_indices().nth(SHOWN_MAX) {
         Some((end, _)) => format!("{} ...", &line[..end]),
@@ -149,7 +154,7 @@ fn shortened(step: &str) -> String {
     step.lines().map(cut).collect::<Vec<_>>().join("\n")
 }
 
-/// The group in which an invariant broke.
+/// Returns the group in which an invariant was violated.
 fn group_of(cause: Option<&Cause>) -> Option<GroupId> {
     match cause? {
         Cause::World(Failure::Violation(violation)) => violation.group,
@@ -157,7 +162,7 @@ fn group_of(cause: Option<&Cause>) -> Option<GroupId> {
     }
 }
 
-/// Who takes part, and how much goes wrong.
+/// Describes the groups, the clients and the number of faults.
 pub(crate) fn setup(config: &WorldConfig) -> String {
     let groups: Vec<String> = config
         .groups
@@ -168,11 +173,16 @@ pub(crate) fn setup(config: &WorldConfig) -> String {
         })
         .collect();
     let clients: Vec<String> = config.client_ids().iter().map(ToString::to_string).collect();
-    format!("{}; clients {}; {} faults planned", groups.join("; "), clients.join(", "), config.plan.len())
+    format!(
+        "{}; clients {}; {} planned",
+        groups.join("; "),
+        clients.join(", "),
+        plural(config.plan.len(), "fault")
+    )
 }
 
-/// The changes that were wanted and the faults that began before the end, and when these were over; of what was not carried out as
-/// planned, why.
+/// Returns timeline lines for the changes and faults that started before the end, and for the ends
+/// of faults. A line gives the reason if its item did not run as planned.
 fn plan_story(config: &WorldConfig, report: &Report) -> Vec<Told> {
     let (end, mut story) = (report.simulated, Vec::new());
     let planned = |at, group, what| Told { at, group, what, is_planned: true };
@@ -189,14 +199,14 @@ fn plan_story(config: &WorldConfig, report: &Report) -> Vec<Told> {
             story.push(planned(fault.at, None, format!("fault: {deviation}")));
             continue;
         }
-        story.push(planned(fault.at, None, format!("fault: {}", fault.what)));
-        // Who was killed tells itself when it is back.
+        story.push(planned(fault.at, None, format!("fault: {}", describe(&fault.what, config))));
+        // A crash needs no end line, because the narrator reports the restart.
         let Some(for_ns) = fault.what.clone().span_mut().copied().filter(|_| !fault.what.kills()) else {
             continue;
         };
         let at = fault.at.after(for_ns);
         if at <= end && at.as_nanos() < config.faults_ns {
-            story.push(planned(at, None, format!("over: {}", fault.what)));
+            story.push(planned(at, None, format!("over: {}", describe(&fault.what, config))));
         }
     }
     story
@@ -213,7 +223,7 @@ impl fmt::Display for Explanation {
                 continue;
             }
             if left_out > 0 {
-                writeln!(f, "{:>14}  ({left_out} left out, which --json has)", "...")?;
+                writeln!(f, "{:>14}  ({left_out} omitted; --json has all)", "...")?;
                 left_out = 0;
             }
             writeln!(f, "{:>14}  {what}", at.to_string())?;
@@ -226,7 +236,7 @@ impl fmt::Display for Explanation {
         };
         writeln!(f, "{at:>14}  FAILED {cause}")?;
         if let Some(promise) = self.promise {
-            writeln!(f, "\nThe promise of {}: {promise}.", cause.word())?;
+            writeln!(f, "\nThe invariant {}: {promise}.", cause.word())?;
         }
         if !self.last_step.is_empty() {
             writeln!(f, "\nThe last step:\n{}", self.last_step)?;
@@ -235,9 +245,12 @@ impl fmt::Display for Explanation {
             writeln!(f, "\n{no_return}")?;
         }
         if matches!(cause, Cause::NotDeterministic { .. }) {
-            return write!(f, "\nWhich parts of it are needed nobody can tell: the run does not repeat");
+            return write!(
+                f,
+                "\nThe parts that the failure needs cannot be determined: the run is not deterministic"
+            );
         }
-        writeln!(f, "\nWithout each part of it:")?;
+        writeln!(f, "\nThe parts that the failure needs, found by removing each in turn:")?;
         for part in &self.parts {
             writeln!(f, "  {:<12} {}", part.need.word(), part.what)?;
         }
@@ -246,7 +259,7 @@ impl fmt::Display for Explanation {
     }
 }
 
-/// Lines of a long story that are shown from its beginning, and from its end, whatever they tell.
+/// Numbers of lines that are always shown at the start and at the end of a long timeline.
 const STORY_FIRST: usize = 8;
 const STORY_LAST: usize = 60;
 

@@ -1,4 +1,4 @@
-//! Which parts of a failing run are needed: each is left out once.
+//! Finds the parts of a run that its failure needs, by removing each part in turn.
 
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,33 +7,34 @@ use std::thread;
 use chronon_core::kernel::ChrApplication;
 
 use crate::config::WorldConfig;
+use crate::report::fault_text::describe;
 use crate::run::{Cause, Report, Simulation, Unmet};
 use crate::workload::Workload;
 
-/// A part of a run, and what happens without it.
+/// A part of a run, and the result of removing it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Part {
-    /// The part.
+    /// A description of the part.
     pub what: String,
-    /// Whether the failure needs it.
+    /// The result of the run without it.
     pub need: Need,
 }
 
-/// Whether a failure needs a part of the run.
+/// The result of a failing run after one part is removed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Need {
-    /// Without it all holds.
+    /// The run passes.
     Holds,
-    /// Without it these expectations of the scenario are met, of several that are not.
+    /// The run meets these expectations of the scenario, but still misses others.
     For(String),
-    /// Without it something else breaks.
+    /// The run fails with this other kind of failure.
     Otherwise(&'static str),
-    /// Without it the same breaks.
+    /// The run fails in the same way, so the part is not needed.
     Not,
 }
 
 impl Need {
-    /// The verdict for people.
+    /// Returns the label that `explain` prints.
     pub fn word(&self) -> String {
         match self {
             Self::Holds => "needed".to_owned(),
@@ -44,7 +45,8 @@ impl Need {
     }
 }
 
-/// Leaves out each fault, client, group and source of noise once. `judge` says whether what is left fails by the cause beside it.
+/// Reruns `config` once without each fault, client, group and source of noise. Each report passes
+/// through `judge` and is compared with `cause`.
 pub(super) fn parts<A, W>(
     simulation: &Simulation<A, W>,
     config: &WorldConfig,
@@ -65,7 +67,7 @@ where
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some((what, smaller)) = tries.get(index) else { return judged };
             let report = judge(simulation.run(smaller.clone(), None));
-            tell("a run without one of its parts");
+            tell("a run with one part removed");
             judged.push((index, Part { what: what.clone(), need: need(cause, report.cause.as_ref()) }));
         }
     };
@@ -80,7 +82,7 @@ where
     judged.into_iter().map(|(_, part)| part).collect()
 }
 
-/// What a part means to a run that fails by `cause`, if without it the run ends by `other`.
+/// Classifies a part, given the original `cause` and the result `other` of the run without it.
 fn need(cause: &Cause, other: Option<&Cause>) -> Need {
     let Some(other) = other else { return Need::Holds };
     if let (Cause::Unexpected { unmet: before }, Cause::Unexpected { unmet: after }) = (cause, other) {
@@ -94,7 +96,7 @@ fn need(cause: &Cause, other: Option<&Cause>) -> Need {
 fn without_each(config: &WorldConfig) -> Vec<(String, WorldConfig)> {
     let mut tries = Vec::new();
     for (place, fault) in config.plan.iter().enumerate() {
-        let what = format!("the fault at {}: {}", fault.at, fault.what);
+        let what = format!("the fault at {}: {}", fault.at, describe(&fault.what, config));
         tries.push((what, config.with_faults(|other| other != place)));
     }
     for client in config.client_ids() {
@@ -111,9 +113,9 @@ fn without_each(config: &WorldConfig) -> Vec<(String, WorldConfig)> {
             tries.push((what.to_owned(), smaller));
         }
     };
-    quiet("messages that links lose", |config| config.net.loss_ppm = 0);
-    quiet("messages that arrive twice", |config| config.net.duplicate_ppm = 0);
-    quiet("clocks that drift and differ", |config| config.clocks = Default::default());
-    quiet("requests that are sent once more", |config| config.clients.repeat_ppm = 0);
+    quiet("random message loss", |config| config.net.loss_ppm = 0);
+    quiet("random message duplication", |config| config.net.duplicate_ppm = 0);
+    quiet("clock drift and offsets", |config| config.clocks = Default::default());
+    quiet("repeated client requests", |config| config.clients.repeat_ppm = 0);
     tries
 }

@@ -1,13 +1,12 @@
-//! The point of no return: the last moment of a failing run from which some future still escapes.
+//! Finds the point of no return: the last step of a failing run from which some fork still passes.
 //!
 //! ```text
-//!  0 ------- escapes ------*---- none does ---- FAILED
-//!            `-> held      |`-> FAILED
-//!                          the event that closed the door
+//! 0 ---- some fork passes ----*---- all forks fail ---- FAILED
+//!                             '- the decisive event
 //! ```
 //!
-//! A future escapes when nothing more goes wrong from outside and all holds to the end. Its moments are halved, so it takes some
-//! sixteen looks at a run of 50,000 steps; where they do not lie so neatly, one such event is found of several.
+//! The forks get no new faults. The search bisects the steps, so a run of 50,000 steps needs about
+//! 16 probes. If passing and failing steps alternate, it finds one of several boundaries.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -20,41 +19,45 @@ use crate::time::WorldTime;
 use crate::workload::Workload;
 use crate::world::World;
 
-/// When a failure could be escaped no more.
+/// The point after which a failure was unavoidable.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum NoReturn {
-    /// It was lost from the beginning: whatever is drawn, it fails.
+    /// Every fork that was tried fails, even from the start and without faults.
     Always,
-    /// Some future escapes after so many steps of nodes, and none that was tried after the next one.
+    /// Some fork from `step` passes, and no fork that was tried from the next step does.
     After {
-        /// The steps.
+        /// Number of node steps before the decisive event.
         step: u64,
-        /// When the next one was over.
+        /// The time at which the decisive event ended.
         at: WorldTime,
-        /// The next one, as the trace shows it.
+        /// The trace of the decisive event.
         event: String,
     },
-    /// There was no time to find it: it lies between these steps.
+    /// The search timed out. The point lies between these steps.
     Between(u64, u64),
 }
 
 impl fmt::Display for NoReturn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Always => {
-                f.write_str("There was no escape: without any fault it fails from the beginning on.")
-            }
+            Self::Always => f.write_str("The failure is unavoidable: the run fails even without faults."),
             Self::After { step, event, .. } => {
-                write!(f, "The point of no return is after step {step}. What closed the door:\n{event}")
+                write!(
+                    f,
+                    "The point of no return is after step {step}. This event made the failure unavoidable:\n{event}"
+                )
             }
             Self::Between(open, closed) => {
-                write!(f, "The point of no return lies between steps {open} and {closed}; time was up.")
+                write!(
+                    f,
+                    "The point of no return lies between steps {open} and {closed}; the search timed out."
+                )
             }
         }
     }
 }
 
-/// Halves the steps of a run that failed as `report` says, for so long at most.
+/// Bisects the steps of the failed run in `report`, for at most `time`.
 pub(super) fn find<A, W>(
     simulation: &Simulation<A, W>,
     config: &WorldConfig,
@@ -76,7 +79,7 @@ where
     if !escapes(0) {
         return NoReturn::Always;
     }
-    // Some future escapes from the first, and none from the second.
+    // Invariant: some fork from `open` passes, and none from `closed` does.
     let (mut open, mut closed) = (0, report.steps);
     while open + 1 < closed {
         if Instant::now() >= until {
@@ -89,7 +92,7 @@ where
     NoReturn::After { step: open, at, event: super::shortened(&event) }
 }
 
-/// What happens after the moment of one step up to that of another, as the trace shows it, and when that is.
+/// Returns the time of step `until`, and the trace from the end of step `after` up to it.
 fn between<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
     config: &WorldConfig,
@@ -103,10 +106,10 @@ fn between<A: ChrApplication, W: Workload<A>>(
     world.keep_lines();
     let mut lines = Vec::new();
     let mut keep = |line: &str| lines.push(line.to_owned());
-    // The run may fail by the very last step.
+    // The very last step may be the one that fails.
     world.run_while(Instant::now(), &mut Some(&mut keep), goes_on(until));
     (world.now(), lines.join("\n"))
 }
 
-/// Futures of a moment that are tried before it counts as lost.
+/// Number of forks that must fail before a step counts as past the point of no return.
 const FUTURES: u64 = 12;

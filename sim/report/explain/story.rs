@@ -1,4 +1,5 @@
-//! The story of a run: who died, who led, what was acknowledged, in order. An oracle that judges nothing and tells.
+//! A passive oracle that records the timeline of a run: crashes, role changes and acknowledged
+//! requests.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -9,28 +10,30 @@ use chronon_core::types::{GroupId, NodeId, Op};
 use crate::env::sink::Verdict;
 use crate::oracle::{Counts, Observed, Oracle, Violation};
 use crate::time::WorldTime;
-use crate::units::in_words;
+use crate::units::{in_words, plural};
 use crate::workload::client::Session;
 
-/// Something worth telling.
+/// One line of the timeline.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Told {
-    /// When.
+    /// The simulated time.
     pub at: WorldTime,
-    /// In which group; none when it concerns all.
+    /// The group concerned, or `None` for all groups.
     pub group: Option<GroupId>,
-    /// What, in words.
+    /// The text.
     pub what: String,
-    /// Whether it belongs to what was planned, or to what became of that: it is told however long the story is.
+    /// True for a planned fault or change, or its consequence. Such a line is never omitted from a
+    /// long timeline.
     pub is_planned: bool,
 }
 
-/// Tells what happens as it happens.
+/// The oracle that sends timeline lines to a channel.
 #[derive(Clone, Debug)]
 pub(crate) struct Narrator {
     listener: mpsc::Sender<Told>,
     replicas: BTreeMap<(GroupId, NodeId), GroupStatus>,
-    /// Acknowledged since something was told of the group, and the last op of them.
+    /// For each group, the number of requests acknowledged since its last line, and their highest
+    /// op.
     acknowledged: BTreeMap<GroupId, (u64, Op)>,
 }
 
@@ -39,37 +42,37 @@ impl Narrator {
         Self { listener, replicas: BTreeMap::new(), acknowledged: BTreeMap::new() }
     }
 
-    fn tell(&mut self, at: WorldTime, group: Option<GroupId>, what: String) {
-        self.tell_one(Told { at, group, what, is_planned: false });
+    fn emit(&mut self, at: WorldTime, group: Option<GroupId>, what: String) {
+        self.emit_line(Told { at, group, what, is_planned: false });
     }
 
-    /// Tells what became of a fault or a change.
-    fn tell_planned(&mut self, at: WorldTime, group: Option<GroupId>, what: String) {
-        self.tell_one(Told { at, group, what, is_planned: true });
+    /// Emits a consequence of a fault or change.
+    fn emit_planned(&mut self, at: WorldTime, group: Option<GroupId>, what: String) {
+        self.emit_line(Told { at, group, what, is_planned: true });
     }
 
-    fn tell_one(&mut self, told: Told) {
+    fn emit_line(&mut self, told: Told) {
         let Told { at, group, .. } = told;
         match group {
-            Some(group) => self.tell_acknowledged(at, group),
+            Some(group) => self.emit_acknowledged(at, group),
             None => {
                 let groups: Vec<GroupId> = self.acknowledged.keys().copied().collect();
-                groups.into_iter().for_each(|group| self.tell_acknowledged(at, group));
+                groups.into_iter().for_each(|group| self.emit_acknowledged(at, group));
             }
         }
         self.pass(told);
     }
 
-    /// Before something else is told: what went well meanwhile.
-    fn tell_acknowledged(&mut self, at: WorldTime, group: GroupId) {
+    /// Emits the group's pending count of acknowledged requests. Called before any other line.
+    fn emit_acknowledged(&mut self, at: WorldTime, group: GroupId) {
         if let Some((count, op)) = self.acknowledged.remove(&group) {
-            let what = format!("{count} requests have been acknowledged in group {group}, up to op {op}");
+            let what = format!("{} acknowledged in group {group}, up to op {op}", plural(count, "request"));
             self.pass(Told { at, group: Some(group), what, is_planned: false });
         }
     }
 
     fn pass(&self, told: Told) {
-        // Whoever listened may have heard enough.
+        // The receiver may have been dropped, which is harmless.
         let _ = self.listener.send(told);
     }
 
@@ -77,18 +80,18 @@ impl Narrator {
         for status in changed {
             let before = self.replicas.insert((status.group, node), *status);
             if let Some(what) = change(node, before.as_ref(), status) {
-                self.tell(at, Some(status.group), what);
+                self.emit(at, Some(status.group), what);
             }
         }
         for effect in effects {
             if let Effect::Halt(reason) = effect {
-                self.tell_planned(at, None, format!("node {node} halts: {reason}"));
+                self.emit_planned(at, None, format!("node {node} halts: {reason}"));
             }
         }
     }
 }
 
-/// A change of role or view, or a log that became shorter, in words.
+/// Describes a change of role or view, or a log truncation.
 fn change(node: NodeId, before: Option<&GroupStatus>, status: &GroupStatus) -> Option<String> {
     let GroupStatus { group, role, view, head, commit, .. } = status;
     let view = in_words(*view);
@@ -101,44 +104,44 @@ fn change(node: NodeId, before: Option<&GroupStatus>, status: &GroupStatus) -> O
             Role::Learner => {
                 format!("node {node} follows view {view} of group {group} without a vote; {log}")
             }
-            Role::Outside => format!("node {node} is no member of group {group} in view {view}; {log}"),
+            Role::Outside => format!("node {node} is not a member of group {group} in view {view}; {log}"),
             Role::ViewChange => match before {
                 Some(before) if before.view == status.view => {
-                    format!("node {node} takes no more part in view {view} of group {group}; {log}")
+                    format!("node {node} stops participating in view {view} of group {group}; {log}")
                 }
                 Some(before) => {
                     let before = in_words(before.view);
                     format!("node {node} leaves view {before} of group {group} for view {view}; {log}")
                 }
                 None => {
-                    format!("node {node} comes up within a change to view {view} of group {group}; {log}")
+                    format!("node {node} starts during a view change to view {view} of group {group}; {log}")
                 }
             },
         });
     }
     let before = before.filter(|before| before.head > *head)?;
-    Some(format!("node {node} cuts its log of group {group} from op {} to op {head}", before.head))
+    Some(format!("node {node} truncates its log of group {group} from op {} to op {head}", before.head))
 }
 
 impl Oracle for Narrator {
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, _found: &mut Vec<Violation>) {
         match seen {
-            Observed::Start { node, boot: 1 } => self.tell(at, None, format!("node {node} starts")),
+            Observed::Start { node, boot: 1 } => self.emit(at, None, format!("node {node} starts")),
             Observed::Start { node, .. } => {
-                self.tell_planned(at, None, format!("node {node} starts on what its disk kept"))
+                self.emit_planned(at, None, format!("node {node} restarts from its disk"))
             }
             Observed::Crash { node, .. } => {
                 self.replicas.retain(|(_, other), _| other != node);
-                self.tell_planned(at, None, format!("node {node} dies"));
+                self.emit_planned(at, None, format!("node {node} crashes"));
             }
             Observed::DiskLost { node } => {
-                self.tell_planned(at, None, format!("the disk of node {node} is not what it was any more"));
+                self.emit_planned(at, None, format!("the disk of node {node} is wiped or rolled back"));
             }
             Observed::Rot { node, what, harmed, .. } => {
-                self.tell_planned(
+                self.emit_planned(
                     at,
                     None,
-                    format!("{what} rots on node {node}, {} bytes of it", harmed.len()),
+                    format!("{what} is corrupted on node {node} ({})", plural(harmed.len(), "byte")),
                 );
             }
             Observed::Step { node, changed, effects, .. } => self.step(at, *node, changed, effects),
@@ -148,12 +151,10 @@ impl Oracle for Narrator {
             }
             Observed::Abandoned { process, operation } => {
                 let client = Session::asks_on(Route(*process)).client;
-                self.tell(
+                self.emit(
                     at,
                     None,
-                    format!(
-                        "client {client} gives operation {operation} up: it may or may not have happened"
-                    ),
+                    format!("client {client} abandons operation {operation}, whose outcome is unknown"),
                 );
             }
             Observed::Epoch { node, group, membership, .. } => {
@@ -163,19 +164,19 @@ impl Oracle for Narrator {
                 let learners =
                     if learners.is_empty() { String::new() } else { format!(", learners {learners}") };
                 let what = format!(
-                    "node {node} is the first in epoch {} of group {group}: voters {voters}{learners}",
+                    "node {node} is the first to enter epoch {} of group {group}: voters {voters}{learners}",
                     membership.epoch
                 );
-                self.tell_planned(at, Some(*group), what);
+                self.emit_planned(at, Some(*group), what);
             }
-            Observed::Healed => self.tell_planned(at, None, "all faults are over".to_owned()),
+            Observed::Healed => self.emit_planned(at, None, "all faults are over".to_owned()),
             Observed::Stalled { .. } => {
-                self.tell(at, None, "what was lost does not come back, and the run ends".to_owned());
+                self.emit(at, None, "the lost data cannot be recovered, and the run ends".to_owned());
             }
-            Observed::End => self.tell(at, None, "the replicas are equal, and the run ends".to_owned()),
+            Observed::End => self.emit(at, None, "the replicas have converged, and the run ends".to_owned()),
             Observed::Executed { group, attempt, verdict: Verdict::TookEffect, .. } => {
                 let place = attempt.place;
-                self.tell(at, Some(*group), format!("the side effect of op {} takes effect", place.op));
+                self.emit(at, Some(*group), format!("the side effect of op {} takes effect", place.op));
             }
             Observed::Begin { .. }
             | Observed::Executed { .. }

@@ -18,9 +18,9 @@ fn a_failure_is_told_in_order_with_its_promise_and_what_it_needs() {
         told.iter().position(|line| line.contains(what)).unwrap_or_else(|| panic!("{what}: {told:#?}"))
     };
     assert!(place("leads view") < place("fault: crash node 3"));
-    assert!(place("fault: crash node 3") < place("node 3 dies"));
-    assert!(place("node 3 dies") < place("node 3 starts on what its disk kept"));
-    assert!(place("requests have been acknowledged") < place("node 3 dies"));
+    assert!(place("fault: crash node 3") < place("node 3 crashes"));
+    assert!(place("node 3 crashes") < place("node 3 restarts from its disk"));
+    assert!(place("requests acknowledged") < place("node 3 crashes"));
     let promise = explanation.promise.expect("an invariant broke");
     assert!(promise.contains("same state") || promise.contains("first answer"), "{promise}");
     let needed: Vec<&str> = explanation
@@ -36,7 +36,7 @@ fn a_failure_is_told_in_order_with_its_promise_and_what_it_needs() {
     };
     assert!(event.contains("crash node 3"), "{event}");
     let text = explanation.to_string();
-    for part in ["FAILED", promise, "The last step", "What closed the door", "not needed", "1 of "] {
+    for part in ["FAILED", promise, "The last step", "made the failure unavoidable", "not needed", "1 of "] {
         assert!(text.contains(part), "{part} is missing in\n{text}");
     }
 }
@@ -61,5 +61,5 @@ fn however_long_a_story_is_what_was_planned_is_told() {
     for (line, is_told) in [(7, true), (8, false), (499, false), (500, true), (501, false), (999, true)] {
         assert_eq!(text.contains(&format!("  line {line}.")), is_told, "{line} in\n{text}");
     }
-    assert!(text.contains("(492 left out, which --json has)"), "{text}");
+    assert!(text.contains("(492 omitted; --json has all)"), "{text}");
 }

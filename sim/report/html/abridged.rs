@@ -1,4 +1,4 @@
-//! The one notation as a page shows it: hashes and payloads by their beginnings.
+//! Shortens the hashes and payloads in trace notation for the HTML report.
 //!
 //! ```text
 //! prepare{view=3 hash=9f86d081884c7d65...}  ->  prepare{view=3 hash=9f86d081…}
@@ -6,22 +6,22 @@
 
 use std::fmt::{self, Display, Write};
 
-/// The text of `value`, in which no word is long. Two values that differ give two texts, but for payloads that begin alike and
-/// stand in no hash.
+/// Formats `value` with long words truncated. Different values give different texts, except for
+/// payloads that share a prefix and that no hash covers.
 pub(super) fn abridged(value: &impl Display) -> String {
     let mut words = Words { text: String::new(), word: 0, is_hex: true, end: 0 };
-    // Only the end of a word that is too long ends the text.
+    // The only error is the deliberate stop at an extremely long word.
     let _ = write!(words, "{value}");
     words.text
 }
 
-/// Takes a text, and leaves the ends of long words out.
+/// A writer that truncates long words.
 struct Words {
     text: String,
-    /// Characters of the present word so far, those that were left out too.
+    /// Length of the current word so far, including omitted characters.
     word: usize,
     is_hex: bool,
-    /// Where the word ends if it turns out to be a long one.
+    /// The position at which to cut the word if it turns out to be long hex.
     end: usize,
 }
 
@@ -46,7 +46,7 @@ impl Write for Words {
                     }
                     self.text.push('…');
                 }
-                // What follows so long a payload is not worth the time that the payload takes.
+                // The text after such a long payload is not worth the time to format the payload.
                 GIVEN_UP.. => return Err(fmt::Error),
                 _ => {}
             }
@@ -59,11 +59,11 @@ fn is_between_words(character: char) -> bool {
     matches!(character, ' ' | '{' | '}' | '[' | ']' | '(' | ')' | '=' | '"')
 }
 
-/// Of a longer run of hex digits, only these are shown.
+/// Number of digits shown of a long hex word.
 const SHOWN: usize = 8;
-/// A word that is not shown whole.
+/// The length from which a word is truncated.
 const WORD_MAX: usize = 33;
-/// The text ends with a word of so many characters.
+/// The word length at which formatting stops altogether.
 const GIVEN_UP: usize = 2048;
 
 #[cfg(test)]

@@ -1,27 +1,27 @@
-//! What lasts: who led and followed in which view, when processes were away, what disks had not made durable, which
-//! operations of clients were open.
+//! The time intervals that the HTML report draws as bands: replica roles, downtime, unsynced writes
+//! and pending client operations.
 
 use std::collections::BTreeMap;
 
 use chronon_core::engine::{DiskOp, DiskOpId};
 use chronon_core::node::{GroupStatus, Phase, Role};
 
-/// What a node, a replica or a client is for a while.
+/// An interval during which a node, replica or client is in one state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct Band {
     pub(super) lane: u32,
-    /// Zero when it holds for all groups.
+    /// Zero if the band applies to all groups.
     pub(super) group: u32,
-    pub(super) what: What,
-    /// Of a replica.
+    pub(super) what: BandKind,
+    /// The view, for a replica's band.
     pub(super) view: u64,
     pub(super) from: u64,
     pub(super) until: u64,
 }
 
-/// What it is. The words are for the page.
+/// The state that a band shows.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) enum What {
+pub(super) enum BandKind {
     Down,
     Recovering,
     Halted,
@@ -30,18 +30,18 @@ pub(super) enum What {
     Learner,
     Outside,
     ViewChange,
-    /// Something was written that a crash may take.
+    /// The disk has writes that a crash could lose.
     Volatile,
-    /// A crash took what had been written.
+    /// Like `Volatile`, but a crash ended the interval.
     Taken,
-    /// A client waits for an answer.
+    /// A client waits for a reply.
     Waiting,
-    /// It gave up.
+    /// A client waited and then abandoned the operation.
     Abandoned,
 }
 
-impl What {
-    /// Every one, in order, and its word.
+impl BandKind {
+    /// The names that the page's scripts use, in the order of the variants.
     pub(super) const WORDS: [&'static str; 12] = [
         "down",
         "recovering",
@@ -72,50 +72,50 @@ impl What {
 #[derive(Debug, Default)]
 pub(super) struct Bands {
     pub(super) over: Vec<Band>,
-    /// By lane and group: what a process is as a whole stands under group zero.
+    /// Unfinished bands by lane and group. Group zero holds the state of the whole process.
     open: BTreeMap<(u32, u32), Band>,
     disks: BTreeMap<u32, Written>,
-    /// Open operations, by their numbers.
+    /// Pending client operations, by number.
     operations: BTreeMap<u64, Band>,
 }
 
-/// What a disk has been given that no barrier has covered yet.
+/// The writes of one disk that no completed barrier covers.
 #[derive(Debug, Default)]
 struct Written {
-    /// When the first was given, and the barrier that follows; none follows the last ones yet.
+    /// For each batch of writes: its start time, and the barrier that follows it, if submitted yet.
     since: Vec<(u64, Option<DiskOpId>)>,
-    /// When the disk last had nothing to lose.
+    /// The last time at which the disk had no unsynced writes.
     from: u64,
 }
 
 impl Bands {
-    /// A process begins to read its disk.
+    /// Records a boot, which starts recovery.
     pub(super) fn start(&mut self, at: u64, lane: u32) {
-        self.become_one(at, (lane, 0), What::Recovering, 0);
+        self.enter_state(at, (lane, 0), BandKind::Recovering, 0);
     }
 
-    /// A process dies.
+    /// Records a crash.
     pub(super) fn crash(&mut self, at: u64, lane: u32) {
         let groups: Vec<u32> =
             self.open.range((lane, 0)..=(lane, u32::MAX)).map(|((_, group), _)| *group).collect();
         groups.into_iter().for_each(|group| self.end(at, (lane, group)));
-        self.become_one(at, (lane, 0), What::Down, 0);
-        self.end_written(at, lane, What::Taken);
+        self.enter_state(at, (lane, 0), BandKind::Down, 0);
+        self.end_written(at, lane, BandKind::Taken);
     }
 
-    /// A process took a step, and some replicas of it are not what they were.
+    /// Records a step, with the replicas whose status changed.
     pub(super) fn stepped(&mut self, at: u64, lane: u32, phase: Phase, changed: &[GroupStatus]) {
         match phase {
             Phase::Recovering => {}
             Phase::Running => self.end(at, (lane, 0)),
-            Phase::Halted => self.become_one(at, (lane, 0), What::Halted, 0),
+            Phase::Halted => self.enter_state(at, (lane, 0), BandKind::Halted, 0),
         }
         for status in changed {
-            self.become_one(at, (lane, status.group.get()), What::of(status.role), status.view.get());
+            self.enter_state(at, (lane, status.group.get()), BandKind::of(status.role), status.view.get());
         }
     }
 
-    /// A disk takes an operation.
+    /// Records the submission of a disk operation.
     pub(super) fn submitted(&mut self, at: u64, lane: u32, op: &DiskOp) {
         let written = self.disks.entry(lane).or_default();
         match op {
@@ -136,40 +136,40 @@ impl Bands {
         }
     }
 
-    /// A disk completed an operation.
+    /// Records the completion of a disk operation.
     pub(super) fn completed(&mut self, at: u64, lane: u32, id: DiskOpId) {
         let Some(written) = self.disks.get_mut(&lane) else { return };
         let Some(place) = written.since.iter().position(|(_, barrier)| *barrier == Some(id)) else { return };
         written.since.drain(..=place);
         if written.since.is_empty() {
-            self.over.push(Band { from: written.from, ..Band::of_disk(lane, What::Volatile, at) });
+            self.over.push(Band { from: written.from, ..Band::of_disk(lane, BandKind::Volatile, at) });
         }
     }
 
-    /// A client asks.
+    /// Records the start of a client operation.
     pub(super) fn asks(&mut self, at: u64, (lane, group): (u32, u32), operation: u64) {
-        let band = Band { lane, group, what: What::Waiting, view: 0, from: at, until: at };
+        let band = Band { lane, group, what: BandKind::Waiting, view: 0, from: at, until: at };
         self.operations.insert(operation, band);
     }
 
-    /// It was answered, or gave up.
-    pub(super) fn settles(&mut self, at: u64, operation: u64, what: What) {
+    /// Records that a client operation was answered or abandoned.
+    pub(super) fn settles(&mut self, at: u64, operation: u64, what: BandKind) {
         if let Some(band) = self.operations.remove(&operation) {
             self.over.push(Band { what, until: at, ..band });
         }
     }
 
-    /// The run ends: everything is over.
+    /// Closes all bands at the end of the run.
     pub(super) fn finish(&mut self, at: u64) {
         let open = std::mem::take(&mut self.open).into_values();
         let operations = std::mem::take(&mut self.operations).into_values();
         self.over.extend(open.chain(operations).map(|band| Band { until: at, ..band }));
         let lanes: Vec<u32> = self.disks.keys().copied().collect();
-        lanes.into_iter().for_each(|lane| self.end_written(at, lane, What::Volatile));
+        lanes.into_iter().for_each(|lane| self.end_written(at, lane, BandKind::Volatile));
         self.over.sort_by_key(|band| (band.lane, band.from, band.until));
     }
 
-    fn become_one(&mut self, at: u64, place: (u32, u32), what: What, view: u64) {
+    fn enter_state(&mut self, at: u64, place: (u32, u32), what: BandKind, view: u64) {
         if self.open.get(&place).is_some_and(|band| (band.what, band.view) == (what, view)) {
             return;
         }
@@ -182,7 +182,7 @@ impl Bands {
         self.over.extend(self.open.remove(&place).map(|band| Band { until: at, ..band }));
     }
 
-    fn end_written(&mut self, at: u64, lane: u32, what: What) {
+    fn end_written(&mut self, at: u64, lane: u32, what: BandKind) {
         let Some(written) = self.disks.remove(&lane).filter(|written| !written.since.is_empty()) else {
             return;
         };
@@ -191,7 +191,7 @@ impl Bands {
 }
 
 impl Band {
-    fn of_disk(lane: u32, what: What, until: u64) -> Self {
+    fn of_disk(lane: u32, what: BandKind, until: u64) -> Self {
         Self { lane, group: 0, what, view: 0, from: until, until }
     }
 }
@@ -200,7 +200,7 @@ impl Band {
 mod tests {
     use chronon_core::engine::{DiskOp, DiskOpId, FileId};
 
-    use super::{Bands, Phase, What};
+    use super::{BandKind, Bands, Phase};
 
     const LANE: u32 = 2;
 
@@ -224,7 +224,7 @@ mod tests {
         bands.submitted(40, LANE, &write(5));
         bands.crash(50, LANE);
         let spans: Vec<_> = bands.over.iter().map(|band| (band.what, band.from, band.until)).collect();
-        assert_eq!(spans, [(What::Volatile, 10, 30), (What::Taken, 40, 50)]);
+        assert_eq!(spans, [(BandKind::Volatile, 10, 30), (BandKind::Taken, 40, 50)]);
     }
 
     #[test]
@@ -235,6 +235,6 @@ mod tests {
         bands.stepped(11, LANE, Phase::Running, &[]);
         bands.finish(20);
         let spans: Vec<_> = bands.over.iter().map(|band| (band.what, band.from, band.until)).collect();
-        assert_eq!(spans, [(What::Down, 5, 9), (What::Recovering, 9, 11)]);
+        assert_eq!(spans, [(BandKind::Down, 5, 9), (BandKind::Recovering, 9, 11)]);
     }
 }

@@ -1,11 +1,12 @@
-//! Numbers as a page takes them: columns of one type each, one after the other, so that the page reads them where they lie.
+//! Encodes numbers for the HTML report as contiguous typed columns, which its scripts read without
+//! copying.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use miniz_oxide::deflate::compress_to_vec_zlib;
 use serde::Serialize;
 
-/// Columns by their names.
+/// A set of named columns.
 #[derive(Default)]
 pub(super) struct Columns {
     wide: Vec<u8>,
@@ -14,12 +15,12 @@ pub(super) struct Columns {
     narrow_names: Vec<Column>,
 }
 
-/// What a column is called, how many bytes a number of it takes (8: a float, 4: an integer), and how many there are.
+/// A column's name, its bytes per value (8 for a float, 4 for an integer) and its length.
 #[derive(Serialize)]
 pub(super) struct Column(String, u8, usize);
 
 impl Columns {
-    /// Adds times, in nanoseconds: exact up to a hundred days.
+    /// Adds a column of times in nanoseconds. They are exact up to 100 days.
     pub(super) fn times(&mut self, name: &str, times: impl Iterator<Item = u64>) {
         let before = self.wide.len();
         times.for_each(|time| self.wide.extend_from_slice(&(time as f64).to_le_bytes()));
@@ -27,7 +28,7 @@ impl Columns {
         self.wide_names.push(Column(name.to_owned(), 8, count));
     }
 
-    /// Adds numbers; what is greater than a column holds is its greatest number.
+    /// Adds a column of integers. Larger values saturate at `u32::MAX`.
     pub(super) fn numbers(&mut self, name: &str, numbers: impl Iterator<Item = u64>) {
         let before = self.narrow.len();
         numbers.for_each(|number| self.narrow.extend_from_slice(&narrowed(number).to_le_bytes()));
@@ -35,27 +36,27 @@ impl Columns {
         self.narrow_names.push(Column(name.to_owned(), 4, count));
     }
 
-    /// The names in the order in which the columns lie, and all columns, packed. The wide ones come first: so each begins at a
-    /// multiple of its numbers' length.
+    /// Returns the column descriptions in storage order, and the packed data. The 8-byte columns
+    /// come first, so that every column is aligned.
     pub(super) fn packed(self) -> (Vec<Column>, String) {
         let names = self.wide_names.into_iter().chain(self.narrow_names).collect();
         (names, packed(&[self.wide, self.narrow].concat()))
     }
 }
 
-/// Stands for no number.
+/// The placeholder for a missing value.
 pub(super) const NONE: u32 = u32::MAX;
 
 fn narrowed(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(NONE)
 }
 
-/// Bytes as text for a page, which unpacks them with what every browser has.
+/// Encodes bytes with zlib and base64, which browsers can decode natively.
 pub(super) fn packed(bytes: &[u8]) -> String {
     STANDARD.encode(compress_to_vec_zlib(bytes, LEVEL))
 }
 
-/// Higher ones take twice the time for a few percent.
+/// The compression level. Higher levels take twice the time to save a few percent.
 const LEVEL: u8 = 5;
 
 #[cfg(test)]

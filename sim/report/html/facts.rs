@@ -1,11 +1,11 @@
-//! What a page says in words, and the columns that it draws.
+//! Builds the data of the HTML report: JSON metadata and numeric columns.
 
 use std::collections::BTreeSet;
 
 use chronon_core::types::{GroupId, NodeId};
 use serde_json::{Value, json};
 
-use super::bands::What;
+use super::bands::BandKind;
 use super::columns::{Column, Columns};
 use super::recorder::Record;
 use crate::config::WorldConfig;
@@ -13,10 +13,11 @@ use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
 use crate::oracle::promise_of;
 use crate::report::explain::{NoReturn, Told, setup};
+use crate::report::fault_text::describe;
 use crate::run::{Cause, Report};
 use crate::world::Failure;
 
-/// All that a page knows beside its columns and texts.
+/// The report's data, other than the column values and step texts.
 pub(super) struct Facts<'a> {
     pub(super) name: &'a str,
     pub(super) replay: &'a str,
@@ -24,7 +25,7 @@ pub(super) struct Facts<'a> {
     pub(super) report: &'a Report,
     pub(super) no_return: Option<&'a NoReturn>,
     pub(super) record: &'a Record,
-    /// Steps of nodes before the first one that the page has.
+    /// Number of node steps before the first one in the report.
     pub(super) left_out: u64,
     pub(super) story: &'a [Told],
     pub(super) columns: Vec<Column>,
@@ -45,7 +46,7 @@ impl Facts<'_> {
         let spared = report.deviations.iter().filter(|deviation| deviation.is_spared);
         let spared: BTreeSet<usize> = spared.map(|deviation| deviation.place).collect();
         let faults = config.plan.iter().enumerate().filter(|(_, fault)| fault.at <= report.simulated);
-        // The story tells of those that were spared.
+        // Skipped faults appear only in the timeline.
         let faults = faults.filter(|(place, _)| !spared.contains(place));
         json!({
             "name": self.name,
@@ -60,7 +61,7 @@ impl Facts<'_> {
             "lanes": nodes.chain(clients).collect::<Vec<_>>(),
             "groups": groups.collect::<Vec<_>>(),
             "kinds": record.tape.words,
-            "bands": What::WORDS,
+            "bands": BandKind::WORDS,
             "faults": faults.map(|(_, fault)| self.fault(fault)).collect::<Vec<_>>(),
             "story": story.collect::<Vec<_>>(),
             "story_left_out": story_left_out,
@@ -68,7 +69,7 @@ impl Facts<'_> {
         })
     }
 
-    /// Who broke what, where that is known.
+    /// Describes the failure, with its node and group if they are known.
     fn failure(&self, cause: &Cause) -> Value {
         let (lane, group, what) = match cause {
             Cause::World(Failure::Violation(violation)) => {
@@ -81,6 +82,8 @@ impl Facts<'_> {
             Cause::Panic { message, .. } => (self.record.stepping, None, message.clone()),
             _ => (None, None, cause.to_string()),
         };
+        // The page puts the kind of failure before this text itself.
+        let what = what.strip_prefix(&format!("{}: ", cause.word())).unwrap_or(&what);
         json!({
             "word": cause.word(),
             "breaks": matches!(cause, Cause::World(Failure::Violation(_))),
@@ -88,19 +91,21 @@ impl Facts<'_> {
             "lane": lane,
             "group": group.map(GroupId::get),
             "what": what,
-            "no_return": self.no_return.and_then(|no_return| self.door(no_return)),
+            "no_return": self.no_return.and_then(|no_return| self.decisive_event(no_return)),
         })
     }
 
-    /// The event that closed the door: a fault, or else the step of that time.
-    fn door(&self, no_return: &NoReturn) -> Option<Value> {
+    /// Describes the decisive event: a fault, or else the step at that time.
+    fn decisive_event(&self, no_return: &NoReturn) -> Option<Value> {
         match no_return {
             NoReturn::Always => Some(json!({ "at": null })),
             NoReturn::After { at, event, .. } => {
                 let closes = |fault: &&Fault| fault.at <= *at && event.contains(&fault.what.to_string());
                 let fault = self.config.plan.iter().rev().find(closes);
                 let at = fault.map_or(*at, |fault| fault.at);
-                Some(json!({ "at": at.as_nanos(), "fault": fault.map(|fault| fault.what.to_string()) }))
+                Some(
+                    json!({ "at": at.as_nanos(), "fault": fault.map(|fault| describe(&fault.what, self.config)) }),
+                )
             }
             NoReturn::Between(..) => None,
         }
@@ -117,23 +122,23 @@ impl Facts<'_> {
             "at": at,
             "until": until,
             "word": fault.what.word(),
-            "text": fault.what.to_string(),
+            "text": describe(&fault.what, self.config),
             "meaning": meaning.map(|(_, meaning)| meaning),
             "lanes": concerned.map(|node| self.record.lane(*node)).collect::<Vec<_>>(),
         })
     }
 }
 
-/// Lines of a long story, from its end, that a page has.
+/// Maximum number of timeline lines in a report. The last ones are kept.
 const STORY_MAX: usize = 5000;
 
-/// Whether the fault would be another one without the node.
+/// Returns true if the fault affects `node`.
 fn concerns(fault: &FaultKind, node: NodeId) -> bool {
     let others = fault.clone().among(|end| end != Endpoint::Node(node));
     others.as_ref() != Some(fault) || matches!(fault, FaultKind::PowerLoss { .. })
 }
 
-/// The numbers of a page. Steps are counted from the first that is left.
+/// Builds the report's columns. Step indexes count from the first recorded step.
 pub(super) fn columns_of(record: &Record) -> Columns {
     let (tape, bands) = (&record.tape, &record.bands.over);
     let mut columns = Columns::default();
@@ -161,7 +166,7 @@ pub(super) fn columns_of(record: &Record) -> Columns {
     columns.numbers("change_lane", changes().map(|change| change.lane.into()));
     let replicas = || changes().map(|change| &change.status);
     columns.numbers("change_group", replicas().map(|replica| replica.group.get().into()));
-    columns.numbers("change_role", replicas().map(|replica| What::of(replica.role) as u64));
+    columns.numbers("change_role", replicas().map(|replica| BandKind::of(replica.role) as u64));
     columns.times("change_view", replicas().map(|replica| replica.view.get()));
     columns.numbers("change_head", replicas().map(|replica| replica.head.get()));
     columns.numbers("change_commit", replicas().map(|replica| replica.commit.op_or_genesis().get()));

@@ -1,13 +1,13 @@
-//! A run as a page to look at: one file, which needs no network and no server.
+//! The HTML report of a run: one self-contained file that needs no network or server.
 //!
 //! ```text
 //! run -> recorder -> tape, bands --.
-//!    '-> narrator -> story --------+-> facts (JSON), columns, texts (packed) -> page.html, with its style and scripts
+//!    '-> narrator -> timeline -----+-> facts (JSON), packed columns and texts -> page.html
 //! ```
 //!
-//! The page has each number in a column and finds by halving what it shows; texts are unpacked when somebody wants to read them.
-//! A run that nobody wants to see is not watched, and costs what it did before. One that is goes twice: what matters is its end,
-//! and where that is nobody knows before.
+//! The page stores numbers in columns and finds the visible range by binary search. It decompresses
+//! step texts on demand. Runs without a report pay nothing for this. A run with a report executes
+//! twice: the report keeps only the last steps, and the first pass counts them.
 
 mod abridged;
 mod bands;
@@ -27,7 +27,7 @@ use crate::workload::Workload;
 use facts::{Facts, columns_of};
 use recorder::Recorder;
 
-/// A run that was watched.
+/// The recording of a run, from which [`Picture::page`] renders the HTML report.
 #[derive(Debug)]
 pub struct Picture {
     config: WorldConfig,
@@ -36,7 +36,7 @@ pub struct Picture {
     left_out: u64,
 }
 
-/// Runs `config` to its end and watches it.
+/// Runs `config` to its end and records it for an HTML report.
 pub fn watch<A, W>(simulation: &Simulation<A, W>, config: WorldConfig) -> (Report, Picture)
 where
     A: ChrApplication,
@@ -45,7 +45,7 @@ where
     watch_last(simulation, config, STEPS_MAX)
 }
 
-/// The same, of whose steps only the last are kept, so many.
+/// Like [`watch`], but keeps only the last `steps_max` steps.
 fn watch_last<A, W>(simulation: &Simulation<A, W>, config: WorldConfig, steps_max: u64) -> (Report, Picture)
 where
     A: ChrApplication,
@@ -61,8 +61,8 @@ where
 }
 
 impl Picture {
-    /// The page of the run, which is called `name`, ended as `report` says, and is replayed by the command `replay`; of one that
-    /// failed it says when that could be escaped no more, if that is known.
+    /// Renders the HTML report. `name` is its title, `replay` the command that repeats the run, and
+    /// `no_return` the point of no return, if known.
     pub fn page(self, name: &str, replay: &str, report: &Report, no_return: Option<&NoReturn>) -> String {
         let Self { config, recorder, told, left_out } = self;
         let mut record = recorder.record();
@@ -80,7 +80,7 @@ impl Picture {
             story: &story,
             columns,
         };
-        // Within a page, the end of a script must not stand in a text of it.
+        // Escape `<`, so that no string can close the surrounding script element.
         let facts = facts.to_json().to_string().replace('<', "\\u003c");
         let texts = record
             .tape
@@ -90,7 +90,7 @@ impl Picture {
     }
 }
 
-/// The page with its parts in their places, each of which is marked `{{name}}` once.
+/// Fills in the page template, which has each `{{name}}` placeholder once.
 fn filled(data: &[(&str, &str)]) -> String {
     let scripts = SCRIPTS.concat();
     let mut page = String::new();
@@ -111,7 +111,7 @@ fn filled(data: &[(&str, &str)]) -> String {
     page + rest
 }
 
-/// Of a longer run a page has the last steps: a browser holds so many with ease.
+/// Maximum number of steps in a report. A browser handles this many easily.
 const STEPS_MAX: u64 = 200_000;
 
 const PAGE: &str = include_str!("page/page.html");

@@ -1,4 +1,4 @@
-//! Watches a run beside the oracles, judges nothing, and writes down what a page shows.
+//! A passive oracle that records the steps, messages and intervals for the HTML report.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus
 use chronon_core::types::{EntryHeader, GroupId, Hash, NodeId, Op};
 
 use super::abridged::abridged;
-use super::bands::{Bands, What};
+use super::bands::{BandKind, Bands};
 use super::columns::NONE;
 use super::tape::{About, Step, Tape};
 use crate::config::WorldConfig;
@@ -18,43 +18,45 @@ use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 use crate::workload::client::Session;
 
-/// What was written down. Whoever runs the world keeps one end of it, also when the world panics.
+/// The recorded data. The caller shares it with the oracle, so it survives a panic of the world.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// Ascending; their lanes come first.
+    /// The nodes, ascending. Their lanes come first.
     nodes: Vec<NodeId>,
-    /// Ascending.
+    /// The clients, ascending.
     clients: Vec<u32>,
     pub(super) tape: Tape,
     pub(super) bands: Bands,
-    /// Steps of nodes that are still to be passed over: of these there is no more than who led and who died.
-    passed_over: u64,
-    /// Replicas as they are until then, by lane and group.
+    /// Number of node steps still to skip. Only roles and crashes are recorded for them.
+    steps_to_skip: u64,
+    /// The latest status of each replica during the skipped steps, by lane and group.
     known: BTreeMap<(u32, GroupId), GroupStatus>,
-    /// What disks were asked to do, by lane: the word for what their nodes hear then, and the operation.
+    /// Pending disk operations by lane and id: the step kind of the completion, and the operation's
+    /// text.
     disk_ops: BTreeMap<(u32, DiskOpId), (&'static str, String)>,
-    /// The entries that were seen at each op of a group, in the order in which they came up.
+    /// The distinct entries seen at each group and op, in order of appearance.
     versions: HashMap<(u32, u64), Vec<Hash>>,
-    /// The lane of a node that has begun a step and has not ended it.
+    /// The lane of the node that is in the middle of a step.
     pub(super) stepping: Option<u32>,
 }
 
-/// The other end of it.
+/// The oracle, which is a shared handle to the [`Record`].
 #[derive(Clone, Debug)]
 pub(super) struct Recorder(Arc<Mutex<Record>>);
 
 impl Recorder {
-    /// One for a run of `config`, that passes over the first steps of nodes, so many.
-    pub(super) fn new(config: &WorldConfig, passed_over: u64) -> Self {
+    /// Creates a recorder for `config` that skips the first `steps_to_skip` node steps.
+    pub(super) fn new(config: &WorldConfig, steps_to_skip: u64) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
         let (known, disk_ops) = (BTreeMap::new(), BTreeMap::new());
         let (versions, stepping) = (HashMap::new(), None);
-        let record = Record { nodes, clients, tape, bands, passed_over, known, disk_ops, versions, stepping };
+        let record =
+            Record { nodes, clients, tape, bands, steps_to_skip, known, disk_ops, versions, stepping };
         Self(Arc::new(Mutex::new(record)))
     }
 
-    /// What was written down so far.
+    /// Locks and returns the recorded data.
     pub(super) fn record(&self) -> MutexGuard<'_, Record> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -63,7 +65,7 @@ impl Recorder {
 impl Oracle for Recorder {
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, _found: &mut Vec<Violation>) {
         let (at, mut record) = (at.as_nanos(), self.record());
-        if record.passed_over > 0 { record.pass_over(at, seen) } else { record.see(at, seen) }
+        if record.steps_to_skip > 0 { record.skip(at, seen) } else { record.see(at, seen) }
     }
 
     fn wants(&self, _kind: Kind) -> bool {
@@ -82,7 +84,7 @@ impl Oracle for Recorder {
 }
 
 impl Record {
-    /// The lane of a node.
+    /// Returns the lane of `node`.
     pub(super) fn lane(&self, node: NodeId) -> u32 {
         let place = self.nodes.binary_search(&node);
         place.unwrap_or_else(|_| panic!("node {node} is not in this run")) as u32
@@ -93,7 +95,7 @@ impl Record {
         Some((self.nodes.len() + place) as u32)
     }
 
-    fn pass_over(&mut self, at: u64, seen: &Observed<'_>) {
+    fn skip(&mut self, at: u64, seen: &Observed<'_>) {
         match seen {
             Observed::Start { node, .. } => self.bands.start(at, self.lane(*node)),
             Observed::Crash { node, .. } => self.bands.crash(at, self.lane(*node)),
@@ -101,8 +103,8 @@ impl Record {
                 let lane = self.lane(*node);
                 self.bands.stepped(at, lane, status.phase, changed);
                 self.known.extend(changed.iter().map(|status| ((lane, status.group), *status)));
-                self.passed_over -= 1;
-                if self.passed_over == 0 {
+                self.steps_to_skip -= 1;
+                if self.steps_to_skip == 0 {
                     let known = std::mem::take(&mut self.known);
                     known.into_iter().for_each(|((lane, _), status)| self.tape.change(lane, status));
                 }
@@ -116,20 +118,20 @@ impl Record {
             Observed::Start { node, boot } => {
                 let lane = self.lane(*node);
                 self.bands.start(at, lane);
-                self.befalls(at, lane, "start", &format!("node {node} boot {boot}"));
+                self.node_event(at, lane, "start", &format!("node {node} boot {boot}"));
             }
             Observed::Crash { node, boot, .. } => {
                 let lane = self.lane(*node);
                 self.bands.crash(at, lane);
                 self.disk_ops.retain(|(of, _), _| *of != lane);
-                self.befalls(at, lane, "crash", &format!("node {node} boot {boot}"));
+                self.node_event(at, lane, "crash", &format!("node {node} boot {boot}"));
             }
             Observed::Rot { node, file, offset, harmed, .. } => {
                 let text = format!("{file} at {offset}: {} bytes of a flush", harmed.len());
-                self.befalls(at, self.lane(*node), "rot", &text);
+                self.node_event(at, self.lane(*node), "rot", &text);
             }
             Observed::DiskLost { node } => {
-                self.befalls(at, self.lane(*node), "disk-lost", &format!("node {node}"));
+                self.node_event(at, self.lane(*node), "disk-lost", &format!("node {node}"));
             }
             Observed::Input { node, input, .. } => self.input(at, self.lane(*node), input),
             Observed::Step { node, effects, status, changed } => {
@@ -154,23 +156,23 @@ impl Record {
                 );
             }
             Observed::Return { operation, process, group, command, answer } => {
-                self.bands.settles(at, *operation, What::Waiting);
+                self.bands.settles(at, *operation, BandKind::Waiting);
                 let whose = (*process, group.get(), command.number.get());
-                self.hears(at, whose, answer);
+                self.client_reply(at, whose, answer);
             }
             Observed::Repeated { process, group, command, answer, .. } => {
                 let whose = (*process, group.get(), command.number.get());
-                self.hears(at, whose, answer);
+                self.client_reply(at, whose, answer);
             }
             Observed::Abandoned { operation, process } => {
-                self.bands.settles(at, *operation, What::Abandoned);
+                self.bands.settles(at, *operation, BandKind::Abandoned);
                 if let Some(lane) = self.lane_of_client(*process) {
                     let about =
                         About { group: Session::asks_on(Route(*process)).group.get(), ..About::default() };
                     self.add(at, lane, "gives-up", about, NONE, &format!("operation {operation}"));
                 }
             }
-            // Told in words, or part of what a step says.
+            // These appear in the timeline or in the text of a step.
             Observed::Begin { .. }
             | Observed::Epoch { .. }
             | Observed::Asked { .. }
@@ -230,7 +232,8 @@ impl Record {
             self.tape.add_line(&text);
             match effect {
                 Effect::Send { to, message } => {
-                    // To write to somebody who does not exist is a failure like others.
+                    // A message to an unknown node is a failure that the report must be able to
+                    // show.
                     let to = self.nodes.binary_search(to).map_or(NONE, |place| place as u32);
                     let word = Subject::of_message(message).kind.word();
                     let about = self.about(message);
@@ -239,15 +242,15 @@ impl Record {
                 Effect::Reply { route, reply } => {
                     let Some(to) = self.lane_of_client(route.0) else { continue };
                     let about = About { ops: ops_of(&reply.answer), ..About::of(reply.group.get()) };
-                    let letter = ("answer", route.0, reply.number.get());
-                    self.tape.send(to, MessageKind::Reply.word(), about, letter);
+                    let identity = ("answer", route.0, reply.number.get());
+                    self.tape.send(to, MessageKind::Reply.word(), about, identity);
                 }
                 _ => {}
             }
         }
     }
 
-    /// What a message is about.
+    /// Returns the group and the range of ops that a message concerns.
     fn about(&mut self, message: &Message) -> About {
         let Message::Group { group, body } = message else {
             return About::of(Subject::of_message(message).group);
@@ -284,7 +287,7 @@ impl Record {
         About { group: group.get(), ops: [first, last], version }
     }
 
-    /// Which of the entries of this place it is.
+    /// Returns the index of `hash` among the entries seen at this group and op.
     fn version(&mut self, place: (u32, u64), hash: Hash) -> u32 {
         let known = self.versions.entry(place).or_default();
         let number = known.iter().position(|other| *other == hash).unwrap_or_else(|| {
@@ -294,16 +297,16 @@ impl Record {
         number as u32
     }
 
-    /// A client hears an answer.
-    fn hears(&mut self, at: u64, (process, group, number): (u64, u32, u64), answer: &Answer) {
+    /// Records a reply that reaches a client.
+    fn client_reply(&mut self, at: u64, (process, group, number): (u64, u32, u64), answer: &Answer) {
         let Some(lane) = self.lane_of_client(process) else { return };
         let came = self.tape.sending_of(("answer", process, number));
         let about = About { ops: ops_of(answer), ..About::of(group) };
         self.add(at, lane, "hears", about, came, &abridged(answer));
     }
 
-    /// Something happens to a node that is no step of it.
-    fn befalls(&mut self, at: u64, lane: u32, word: &str, text: &str) {
+    /// Records an event of a node that is not a step, such as a crash.
+    fn node_event(&mut self, at: u64, lane: u32, word: &str, text: &str) {
         self.add(at, lane, word, About::default(), NONE, &format!("{word} {text}"));
     }
 
@@ -326,12 +329,13 @@ fn ops_of(answer: &Answer) -> [u64; 2] {
     }
 }
 
-/// What a message says, out of the text of what carries it: the same where it leaves and where it arrives.
+/// Extracts the message from the text of an input or effect, so that sender and receiver give the
+/// same string.
 fn said(text: &str) -> &str {
     text.split_once(" message=").map_or(text, |(_, said)| said)
 }
 
-/// The word for what a node hears once its disk has done this.
+/// Returns the step kind for the completion of `op`.
 fn answer_to(op: &DiskOp) -> &'static str {
     match op {
         DiskOp::Read { .. } => "disk-read",
@@ -341,7 +345,7 @@ fn answer_to(op: &DiskOp) -> &'static str {
     }
 }
 
-/// The word with which a text of the notation begins.
+/// Returns the first word of a text in trace notation.
 fn first_word(text: &str) -> &str {
     text.split(['{', '(']).next().unwrap_or(text)
 }

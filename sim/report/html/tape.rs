@@ -1,10 +1,10 @@
-//! What is kept of a run while it goes on: its steps, and what they said.
+//! The recorded steps, messages and replica changes of a run, for the HTML report.
 //!
 //! ```text
-//! steps    | at | whose | kind | group | ops | version | what came |     one a step, and one a thing that befalls a node or a client
-//! sendings | step | to | kind | group | ops | version |     a message finds its sending by its text
-//! changes  | step | whose | a replica as it is from then on |
-//! texts    one a step, packed by the thousand
+//! steps    | at | lane | kind | group | ops | version | sending |  one per step or other event
+//! sendings | step | to | kind | group | ops | version |            matched to arrivals by text
+//! changes  | step | lane | the replica's new status |
+//! texts    one per step, compressed in pages of 1,024
 //! ```
 
 use std::collections::HashMap;
@@ -14,42 +14,43 @@ use chronon_core::node::GroupStatus;
 
 use super::columns::{NONE, packed};
 
-/// Something that happened to a node or a client.
+/// An event of a node or client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
-    /// When, in nanoseconds.
+    /// The time in nanoseconds.
     pub(super) at: u64,
-    /// To whom, by its place among nodes and clients.
+    /// The index of the node or client.
     pub(super) lane: u32,
-    /// A word of the tape.
+    /// An index into [`Tape::words`].
     pub(super) kind: u32,
     pub(super) about: About,
-    /// The sending of the message that it is, or [`NONE`].
+    /// The index of the [`Sending`] that this step receives, or [`NONE`].
     pub(super) came: u32,
 }
 
-/// What a message or a step is about.
+/// The part of a log that a message or step concerns.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct About {
-    /// Zero when it is no group's alone.
+    /// Zero if it concerns no single group.
     pub(super) group: u32,
-    /// The first op and the last one; both are zero when it is about none.
+    /// The first and last op. Both are zero if it concerns no op.
     pub(super) ops: [u64; 2],
-    /// Which of the entries that came to stand at the last op it means, as they were seen: zero for the first, or for none.
+    /// The index among the distinct entries seen at the last op. Zero for the first entry, or for
+    /// none.
     pub(super) version: u32,
 }
 
-/// A message leaves a node or a client.
+/// A message sent by a node or client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sending {
     pub(super) step: u32,
-    /// [`NONE`] when nobody says to whom it goes.
+    /// The receiver's lane, or [`NONE`] if it is unknown.
     pub(super) to: u32,
     pub(super) kind: u32,
     pub(super) about: About,
 }
 
-/// A replica is not what it was before a step.
+/// The new status of a replica after a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Change {
     pub(super) step: u32,
@@ -63,13 +64,13 @@ pub(super) struct Tape {
     pub(super) steps: Vec<Step>,
     pub(super) sendings: Vec<Sending>,
     pub(super) changes: Vec<Change>,
-    /// Kinds, each by its word in the notation.
+    /// The names of the step and message kinds.
     pub(super) words: Vec<String>,
     pages: Vec<String>,
-    /// Texts of the steps that are not packed yet, each behind a [`SEPARATOR`].
+    /// The step texts that are not compressed yet, each preceded by [`SEPARATOR`].
     text: String,
-    /// By who sent it, to whom, and what it says: the latest.
-    on_their_way: HashMap<u64, u32>,
+    /// The latest sending for each hash of sender, receiver and content.
+    latest_sendings: HashMap<u64, u32>,
 }
 
 impl Tape {
@@ -84,30 +85,30 @@ impl Tape {
         self.text.push_str(text);
     }
 
-    /// More of what the last step says.
+    /// Appends a line to the text of the last step.
     pub(super) fn add_line(&mut self, line: &str) {
         self.text.push_str("\n-> ");
         self.text.push_str(line);
     }
 
-    /// The last step sends something, which `letter` tells from whatever else is sent.
-    pub(super) fn send(&mut self, to: u32, word: &str, about: About, letter: impl Hash) {
+    /// Records a message sent by the last step. `identity` identifies the message.
+    pub(super) fn send(&mut self, to: u32, word: &str, about: About, identity: impl Hash) {
         let kind = self.kind(word);
-        self.on_their_way.insert(key(letter), self.sendings.len() as u32);
+        self.latest_sendings.insert(key(identity), self.sendings.len() as u32);
         self.sendings.push(Sending { step: self.last(), to, kind, about });
     }
 
-    /// The latest sending of `letter`; [`NONE`] when it was sent before the first step.
-    pub(super) fn sending_of(&self, letter: impl Hash) -> u32 {
-        self.on_their_way.get(&key(letter)).copied().unwrap_or(NONE)
+    /// Returns the latest sending of `identity`, or [`NONE`] if it was sent before recording began.
+    pub(super) fn sending_of(&self, identity: impl Hash) -> u32 {
+        self.latest_sendings.get(&key(identity)).copied().unwrap_or(NONE)
     }
 
-    /// A replica changes in the last step.
+    /// Records a replica's change in the last step.
     pub(super) fn change(&mut self, lane: u32, status: GroupStatus) {
         self.changes.push(Change { step: self.last(), lane, status });
     }
 
-    /// The number of a kind.
+    /// Returns the index of a kind, adding the kind if it is new.
     pub(super) fn kind(&mut self, word: &str) -> u32 {
         let known = self.words.iter().position(|known| known == word);
         let place = known.unwrap_or_else(|| {
@@ -117,27 +118,28 @@ impl Tape {
         place as u32
     }
 
-    /// The texts of a thousand steps each, packed.
+    /// Returns the compressed pages of step texts.
     pub(super) fn pages(&self) -> impl Iterator<Item = String> {
         self.pages.iter().cloned().chain([packed(self.text.as_bytes())])
     }
 
-    /// The first step, where there is none yet.
+    /// Returns the index of the last step, or 0 if there is none yet.
     fn last(&self) -> u32 {
         self.steps.len().saturating_sub(1) as u32
     }
 }
 
-/// Hashes of 64 bits: of a few hundred thousand letters two are taken for one once in many million runs, and an arrow is wrong.
-fn key(letter: impl Hash) -> u64 {
+/// Hashes a message to 64 bits. Among a few hundred thousand messages, a collision happens once in
+/// many million runs and only misplaces an arrow.
+fn key(identity: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    letter.hash(&mut hasher);
+    identity.hash(&mut hasher);
     hasher.finish()
 }
 
-/// So many texts are packed together, and unpacked when somebody looks at one of them. The page knows it too.
+/// Number of step texts compressed together. The page's script has the same constant.
 pub(super) const STEPS_A_PAGE: usize = 1024;
-/// Stands before each text: no notation has it.
+/// The character before each text. The notation never contains it.
 const SEPARATOR: char = '\u{1e}';
 
 #[cfg(test)]
@@ -147,13 +149,13 @@ mod tests {
     #[test]
     fn what_arrives_is_what_was_sent_last_and_says_the_same() {
         let mut tape = Tape::default();
-        let letter = |text| (1, 2, text);
+        let identity = |text| (1, 2, text);
         for text in ["prepare", "commit", "prepare"] {
             tape.step(Step { at: 5, lane: 0, kind: 0, about: About::default(), came: NONE }, "timeout");
-            tape.send(1, text, About::default(), letter(text));
+            tape.send(1, text, About::default(), identity(text));
         }
-        assert_eq!((tape.sending_of(letter("prepare")), tape.sending_of(letter("commit"))), (2, 1));
-        assert_eq!(tape.sending_of(letter("anything else")), NONE);
+        assert_eq!((tape.sending_of(identity("prepare")), tape.sending_of(identity("commit"))), (2, 1));
+        assert_eq!(tape.sending_of(identity("anything else")), NONE);
         assert_eq!(tape.words, ["prepare", "commit"]);
     }
 

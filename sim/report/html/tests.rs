@@ -7,7 +7,7 @@ use crate::forgetful::failing;
 use crate::report::explain::point_of_no_return;
 use crate::run::ALL_HELD;
 
-/// What stands between `before` and `after` in a page.
+/// Returns the text between `before` and `after`.
 fn between<'a>(page: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = page.split_once(before).unwrap_or_else(|| panic!("{before} is missing"));
     rest.split_once(after).unwrap_or_else(|| panic!("{after} is missing")).0
@@ -18,7 +18,7 @@ fn facts_of(page: &str) -> Value {
     serde_json::from_str(facts).expect("JSON")
 }
 
-/// How many numbers the column has.
+/// Returns the length of a column.
 fn count(facts: &Value, column: &str) -> u64 {
     let columns = facts["columns"].as_array().expect("columns");
     columns.iter().find(|found| found[0] == column).and_then(|found| found[2].as_u64()).expect("a column")
@@ -34,7 +34,7 @@ fn a_watched_run_goes_the_same_way_and_its_page_says_who_broke_what() {
     let no_return = point_of_no_return(&simulation, &config, &report, 2);
     let page = picture.page("a </script> name", "replay it", &report, no_return.as_ref());
     let facts = facts_of(&page);
-    let fault = facts["failure"]["no_return"]["fault"].as_str().expect("what closed the door");
+    let fault = facts["failure"]["no_return"]["fault"].as_str().expect("the decisive fault");
     assert!(fault.contains("crash node 3"), "{fault}");
     assert_eq!(facts["name"], "a </script> name");
     let cause = report.cause.expect("it fails");
@@ -42,14 +42,25 @@ fn a_watched_run_goes_the_same_way_and_its_page_says_who_broke_what() {
     assert!(cause.to_string().ends_with(facts["failure"]["what"].as_str().expect("a text")));
     let crash = facts["faults"].as_array().expect("faults").iter().find(|fault| fault["word"] == "crash");
     assert_eq!(crash.expect("a crash")["lanes"], serde_json::json!([2]));
-    // `./check` looks at it in a browser.
+    // `./check` opens this file in a browser.
     if let Some(path) = env::var_os("CHRONON_PICTURE") {
         fs::write(&path, page).unwrap_or_else(|error| panic!("{path:?}: {error}"));
     }
 }
 
 #[test]
-fn of_a_long_run_a_page_has_the_end_and_who_led_before() {
+fn the_text_of_a_failure_does_not_repeat_its_kind() {
+    let (simulation, mut config) = failing();
+    config.steps_max = 10;
+    let (mut report, picture) = watch(&simulation, config);
+    let unmet = crate::run::Unmet { key: "view_changes_max".to_owned(), what: "2 view changes".to_owned() };
+    report.cause = Some(crate::run::Cause::Unexpected { unmet: vec![unmet] });
+    let facts = facts_of(&picture.page("a run", "", &report, None));
+    assert_eq!([&facts["failure"]["word"], &facts["failure"]["what"]], ["unexpected", "2 view changes"]);
+}
+
+#[test]
+fn the_page_of_a_long_run_has_its_last_steps_and_all_earlier_roles() {
     let (simulation, config) = failing();
     let page = |steps_max| {
         let (report, picture) = watch_last(&simulation, config.clone(), steps_max);
@@ -60,7 +71,7 @@ fn of_a_long_run_a_page_has_the_end_and_who_led_before() {
     assert_eq!(end["left_out"].as_u64().expect("a number") + 500, end["steps"].as_u64().expect("a number"));
     assert!((500..1000).contains(&count(&end, "step_at")), "{}", count(&end, "step_at"));
     assert!(count(&whole, "step_at") > 2 * count(&end, "step_at"));
-    // What replicas were before the first step, and since when, is there all the same.
+    // Roles from before the first recorded step are still present.
     assert_eq!(whole["story"], end["story"]);
     assert!(count(&end, "band_from") > 0 && count(&end, "change_step") > 0);
 }

@@ -1,4 +1,6 @@
-//! One crash, chosen and not drawn, and its name: `MOMENT:WHO:LEFT`, such as `31:2:5`, `31:2-silent:5`, `40:all:0` or `40:all:rot2-17`.
+//! One explicitly chosen crash, and its text form `STEP:NODE:DISK_STATE`.
+//!
+//! Examples: `31:2:5`, `31:2-silent:5`, `40:all:0`, `40:all:rot2-17`.
 
 use std::fmt;
 
@@ -9,42 +11,42 @@ use crate::time::MILLISECOND;
 use crate::workload::Workload;
 use crate::world::World;
 
-/// A crash.
+/// A crash at a chosen step, with a chosen disk state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Crash {
-    /// After so many steps of the world.
+    /// The number of world steps before the crash.
     pub moment: u64,
-    /// Who dies.
+    /// The nodes that crash.
     pub who: Who,
-    /// What is left of their disks.
+    /// The state of their disks afterwards.
     pub left: Left,
 }
 
-/// What a crash leaves of the disks of those who die.
+/// The disk state after a crash.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Left {
-    /// Which of all that can be, of writes that no barrier covers.
+    /// The index among all possible outcomes of the writes that no fsync barrier covers.
     Disks(u64),
-    /// What was durable, but for one part of one disk.
+    /// Exactly the durable data, with one part of one disk corrupted.
     Rot {
-        /// The disk's place, from 0.
+        /// The index of the disk's node, from 0.
         place: usize,
-        /// Which part, of all that can rot, from 0.
+        /// The index among the disk's corruption points, from 0.
         point: usize,
     },
 }
 
-/// Who dies.
+/// The nodes that a crash affects.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Who {
-    /// One node, by its place; what it said in its last step has left it, or not.
+    /// One node.
     Node {
-        /// Its place, from 0.
+        /// The index of the node, from 0.
         place: usize,
-        /// Whether it has.
+        /// True if the output of its last step left the node before the crash.
         said: bool,
     },
-    /// All nodes that run.
+    /// All running nodes.
     All,
 }
 
@@ -52,13 +54,13 @@ pub enum Who {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Crashes(pub Vec<Crash>);
 
-/// All that a crash can leave of the disks of those who die.
-pub(super) struct Ways {
-    /// Place, all disks, and the fingerprint of what is sure to be left.
+/// All disk states that a crash of some nodes can leave.
+pub(super) struct DiskOutcomes {
+    /// For each node: its index, its possible disk states, and the fingerprint of its durable data.
     of: Vec<(usize, Leftovers, u128)>,
 }
 
-impl Ways {
+impl DiskOutcomes {
     pub(super) fn new<A: ChrApplication, W: Workload<A>>(who: Who, world: &World<A, W>) -> Self {
         let places = match who {
             Who::Node { place, .. } => vec![place],
@@ -72,17 +74,18 @@ impl Ways {
         Self { of: places.into_iter().map(of).collect() }
     }
 
-    /// How many there are.
+    /// Returns the number of combinations.
     pub(super) fn count(&self) -> u64 {
         self.of.iter().fold(1, |count, (_, left, _)| count.saturating_mul(left.count()))
     }
 
-    /// Who dies.
+    /// Returns the indexes of the crashing nodes.
     pub(super) fn places(&self) -> Vec<usize> {
         self.of.iter().map(|(place, ..)| *place).collect()
     }
 
-    /// One of them, from 0: each disk with its place; and a number for all of these.
+    /// Returns combination `number`, from 0: each node's index and disk, and one fingerprint of
+    /// them all.
     pub(super) fn disks(&self, number: u64) -> (Vec<(usize, DiskImage)>, u128) {
         let (mut rest, mut sum) = (number, 0_u128);
         let mut disk = |(place, left, durable): &(usize, Leftovers, u128)| {
@@ -96,7 +99,7 @@ impl Ways {
     }
 }
 
-/// They die and leave these disks.
+/// Crashes the given nodes and leaves them these disks.
 pub(super) fn crash<A: ChrApplication, W: Workload<A>>(
     world: &mut World<A, W>,
     disks: Vec<(usize, DiskImage)>,
@@ -107,14 +110,14 @@ pub(super) fn crash<A: ChrApplication, W: Workload<A>>(
 }
 
 impl Crash {
-    /// It happens.
-    pub(super) fn happen<A: ChrApplication, W: Workload<A>>(&self, world: &mut World<A, W>) {
-        let ways = Ways::new(self.who, world);
+    /// Applies the crash to `world`.
+    pub(super) fn apply<A: ChrApplication, W: Workload<A>>(&self, world: &mut World<A, W>) {
+        let ways = DiskOutcomes::new(self.who, world);
         match self.left {
             Left::Disks(number) => crash(world, ways.disks(number).0),
             Left::Rot { place, point } => {
                 crash(world, ways.disks(0).0);
-                // A number beyond the last goes round, as that of disks does.
+                // An index out of range wraps around, like the index of a disk state.
                 let points = world.rot_points(place);
                 world.rot_at(place, &points[point % points.len()]);
             }
@@ -123,12 +126,12 @@ impl Crash {
 }
 
 impl Crashes {
-    /// One more.
+    /// Returns these crashes followed by `crash`.
     pub(super) fn and(&self, crash: Crash) -> Self {
         Self(self.0.iter().copied().chain([crash]).collect())
     }
 
-    /// The places of the nodes that they name, from 0.
+    /// Returns the indexes, from 0, of all nodes that the crashes name.
     pub fn places(&self) -> impl Iterator<Item = usize> {
         self.0.iter().flat_map(|crash| {
             let who = if let Who::Node { place, .. } = crash.who { Some(place) } else { None };
@@ -137,10 +140,10 @@ impl Crashes {
         })
     }
 
-    /// Reads what [`fmt::Display`] shows.
+    /// Parses the output of [`fmt::Display`].
     ///
     /// # Errors
-    /// What was found and what is allowed.
+    /// A message with the invalid text and the expected form.
     pub fn parse(text: &str) -> Result<Self, String> {
         let one = |text: &str| {
             let mut parts = text.split(':');
@@ -164,7 +167,7 @@ impl Crashes {
         };
         let refused = |text: &str| {
             format!(
-                "`{text}` is not a crash: MOMENT:WHO:LEFT, such as 31:2:5, 31:2{SILENT}:5, 40:all:0 or 40:all:{ROT}2-17"
+                "`{text}` is not a crash: expected STEP:NODE:DISK_STATE, such as 31:2:5, 31:2{SILENT}:5, 40:all:0 or 40:all:{ROT}2-17"
             )
         };
         text.split(',').map(|text| one(text).ok_or_else(|| refused(text))).collect::<Result<_, _>>().map(Self)
@@ -199,11 +202,11 @@ impl fmt::Display for Crashes {
     }
 }
 
-/// What the node said last never left it.
+/// The suffix for a node whose last output was never sent.
 const SILENT: &str = "-silent";
-/// A part of the disk of the node that follows has rotted.
+/// The prefix for a corrupted disk. The node's number follows.
 const ROT: &str = "rot";
-/// How long who died is away.
+/// The time for which a crashed node stays down.
 const DOWN_NS: u64 = MILLISECOND;
 
 #[cfg(test)]

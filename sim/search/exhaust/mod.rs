@@ -1,14 +1,16 @@
-//! Every crash there can be, on a small cluster with little to do: no draw decides anything.
+//! Exhaustive crash testing: tries every crash point and resulting disk state of a small run.
 //!
 //! ```text
-//!  a quiet run --*------*-----*----> ...          *: a disk took or completed something
-//!                |      |     '- node 1 dies ------> it comes back, the run goes on to its end, and is judged
-//!                |      '- all nodes die --*--> ...  and on its way dies again
-//!                '- each with every disk that can be left
+//! a quiet run --*------*-----*----> ...       *: a disk accepted or completed an operation
+//!               |      |     '- node 1 crashes ---> it restarts, and the run is checked to its end
+//!               |      '- all nodes crash --*--> ...  and they may crash again later
+//!               '- each crash once per possible disk state
 //! ```
 //!
-//! A state that was there before is not looked at again; nor is a node that stands as another one did whose crashes are known.
-//! What a state is, [`World::fingerprint_without`] says. The oracles are those of every run, and the first failure ends it.
+//! No random draw chooses a crash. The search skips a state that it has seen, as identified by
+//! [`World::fingerprint_without`]. It also skips a node that is in the same situation as another
+//! whose crashes it has tried. The usual oracles check each run, and the first failure ends the
+//! search.
 
 mod crash;
 
@@ -29,42 +31,43 @@ use crate::scenario::{nodes_up_to, quiet_config};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::Workload;
 use crate::world::{Before, World};
-use crash::Ways;
+use crash::DiskOutcomes;
 pub use crash::{Crash, Crashes, Left, Who};
 
-/// What is explored.
+/// The bounds of a search.
 #[derive(Clone, Debug)]
 pub struct Scope {
-    /// The run without any of these crashes.
+    /// The run into which crashes are injected.
     pub config: WorldConfig,
-    /// None of them is earlier.
+    /// The earliest time of a crash.
     pub from: WorldTime,
-    /// Crashes of one run, at most.
+    /// Maximum number of crashes per run.
     pub crashes: usize,
-    /// Of the first crash all is left that was durable, but for one part of one disk: each in turn.
+    /// True if the first crash keeps exactly the durable data, and each part of each disk is then
+    /// corrupted in turn.
     pub rot: bool,
 }
 
-/// What came of it.
+/// The result of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Explored {
-    /// Different states right after a crash. Each was run to its end.
+    /// Number of distinct states right after a crash. Each was run to its end.
     pub states: u64,
-    /// At some moment more could be left than is looked at.
+    /// True if some crash had more possible disk states than the search tries.
     pub cut_short: bool,
     /// The first failure, and the crashes that led to it.
     pub failure: Option<(Crashes, Box<Report>)>,
 }
 
-/// A run with one client and little to do, in which everything happens that a disk is for.
+/// Returns a short run with one client that still exercises every use of the disk.
 pub fn little_to_do(nodes: u32, requests: u64, kinds: &[&str]) -> WorldConfig {
     let mut config = quiet_config(&nodes_up_to(nodes), &kinds[..1]);
     config.asking = Asks::everything(1, &config.groups);
     config.clients.think_ns = MILLISECOND;
     config.clients.requests_max = requests;
     config.clients.resend_ns = 20 * MILLISECOND;
-    // A flush that holds little needs a small segment: after a few requests it is full, and soon another one is used again,
-    // snapshots are written, and chunks of the archive.
+    // Small flushes allow small segments. A few requests then fill a segment, and soon the node
+    // reuses segments and writes snapshots and archive chunks.
     config.limits.pipeline_entries_max = 2;
     config.limits.batch_bytes_max = 1 << 10;
     config.limits.command_bytes_max = 512;
@@ -80,7 +83,7 @@ pub fn little_to_do(nodes: u32, requests: u64, kinds: &[&str]) -> WorldConfig {
     config
 }
 
-/// Looks at every crash, on several threads.
+/// Tries every crash within `scope`, on `jobs` threads.
 pub fn explore<A, W>(simulation: &Simulation<A, W>, scope: &Scope, jobs: usize, stop: &AtomicBool) -> Explored
 where
     A: ChrApplication,
@@ -88,12 +91,12 @@ where
     Simulation<A, W>: Sync,
 {
     let (is_over, seen) = (AtomicBool::new(false), Mutex::default());
-    // Each thread goes the whole way, and on from those states that it comes to first.
+    // Each thread runs the whole base run, and explores the states that it reaches first.
     let work = || {
         let mut explorer =
             Explorer { scope, seen: &seen, over: [&is_over, stop], found: Explored::default() };
         match simulation.begin(scope.config.clone(), Vec::new(), false) {
-            Ok(world) => explorer.go_on(world, 0, &Crashes::default()),
+            Ok(world) => explorer.explore_from(world, 0, &Crashes::default()),
             Err(report) => explorer.found.failure = Some((Crashes::default(), report)),
         }
         explorer.found
@@ -111,7 +114,7 @@ where
     })
 }
 
-/// Runs with exactly these crashes, and gives each trace line to `tell` if there is one.
+/// Runs with exactly these crashes, and passes each trace line to `tell`, if given.
 pub fn run_with<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
     scope: &Scope,
@@ -140,12 +143,12 @@ pub fn run_with<A: ChrApplication, W: Workload<A>>(
         if let Who::Node { place, said: false } = crash.who {
             world.unsay(place, &before);
         }
-        crash.happen(&mut world);
+        crash.apply(&mut world);
     }
     world.run_while(began, &mut tell, |_| true)
 }
 
-/// States, and how many more crashes were looked at from there.
+/// The visited states, each with the number of further crashes explored from it.
 type Seen = Mutex<HashMap<u128, usize>>;
 
 struct Explorer<'a> {
@@ -156,9 +159,9 @@ struct Explorer<'a> {
 }
 
 impl Explorer<'_> {
-    /// Runs a world to its end and judges it, after `moment` of its steps and these crashes, and looks at all that can
-    /// still happen on its way.
-    fn go_on<A: ChrApplication, W: Workload<A>>(
+    /// Runs `world` to its end, checks it, and explores every further crash on the way. `world` has
+    /// already taken `moment` steps and suffered `crashes`.
+    fn explore_from<A: ChrApplication, W: Workload<A>>(
         &mut self,
         mut world: World<A, W>,
         mut moment: u64,
@@ -166,7 +169,7 @@ impl Explorer<'_> {
     ) {
         let may_crash = crashes.0.len() < self.scope.crashes;
         let mut before = world.before();
-        // How nodes stood whose crashes are known, and which node it was.
+        // Maps each node situation whose crashes were tried to the node that was in it.
         let mut alike = HashMap::new();
         let report = world.run_while(Instant::now(), &mut None, |world| {
             if may_crash && world.now() >= self.scope.from && world.is_before_healing() {
@@ -190,7 +193,8 @@ impl Explorer<'_> {
         self.over.iter().any(|over| over.load(Ordering::Relaxed))
     }
 
-    /// Whatever can crash now that could not before the last step, which moved the disk at `place`.
+    /// Tries the crashes that the last step made possible by changing the disk of node index
+    /// `place`.
     fn crash_at<A: ChrApplication, W: Workload<A>>(
         &mut self,
         world: &World<A, W>,
@@ -214,7 +218,7 @@ impl Explorer<'_> {
         }
     }
 
-    /// With every disk that can be left.
+    /// Tries one crash with every possible disk state.
     fn crash<A: ChrApplication, W: Workload<A>>(
         &mut self,
         world: &World<A, W>,
@@ -222,23 +226,24 @@ impl Explorer<'_> {
         crashes: &Crashes,
     ) {
         let more = self.scope.crashes - crashes.0.len();
-        let ways = Ways::new(who, world);
+        let ways = DiskOutcomes::new(who, world);
         let rest = world.fingerprint_without(&ways.places());
         self.found.cut_short |= ways.count() > LEFT_MAX;
         for left in 0..ways.count().min(LEFT_MAX) {
             let (disks, fingerprint) = ways.disks(left);
             let state = rest.wrapping_add(fingerprint);
-            if self.is_over() || !self.is_news(state, more) {
+            if self.is_over() || !self.visit(state, more) {
                 continue;
             }
             let mut world = world.clone();
             crash::crash(&mut world, disks);
             let left = Left::Disks(left);
-            self.go_on(world, moment, &crashes.and(Crash { moment, who, left }));
+            self.explore_from(world, moment, &crashes.and(Crash { moment, who, left }));
         }
     }
 
-    /// With all that was durable, but for one part of one disk of those who die.
+    /// Tries one crash that keeps the durable data, with each part of each crashed disk corrupted
+    /// in turn.
     fn rot<A: ChrApplication, W: Workload<A>>(
         &mut self,
         world: &World<A, W>,
@@ -246,34 +251,35 @@ impl Explorer<'_> {
         crashes: &Crashes,
     ) {
         let more = self.scope.crashes - crashes.0.len();
-        let ways = Ways::new(who, world);
+        let ways = DiskOutcomes::new(who, world);
         let (disks, fingerprint) = ways.disks(0);
         let before = world.fingerprint_without(&ways.places()).wrapping_add(fingerprint);
         let mut dead = world.clone();
         crash::crash(&mut dead, disks);
         for place in ways.places() {
             for (point, what) in dead.rot_points(place).iter().enumerate() {
-                // Whatever rots, it is told from the disks that a crash alone can leave.
+                // The offset keeps corrupted states distinct from the states of a plain crash.
                 let state = before.wrapping_add(1 + ((place as u128) << 32 | point as u128));
-                if self.is_over() || !self.is_news(state, more) {
+                if self.is_over() || !self.visit(state, more) {
                     continue;
                 }
                 let mut world = dead.clone();
                 world.rot_at(place, what);
                 let left = Left::Rot { place, point };
-                self.go_on(world, moment, &crashes.and(Crash { moment, who, left }));
+                self.explore_from(world, moment, &crashes.and(Crash { moment, who, left }));
             }
         }
     }
 
-    /// Whether nobody has looked at so many more crashes from this state.
-    fn is_news(&self, state: u128, more: usize) -> bool {
+    /// Records the visit, and returns true unless `state` was already explored with at least `more`
+    /// further crashes.
+    fn visit(&self, state: u128, more: usize) -> bool {
         let mut seen = lock(self.seen);
-        let is_news = seen.get(&state).is_none_or(|known| *known < more);
-        if is_news {
+        let visit = seen.get(&state).is_none_or(|known| *known < more);
+        if visit {
             seen.insert(state, more);
         }
-        is_news
+        visit
     }
 }
 
@@ -281,5 +287,5 @@ fn lock(seen: &Seen) -> MutexGuard<'_, HashMap<u128, usize>> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Of all that can be left at one moment, so much is looked at.
+/// Maximum number of disk states tried per crash.
 const LEFT_MAX: u64 = 4096;

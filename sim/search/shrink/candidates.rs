@@ -1,16 +1,16 @@
-//! Smaller runs to try, the smallest first.
+//! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
 use crate::config::{Asks, ClientModel, WorldConfig};
 use crate::scenario::quiet_config;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
-/// The run that ends where it fails.
+/// Returns runs whose fault phase ends at the failure, or right after the last fault starts.
 pub(super) fn ends_at(config: &WorldConfig, at: WorldTime) -> Vec<WorldConfig> {
     let mut ended = config.with_faults(|place| config.plan[place].at <= at);
     let after = round_up(at.as_nanos() + 1);
     ended.changes.retain(|change| change.at <= at);
     end_by(&mut ended, after);
-    // A failure of the healed world: heal as soon as the last fault has begun.
+    // For a failure in the healing phase: start healing as soon as the last fault has begun.
     let last = config.plan.last().map_or(0, |fault| fault.at.as_nanos());
     let mut healed = config.clone();
     end_by(&mut healed, round_up(last + 1));
@@ -18,14 +18,15 @@ pub(super) fn ends_at(config: &WorldConfig, at: WorldTime) -> Vec<WorldConfig> {
     vec![healed, ended]
 }
 
-/// The faults end at `ns` at the latest, and every change is due before: no scenario has one behind its end.
+/// Ends the fault phase by `ns`, and moves later changes before that end, as scenario files
+/// require.
 fn end_by(config: &mut WorldConfig, ns: u64) {
     config.faults_ns = config.faults_ns.min(ns);
     let last = WorldTime::from_nanos(config.faults_ns.saturating_sub(1));
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
 }
 
-/// One group alone, or all but one.
+/// Returns runs with a single group, and then runs with one group removed.
 pub(super) fn fewer_groups(config: &WorldConfig) -> Vec<WorldConfig> {
     let ids: Vec<_> = config.groups.iter().map(|init| init.group).collect();
     let alone = ids.iter().filter_map(|id| {
@@ -40,7 +41,7 @@ pub(super) fn fewer_groups(config: &WorldConfig) -> Vec<WorldConfig> {
     tries
 }
 
-/// One client alone, all but one, or one group less that it asks.
+/// Returns runs with a single client, with one client removed, and with one session removed.
 pub(super) fn fewer_clients(config: &WorldConfig) -> Vec<WorldConfig> {
     let ids = config.client_ids();
     let mut tries = Vec::new();
@@ -55,7 +56,7 @@ pub(super) fn fewer_clients(config: &WorldConfig) -> Vec<WorldConfig> {
     tries
 }
 
-/// All nodes but one.
+/// Returns runs with one node removed.
 pub(super) fn fewer_nodes(config: &WorldConfig) -> Vec<WorldConfig> {
     if config.nodes.len() < 2 {
         return Vec::new();
@@ -63,7 +64,7 @@ pub(super) fn fewer_nodes(config: &WorldConfig) -> Vec<WorldConfig> {
     config.nodes.iter().filter_map(|node| config.without_node(*node)).collect()
 }
 
-/// Fewer changes of membership: the last ones gone, or one that the others do not need.
+/// Returns runs with a prefix of the membership changes, and then runs with one change removed.
 pub(super) fn fewer_changes(config: &WorldConfig) -> Vec<WorldConfig> {
     let with = |keeps: &dyn Fn(usize) -> bool| {
         let mut smaller = config.clone();
@@ -76,12 +77,12 @@ pub(super) fn fewer_changes(config: &WorldConfig) -> Vec<WorldConfig> {
     shorter.chain(one_less).collect()
 }
 
-/// The run with one aspect of it as it is when nothing is said.
-type AsUsual = fn(&WorldConfig) -> WorldConfig;
+/// A function that resets one setting of a run to its default.
+type Reset = fn(&WorldConfig) -> WorldConfig;
 
-/// Every aspect that can be as usual, or at least a round number.
-pub(super) fn as_usual(config: &WorldConfig) -> Vec<AsUsual> {
-    let all: [AsUsual; 23] = [
+/// Returns the simplifications that change `config`. Each resets a setting or rounds its numbers.
+pub(super) fn resets(config: &WorldConfig) -> Vec<Reset> {
+    let all: [Reset; 23] = [
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, usual| own.net = usual.net),
         |config| with(config, |own, _| own.net.loss_ppm = 0),
@@ -99,12 +100,12 @@ pub(super) fn as_usual(config: &WorldConfig) -> Vec<AsUsual> {
         |config| with(config, |own, usual| own.disk = usual.disk),
         |config| with(config, |own, usual| (own.engine, own.limits) = (usual.engine, usual.limits)),
         |config| with(config, |own, usual| own.timeouts = usual.timeouts),
-        |config| with(config, clients_as_usual),
+        |config| with(config, reset_clients),
         |config| with(config, |own, usual| own.clients.repeat_ppm = usual.clients.repeat_ppm),
         |config| with(config, |own, usual| own.clients.give_up_ns = usual.clients.give_up_ns),
         |config| with(config, |own, usual| own.bytes_on_the_wire = usual.bytes_on_the_wire),
         |config| with(config, |own, usual| own.operations_min = usual.operations_min),
-        |config| with(config, groups_as_usual),
+        |config| with(config, reset_groups),
         |config| with(config, |own, _| round_all([&mut own.disk.write_ns, &mut own.disk.read_ns])),
         |config| with(config, |own, _| round_all([&mut own.disk.barrier_ns, &mut own.disk.allocate_ns])),
         |config| with(config, |own, _| round_all([&mut own.net.delay_ns, &mut own.clocks.offset_ns])),
@@ -119,17 +120,17 @@ fn with(config: &WorldConfig, change: impl Fn(&mut WorldConfig, &WorldConfig)) -
     changed
 }
 
-/// Two digits are easier to read than nine.
+/// Rounds spans to two significant digits, for readability.
 fn round_all<const N: usize>(spans: [&mut u64; N]) {
     spans.into_iter().for_each(|ns| *ns = round_up(*ns));
 }
 
-/// How many requests there are has its own candidates: here it would be undone again and again.
-fn clients_as_usual(own: &mut WorldConfig, usual: &WorldConfig) {
+/// Keeps `requests_max`: [`fewer_requests`] lowers it, and a reset would undo that in every round.
+fn reset_clients(own: &mut WorldConfig, usual: &WorldConfig) {
     own.clients = ClientModel { requests_max: own.clients.requests_max, ..usual.clients };
 }
 
-fn groups_as_usual(own: &mut WorldConfig, usual: &WorldConfig) {
+fn reset_groups(own: &mut WorldConfig, usual: &WorldConfig) {
     for init in &mut own.groups {
         init.voters.clone_from(&own.nodes);
         init.sessions_max = usual.groups[0].sessions_max;
@@ -137,7 +138,7 @@ fn groups_as_usual(own: &mut WorldConfig, usual: &WorldConfig) {
     }
 }
 
-/// Few requests a session.
+/// Returns runs with a lower limit of requests per session.
 pub(super) fn fewer_requests(config: &WorldConfig) -> Vec<WorldConfig> {
     let bounds = [1, 2, 3, 5, 10, 20, 50, 100, 200, 500, 1000];
     let fewer = bounds.into_iter().filter(|bound| *bound < config.clients.requests_max);
@@ -151,7 +152,7 @@ pub(super) fn fewer_requests(config: &WorldConfig) -> Vec<WorldConfig> {
         .collect()
 }
 
-/// Everything sooner: the first fault, and with it the others, or what lies between two of them.
+/// Returns runs with a shorter gap before one fault. All later faults move with it.
 pub(super) fn earlier(config: &WorldConfig) -> Vec<WorldConfig> {
     let mut tries = Vec::new();
     for (place, fault) in config.plan.iter().enumerate() {
@@ -167,7 +168,7 @@ pub(super) fn earlier(config: &WorldConfig) -> Vec<WorldConfig> {
     tries
 }
 
-/// The faults from `place` on, and the end, sooner by `by`.
+/// Moves the faults from index `place` on, and the end of the fault phase, earlier by `by`.
 fn sooner(config: &WorldConfig, place: usize, by: u64) -> WorldConfig {
     let mut changed = config.clone();
     for fault in &mut changed.plan[place..] {
@@ -178,7 +179,7 @@ fn sooner(config: &WorldConfig, place: usize, by: u64) -> WorldConfig {
     changed
 }
 
-/// The next number with two digits, so that a person can read it.
+/// Rounds up to two significant digits.
 pub(super) fn round_up(ns: u64) -> u64 {
     let unit = 10_u64.pow(ns.max(1).ilog10().saturating_sub(1));
     ns.div_ceil(unit) * unit

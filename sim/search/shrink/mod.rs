@@ -1,14 +1,15 @@
-//! The smallest run that still fails in the same way: delta debugging (Zeller, Hildebrandt 2002) over the plan.
+//! Shrinks a failing run to a minimal one that fails in the same way, by delta debugging (Zeller
+//! and Hildebrandt, 2002).
 //!
 //! ```text
-//! what comes after the failure -> faults -> groups, clients, nodes -> faults again -> what is not as usual
-//!   -> each fault weaker, shorter, at a round moment -> fewer requests -> earlier -> from the start, until nothing helps
+//! cut the end -> drop faults -> drop groups, clients, nodes -> drop faults -> reset settings
+//!   -> weaken faults -> fewer requests -> start earlier -> repeat until nothing changes
 //! ```
 //!
-//! Every candidate is run; it is taken when it breaks what the first run broke. Draws are keyed, so what is left over
-//! keeps its fate, and most candidates that leave out what does not matter fail at the very same step. Candidates are
-//! tried on all cores, and the first in order that fails is taken: without a limit on time the result does not depend on
-//! the machine.
+//! A candidate is accepted if it fails like the original. Random draws are keyed, so the remaining
+//! parts behave as before, and most candidates that drop something irrelevant fail at the same
+//! step. Candidates run in parallel, and the first failing one in list order wins. Without a time
+//! limit the result therefore does not depend on the machine.
 
 mod candidates;
 mod weaken;
@@ -22,45 +23,45 @@ use crate::config::WorldConfig;
 use crate::run::{Cause, Report};
 use crate::time::WorldTime;
 
-/// How long to go on, and how.
+/// The resources that shrinking may use.
 #[derive(Clone, Copy, Debug)]
 pub struct Effort {
-    /// Threads.
+    /// Number of threads.
     pub jobs: usize,
-    /// For how long; no end when there is none.
+    /// The time limit, if any.
     pub time: Option<Duration>,
 }
 
-/// What is left of a failing run.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The run.
+    /// The smallest failing run that was found.
     pub config: WorldConfig,
-    /// How it fails.
+    /// Its failure.
     pub cause: Cause,
-    /// When.
+    /// The simulated time of the failure.
     pub at: WorldTime,
-    /// Runs that were tried.
+    /// Number of candidates run.
     pub tried: u64,
-    /// True when nothing that could be left out was left in; false when the time was up before.
+    /// True if no further reduction works; false if the search timed out or was stopped.
     pub finished: bool,
 }
 
-/// What a run consists of.
+/// The size of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Size {
-    /// Faults of the plan.
+    /// Number of planned faults.
     pub faults: usize,
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: usize,
-    /// Groups.
+    /// Number of groups.
     pub groups: usize,
-    /// Clients.
+    /// Number of clients.
     pub clients: usize,
 }
 
 impl Size {
-    /// The size of a run.
+    /// Returns the size of `config`.
     pub fn of(config: &WorldConfig) -> Self {
         Self {
             faults: config.plan.len(),
@@ -71,22 +72,25 @@ impl Size {
     }
 }
 
-/// How far it is.
+/// The progress of shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
-    /// What is left.
+    /// The size of the smallest failing run so far.
     pub size: Size,
-    /// Runs that were tried.
+    /// Number of candidates run.
     pub tried: u64,
 }
 
-/// Whether a cause can be shrunk: what a scenario expects and what a second run would show cannot.
+/// Returns true if a run with this failure can be shrunk. Unmet expectations and nondeterminism
+/// cannot.
 pub fn is_shrinkable(cause: &Cause) -> bool {
     matches!(cause, Cause::World(_) | Cause::Panic { .. })
 }
 
-/// Shrinks `config`, which fails as `first` tells. `run` runs a candidate; `tell` hears of every success; `stop`
-/// ends it.
+/// Shrinks `config`, whose failure and failure time are `first`.
+///
+/// `run` runs a candidate. `tell` is called after each successful reduction. Setting `stop` ends
+/// the search.
 pub fn shrink(
     run: &(dyn Fn(WorldConfig) -> Report + Sync),
     config: WorldConfig,
@@ -108,14 +112,14 @@ pub fn shrink(
 struct Search<'a> {
     trials: Trials<'a>,
     tell: &'a mut dyn FnMut(Standing),
-    /// The smallest run so far, how it fails, and when.
+    /// The smallest failing run so far. `cause` and `at` describe its failure.
     config: WorldConfig,
     cause: Cause,
     at: WorldTime,
     tried: u64,
 }
 
-/// How candidates are tried.
+/// The runner of candidates, and its limits.
 #[derive(Clone, Copy)]
 struct Trials<'a> {
     run: &'a (dyn Fn(WorldConfig) -> Report + Sync),
@@ -125,27 +129,27 @@ struct Trials<'a> {
 }
 
 impl Search<'_> {
-    /// Every way of making it smaller, once; whether any did.
+    /// Tries every kind of reduction once. Returns true if any succeeded.
     fn round(&mut self) -> bool {
-        let mut smaller = self.one_of(candidates::ends_at(&self.config, self.at));
+        let mut smaller = self.adopt_first_failing(candidates::ends_at(&self.config, self.at));
         smaller |= self.drop_faults();
         smaller |= self.repeat(candidates::fewer_groups);
         smaller |= self.repeat(candidates::fewer_clients);
         smaller |= self.repeat(candidates::fewer_changes);
         smaller |= self.repeat(candidates::fewer_nodes);
-        smaller |= self.one_of(candidates::ends_at(&self.config, self.at));
+        smaller |= self.adopt_first_failing(candidates::ends_at(&self.config, self.at));
         smaller |= self.drop_faults();
-        for usual in candidates::as_usual(&self.config) {
-            smaller |= self.one_of(vec![usual(&self.config)]);
+        for usual in candidates::resets(&self.config) {
+            smaller |= self.adopt_first_failing(vec![usual(&self.config)]);
         }
         smaller |= self.weaken_faults();
-        smaller |= self.one_of(candidates::fewer_requests(&self.config));
+        smaller |= self.adopt_first_failing(candidates::fewer_requests(&self.config));
         smaller |= self.repeat(candidates::earlier);
         smaller
     }
 
-    /// Leaves out ever smaller parts of the plan (ddmin without its subsets, which a failure that needs several faults
-    /// rarely likes).
+    /// Removes ever smaller slices of the plan. This is ddmin with complements only, because a
+    /// failure that needs several faults rarely survives in a single slice.
     fn drop_faults(&mut self) -> bool {
         let before = self.config.plan.len();
         let mut parts = 1;
@@ -155,7 +159,7 @@ impl Search<'_> {
             let without =
                 |first: usize| self.config.with_faults(|place| place < first || place >= first + part);
             let tries = (0..faults).step_by(part).map(without).collect();
-            if !self.one_of(tries) {
+            if !self.adopt_first_failing(tries) {
                 if part == 1 {
                     break;
                 }
@@ -170,7 +174,7 @@ impl Search<'_> {
         let mut place = 0;
         while place < self.config.plan.len() {
             // A weaker fault may be weakened again.
-            while self.one_of(weaken::weaker(&self.config, place)) {
+            while self.adopt_first_failing(weaken::weaker(&self.config, place)) {
                 smaller = true;
             }
             place += 1;
@@ -180,15 +184,15 @@ impl Search<'_> {
 
     fn repeat(&mut self, candidates: impl Fn(&WorldConfig) -> Vec<WorldConfig>) -> bool {
         let mut smaller = false;
-        while self.one_of(candidates(&self.config)) {
+        while self.adopt_first_failing(candidates(&self.config)) {
             smaller = true;
         }
         smaller
     }
 
-    /// Takes the first of `candidates` that fails in the same way; whether there is one.
-    fn one_of(&mut self, candidates: Vec<WorldConfig>) -> bool {
-        // A change that cannot be is never done, which looks like any other standstill.
+    /// Adopts the first of `candidates` that fails in the same way. Returns false if none does.
+    fn adopt_first_failing(&mut self, candidates: Vec<WorldConfig>) -> bool {
+        // Skip invalid membership changes: they never complete, which looks like any other stall.
         let is_one = |other: &WorldConfig| *other != self.config && other.check_changes().is_ok();
         let candidates: Vec<WorldConfig> = candidates.into_iter().filter(is_one).collect();
         let (tried, found) = self.trials.first_that_fails(&candidates, &self.cause);
@@ -203,7 +207,8 @@ impl Search<'_> {
 }
 
 impl Trials<'_> {
-    /// Runs candidates on all cores, in order, until the first is known that fails like `cause`; and how many it ran.
+    /// Runs candidates in parallel until the first one that fails like `cause` is known. Returns
+    /// the number of runs, and that candidate's index and report.
     fn first_that_fails(self, candidates: &[WorldConfig], cause: &Cause) -> (u64, Option<(usize, Report)>) {
         let next = AtomicUsize::new(0);
         let lowest = AtomicUsize::new(usize::MAX);
@@ -219,7 +224,7 @@ impl Trials<'_> {
                 let report = (self.run)(candidate.clone());
                 if report.cause.as_ref().is_some_and(|other| other.is_like(cause)) {
                     lowest.fetch_min(index, Ordering::Relaxed);
-                    // Indices rise: what comes later is of no use.
+                    // Indexes only increase, so this thread cannot find an earlier candidate.
                     return (tried, Some((index, report)));
                 }
             }

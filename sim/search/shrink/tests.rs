@@ -36,7 +36,7 @@ fn what_does_not_matter_is_left_out_and_the_failure_stays_what_it_was() {
     assert!(nodes < 4 && (groups, clients) == (1, 1), "{nodes} nodes, {groups} groups, {clients} clients");
     assert_eq!((config.net.loss_ppm, config.clients.repeat_ppm), (0, 0));
     assert!(sizes.is_sorted_by(|before, after| before >= after), "{sizes:?}");
-    // It fails by itself, in the same way, at the same moment.
+    // The shrunk run reproduces the same failure at the same time.
     let again = failing().0.run(config.clone(), None);
     assert_eq!((again.cause, again.simulated), (Some(shrunk.cause.clone()), shrunk.at));
     let text = text_of("shrunk", config);

@@ -1,4 +1,5 @@
-//! Weaker forms of one fault: of fewer nodes, on fewer links, shorter, at a round moment.
+//! Weaker variants of one fault: fewer nodes, fewer links, a shorter duration or a rounder start
+//! time.
 
 use super::candidates::round_up;
 use crate::config::WorldConfig;
@@ -6,7 +7,7 @@ use crate::faults::plan::FaultKind;
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 use crate::units::show_span;
 
-/// The runs in which the fault at `place` is weaker, the weakest first.
+/// Returns runs in which the fault at index `place` is weaker, the weakest first.
 pub(super) fn weaker(config: &WorldConfig, place: usize) -> Vec<WorldConfig> {
     let what = &config.plan[place].what;
     let mut kinds = simpler(config, what);
@@ -22,7 +23,8 @@ pub(super) fn weaker(config: &WorldConfig, place: usize) -> Vec<WorldConfig> {
     tries
 }
 
-/// One node in place of all, any moment in place of a certain disk operation, a clock that is set in place of one that stands still.
+/// Returns simpler faults: one crash for a power loss, a plain or earlier crash for a crash at a
+/// disk operation, and a clock jump for a clock freeze.
 fn simpler(config: &WorldConfig, what: &FaultKind) -> Vec<FaultKind> {
     match what {
         FaultKind::PowerLoss { down_ns, .. } => {
@@ -39,7 +41,7 @@ fn simpler(config: &WorldConfig, what: &FaultKind) -> Vec<FaultKind> {
             tries.extend((1..*nth).take(FIRST_OPS).map(sooner));
             tries
         }
-        // It is over at once.
+        // A jump has no duration.
         FaultKind::ClockFreeze { node, for_ns } => {
             vec![FaultKind::ClockJump { node: *node, by_ns: -i64::try_from(*for_ns).unwrap_or(i64::MAX) }]
         }
@@ -47,7 +49,7 @@ fn simpler(config: &WorldConfig, what: &FaultKind) -> Vec<FaultKind> {
     }
 }
 
-/// Disk operations that are tried in place of a later one.
+/// Number of earlier disk operations that are tried as the crash point.
 const FIRST_OPS: usize = 8;
 
 fn on_fewer_links(what: &FaultKind) -> Vec<FaultKind> {
@@ -85,7 +87,8 @@ fn on_fewer_links(what: &FaultKind) -> Vec<FaultKind> {
     tries
 }
 
-/// Round spans below its own, the shortest first; and its own span, rounded.
+/// Returns the fault with each shorter round duration, shortest first, and then with its own
+/// duration rounded.
 fn shorter(what: &FaultKind) -> Vec<FaultKind> {
     let mut own = what.clone();
     if let FaultKind::ClockJump { node, by_ns } = what {
@@ -129,7 +132,8 @@ fn spans_below(ns: u64) -> impl Iterator<Item = u64> {
     ROUND.into_iter().filter(move |round| *round < ns)
 }
 
-/// The same fault a little sooner, at a moment that is easy to read. Never later: what makes a run shorter would undo it.
+/// Returns runs in which the fault starts slightly earlier, at a round time. It never moves later,
+/// because [`super::candidates::earlier`] would undo that.
 fn at_round_moments(config: &WorldConfig, place: usize) -> Vec<WorldConfig> {
     let at = config.plan[place].at.as_nanos();
     let earliest = place.checked_sub(1).map_or(0, |before| config.plan[before].at.as_nanos());

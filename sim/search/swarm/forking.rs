@@ -1,8 +1,9 @@
-//! A share of a swarm's time for other futures of its runs.
+//! Coverage-guided forking: spends a share of a swarm's steps on forks of rare moments.
 //!
-//! A run that reaches a mark which few runs of the swarm have passed is kept as it is at that moment. When it has held to its end,
-//! futures of that moment are run, as long as the swarm's forks have taken less than their share of all steps. What a seed is
-//! found by then hangs on the seeds before it; its failure replays by itself.
+//! During a run, the world is cloned when it reaches a mark that few earlier runs reached. If the
+//! run passes, forks of that clone run while forks have used less than their share of all steps.
+//! The result of a seed then depends on the seeds before it, but each failure still replays on its
+//! own.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -16,7 +17,7 @@ use crate::run::{Report, Simulation};
 use crate::workload::Workload;
 use crate::world::World;
 
-/// What the threads of a swarm share.
+/// The forking state that all threads of a swarm share.
 pub(super) struct Forking {
     percent: u64,
     so_far: Mutex<SoFar>,
@@ -24,19 +25,20 @@ pub(super) struct Forking {
 
 #[derive(Default)]
 struct SoFar {
-    /// How many runs passed each mark.
+    /// Number of runs that reached each mark.
     runs: MarkCounts,
-    /// Steps that futures may still take.
+    /// Number of steps that forks may still take.
     credit: i64,
 }
 
 impl Forking {
-    /// Forks that take so much of all steps.
+    /// Creates the state for forks that take `percent` of all steps.
     pub(super) fn new(percent: u8) -> Self {
         Self { percent: u64::from(percent), so_far: Mutex::default() }
     }
 
-    /// Runs a seed, and futures of its rarest moment if there is credit; the report of the first that fails, or of the run itself.
+    /// Runs a seed and, while there is credit, forks of its rarest moment. Returns the report of
+    /// the first failing fork, or else of the run itself.
     pub(super) fn run<A, W>(&self, simulation: &Simulation<A, W>, seed: u64) -> Report
     where
         A: ChrApplication,
@@ -79,20 +81,22 @@ impl Forking {
     }
 }
 
-/// Watches a run for marks that few have passed.
+/// Tracker of the rarest mark that a run reaches.
 struct Watch<A: ChrApplication, W> {
-    /// How many runs passed each mark before this one.
+    /// Number of earlier runs that reached each mark.
     known: MarkCounts,
     passed: MarkCounts,
-    /// The step to look at next.
+    /// The step of the next check.
     next: u64,
-    /// The moment that reached the rarest one, and by how many runs that was passed.
+    /// The number of earlier runs that reached the rarest mark, and the world just after this run
+    /// did.
     rarest: Option<(u64, World<A, W>)>,
 }
 
 impl<A: ChrApplication, W: Workload<A>> Watch<A, W> {
     fn look(&mut self, world: &World<A, W>) {
-        // The end of the first moment with so many steps: by these it is found again.
+        // Clone only at the end of the first instant with this step count, so that a replay finds
+        // the same point.
         if world.steps() < self.next || !world.is_between_moments() {
             return;
         }
@@ -113,7 +117,7 @@ fn signed(steps: u64) -> i64 {
     i64::try_from(steps).unwrap_or(i64::MAX)
 }
 
-/// Steps between two looks at the marks.
+/// Number of steps between two checks of the marks.
 const LOOK_STEPS: u64 = 64;
 
 #[cfg(test)]

@@ -1,17 +1,17 @@
-//! What somebody knows of already: failures that are being looked into, and marks that no run can pass.
+//! The file of known failures and unreachable coverage marks.
 //!
-//! A swarm that runs every night is to wake people for what is new. So a file names, each with a reason, the failures
-//! that do not count and the marks that need not be reached:
+//! A nightly swarm should alert only on something new. This file lists, each with a reason, the
+//! failures to ignore and the marks that need not be reached. `why` is an alias of `reason`.
 //!
 //! ```toml
 //! [[failure]]
 //! kind = "Heals"
-//! site = "sim/world/settle.rs"     # as a summary names it, with or without the line
-//! why = "slow disks outlast the healing"
+//! site = "sim/world/settle.rs"     # as in the summary; the line number is optional
+//! reason = "slow disks outlast the healing phase"
 //!
 //! [[mark]]
 //! text = "kernel: a panic halted a group"
-//! why = "no shipped application panics"
+//! reason = "no shipped application panics"
 //! ```
 
 use std::path::Path;
@@ -23,22 +23,24 @@ use toml::Spanned;
 use crate::run::CauseKey;
 use crate::scenario::error::Located;
 
-/// The failures and the marks that are known.
+/// The known failures and unreachable marks.
 #[derive(Clone, Default, Eq, PartialEq)]
 pub struct Known {
     failures: Vec<KnownFailure>,
     marks: Vec<(Mark, String)>,
 }
 
-/// A failure that is known by its signature.
+/// A known failure, identified by kind and site.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub struct KnownFailure {
-    /// The kind, as a summary names it.
+    /// The kind, as printed in a summary.
     pub kind: String,
-    /// The site, as a summary names it. Where it is a file, its line may be left out: lines move.
+    /// The site, as printed in a summary. The line number of a file may be omitted, because lines
+    /// move.
     pub site: String,
-    /// What is known of it.
+    /// The reason why the failure is tolerated.
+    #[serde(rename = "reason", alias = "why")]
     pub why: String,
 }
 
@@ -55,14 +57,15 @@ struct File {
 #[serde(deny_unknown_fields)]
 struct MarkShape {
     text: Spanned<String>,
+    #[serde(rename = "reason", alias = "why")]
     why: String,
 }
 
 impl Known {
-    /// Reads such a file.
+    /// Loads the file at `path`.
     ///
     /// # Errors
-    /// What is wrong with it, with its place.
+    /// A message with the position of the mistake.
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
         Self::read(&text).map_err(|mistake| mistake.show(&path.display().to_string(), &text))
@@ -73,35 +76,35 @@ impl Known {
             toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let marks = mark.into_iter().map(|MarkShape { text, why }| {
             let known = Mark::ALL.iter().find(|mark| mark.text() == text.get_ref());
-            let what = || format!("`{}` is not a mark: `list` names them all", text.get_ref());
+            let what = || format!("`{}` is not a mark: the `list` command prints all marks", text.get_ref());
             known.map(|mark| (*mark, why)).ok_or_else(|| Located::at(text.span(), what()))
         });
         Ok(Self { failures, marks: marks.collect::<Result<_, _>>()? })
     }
 
-    /// The failure of this key, if it is known.
+    /// Returns the known failure that matches `key`, if any.
     pub fn failure(&self, key: &CauseKey) -> Option<&KnownFailure> {
         self.failures.iter().find(|known| known.is(key))
     }
 
-    /// The failures that are known.
+    /// Returns all known failures.
     pub fn failures(&self) -> &[KnownFailure] {
         &self.failures
     }
 
-    /// Whether no run needs to pass `mark`.
+    /// Returns true if `mark` is listed as unreachable.
     pub fn excuses(&self, mark: Mark) -> bool {
         self.marks.iter().any(|(excused, _)| *excused == mark)
     }
 
-    /// The marks that no run needs to pass.
+    /// Returns the marks that are listed as unreachable.
     pub fn marks(&self) -> impl Iterator<Item = Mark> {
         self.marks.iter().map(|(mark, _)| *mark)
     }
 }
 
 impl KnownFailure {
-    /// Whether a failure of this key is this one.
+    /// Returns true if `key` matches this failure.
     pub fn is(&self, key: &CauseKey) -> bool {
         let line = key.site.strip_prefix(&self.site);
         self.kind == key.kind && line.is_some_and(|line| line.is_empty() || line.starts_with(':'))
@@ -121,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_failure_is_known_by_kind_and_site_wherever_its_line_moved() {
-        let text = "[[failure]]\nkind = \"Heals\"\nsite = \"sim/a.rs\"\nwhy = \"slow disks\"\n";
+        let text = "[[failure]]\nkind = \"Heals\"\nsite = \"sim/a.rs\"\nreason = \"slow disks\"\n";
         let known = Known::read(text).expect("a list");
         assert!(known.failure(&key("Heals", "sim/a.rs:17")).is_some());
         assert!(known.failure(&key("Heals", "sim/a.rs")).is_some());

@@ -1,4 +1,4 @@
-//! The results of several swarms, such as the shards of one, put together.
+//! Merges the results of several swarms, such as the shards of one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,15 +10,16 @@ use super::results::{Header, Past, RESULTS, read};
 use super::summary::Summary;
 use crate::run::{ALL_HELD, Cause, CauseKey};
 use crate::search::results_file::ResultsError;
+use crate::units::plural;
 
-/// Results put together.
+/// The merged results of several swarms.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Merged {
-    /// Every seed once.
+    /// The summary, which counts each seed once.
     pub summary: Summary,
     /// Seeds with a result.
     pub covered: Ranges,
-    /// Between the first seed and the last that any of the swarms was to run.
+    /// Seeds without a result, between the first and the last that any swarm planned to run.
     pub gaps: Ranges,
     /// Seeds with more than one result.
     pub overlaps: Ranges,
@@ -34,15 +35,15 @@ struct Part {
     torn: bool,
 }
 
-/// Reads the results in each of `dirs` and puts them together.
+/// Reads the results in each of `dirs` and merges them.
 ///
-/// A seed with several results counts once when they have the same trace, and is a failure when they have not.
-/// A directory named `lost+found` without readable results is skipped: `merge /results/*` names it on
+/// A seed with several results counts once if their traces are equal, and is a failure otherwise. A
+/// directory named `lost+found` without readable results is skipped: `merge /results/*` names it on
 /// an ext4 volume, where only root may read it.
 ///
 /// # Errors
-/// [`ResultsError`] when one of them has no results or a line that cannot be read, or when they come from different
-/// programs.
+/// [`ResultsError`] if a directory has no results or an invalid line, or if the results come from
+/// different builds.
 pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
     let mut pasts: Vec<Past> = Vec::new();
     for dir in dirs {
@@ -74,7 +75,7 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
             if first.trace != record.trace {
                 differs(&mut summary, (first, path), (record, &past.path));
             } else if first.exit == ALL_HELD && record.exit != ALL_HELD {
-                // The same run, looked at more closely.
+                // The traces are equal, but only this run's checks found the failure.
                 summary.add_failure(record);
             }
         }
@@ -95,12 +96,13 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
     Ok(merged)
 }
 
-/// Returns true for the directory that `mkfs` leaves at the root of a volume, unless it holds results.
+/// Returns true for the directory that `mkfs` leaves at the root of a volume, unless it holds
+/// results.
 fn is_lost_and_found(dir: &Path) -> bool {
     dir.ends_with("lost+found") && !dir.join(RESULTS).is_file()
 }
 
-/// Two runs of one seed that went different ways.
+/// Records a failure for two runs of one seed with different traces.
 fn differs(summary: &mut Summary, one: (&Record, &Path), other: (&Record, &Path)) {
     let (seed, [this, that]) = (one.0.seed, [one, other].map(|(run, path)| (&run.trace, path.display())));
     let what = format!("seed {seed} has trace {} in {}, and {} in {}", this.0, this.1, that.0, that.1);
@@ -109,7 +111,8 @@ fn differs(summary: &mut Summary, one: (&Record, &Path), other: (&Record, &Path)
     summary.fail(key, seed, cause.to_string(), format!("{} replay {seed} --check-determinism", program()));
 }
 
-/// From the first to the last seed that any of the swarms was to run; one without end, up to the last that it ran.
+/// Returns the first and last seed that any swarm planned to run. A swarm without a seed count ends
+/// at its highest result.
 fn span(pasts: &[Past]) -> Option<(u64, u64)> {
     let first = pasts.iter().map(|past| past.header.start).min()?;
     let last = pasts.iter().filter_map(|Past { header, records, .. }| match header.seeds {
@@ -120,24 +123,25 @@ fn span(pasts: &[Past]) -> Option<(u64, u64)> {
 }
 
 impl Merged {
-    /// The exit status: that of the gravest failure. Where a part has no results, that part compared nothing.
+    /// Returns the exit status of the most severe failure. Missing results count as
+    /// [`NOTHING_COMPARED`](crate::run::NOTHING_COMPARED).
     pub fn exit_code(&self) -> u8 {
         self.summary.exit_code()
     }
 
-    /// What was to be run and has no results.
+    /// Describes the planned shards or seeds that have no results.
     pub(super) fn missing(&self) -> Option<String> {
         let shards = self.shards_missing();
         if !shards.is_empty() {
             return Some(format!("shards without results: {}", shards.join(", ")));
         }
-        // A swarm without end has gaps where its shards were not equally quick.
+        // A swarm without a seed count has gaps whenever its shards ran at different speeds.
         let has_end = self.parts.iter().all(|part| part.header.seeds.is_some());
         let count = self.gaps.count();
         (has_end && count > 0).then(|| format!("seeds without results: {count} ({})", self.gaps))
     }
 
-    /// As one JSON object, without the summary.
+    /// Returns the merge as a JSON object, without the summary.
     pub fn to_json(&self) -> serde_json::Value {
         let ranges = |ranges: &Ranges| ranges.iter().map(|(first, last)| [first, last]).collect::<Vec<_>>();
         let parts: Vec<_> = self
@@ -157,7 +161,7 @@ impl Merged {
         })
     }
 
-    /// Of the shards that the results speak of, those without results, as `I/N`.
+    /// Returns the shards, as `I/N`, that the headers imply but that have no results.
     fn shards_missing(&self) -> Vec<String> {
         let mut shards: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
         for shard in self.parts.iter().filter_map(|part| part.header.shard) {
@@ -174,8 +178,8 @@ impl Merged {
 impl fmt::Display for Merged {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for Part { path, header, runs, torn } in &self.parts {
-            let torn = if *torn { ", its last line cut off" } else { "" };
-            writeln!(f, "{}: {runs} seeds of {}{torn}", path.display(), header.arguments())?;
+            let torn = if *torn { ", last line incomplete" } else { "" };
+            writeln!(f, "{}: {} of {}{torn}", path.display(), plural(runs, "seed"), header.arguments())?;
         }
         let Self { covered, gaps, overlaps, .. } = self;
         writeln!(f, "seeds covered: {} ({covered})", covered.count())?;
@@ -185,5 +189,5 @@ impl fmt::Display for Merged {
     }
 }
 
-/// Shards without results that are named.
+/// Maximum number of missing shards listed.
 const SHARDS_SHOWN_MAX: usize = 32;

@@ -1,13 +1,14 @@
-//! Many seeds, on several threads, and what came of them.
+//! Swarms: many seeds run in parallel, with their results stored, summarized and merged.
 //!
 //! ```text
-//!  Seeds -> swarm -> Report -> Record -> Summary
-//!                                |  ^
+//! Seeds -> swarm -> Report -> Record -> Summary
+//!                              |  ^
 //!                          results.jsonl
 //! ```
 //!
-//! A [`Record`] is all that is kept of a run. It is what a results file holds a line of, so a summary of a swarm that
-//! was cut off and went on, or of many shards, is made of the same things as that of a swarm that just ran.
+//! A [`Record`] is all that is retained of a run, and one line of a results file. Summaries are
+//! built only from records, so a resumed or sharded swarm gets the same summary as an uninterrupted
+//! one.
 
 mod forking;
 mod known;
@@ -40,33 +41,33 @@ pub use results::{Header, Past, open, read};
 pub use seeds::Seeds;
 pub use summary::Summary;
 
-/// Which seeds to run, and how.
+/// The seeds and options of a swarm.
 #[derive(Clone, Debug)]
 pub struct SwarmPlan {
-    /// Which.
+    /// The seeds.
     pub seeds: Seeds,
-    /// Those of them that are not run, because they were.
+    /// Seeds to skip because they already have a result.
     pub done: BTreeSet<u64>,
-    /// For how long; no end when there is none.
+    /// The time limit, if any.
     pub time: Option<Duration>,
-    /// Threads.
+    /// Number of threads.
     pub jobs: usize,
-    /// Run each twice and compare.
+    /// True to run each seed twice and compare the runs.
     pub check_determinism: bool,
-    /// Of all steps, the share that futures of the runs take, in percent.
+    /// Percentage of all steps that is spent on forks.
     pub fork_share: u8,
 }
 
 impl SwarmPlan {
-    /// Seeds to run, when their number is known.
+    /// Returns the number of seeds left to run, if it is bounded.
     pub fn total(&self) -> Option<u64> {
         let done = self.done.iter().filter(|seed| self.seeds.contains(**seed)).count();
         Some(self.seeds.count()? - done as u64)
     }
 }
 
-/// Runs a swarm until its seeds or its time are used up, or `stop` is set. Every report goes to `tell` as it comes;
-/// after `stop`, each thread still finishes the run that it is in.
+/// Runs a swarm until its seeds or time are used up, or `stop` is set. Passes each report to `tell`
+/// as it arrives. After `stop`, each thread finishes its current run.
 pub fn swarm<A, W>(
     simulation: &Simulation<A, W>,
     plan: &SwarmPlan,
@@ -83,7 +84,7 @@ pub fn swarm<A, W>(
     let seeds = Mutex::new(plan.seeds.iter().filter(|seed| !plan.done.contains(seed)));
     let next = || seeds.lock().unwrap_or_else(PoisonError::into_inner).next();
     thread::scope(|scope| {
-        // Bounded, so that a swarm without end does not pile reports up.
+        // The channel is bounded, so that an endless swarm cannot pile up reports.
         let (sender, reports) = mpsc::sync_channel(plan.jobs.max(1));
         for _ in 0..plan.jobs.max(1) {
             let (sender, forking) = (sender.clone(), forking.as_ref());

@@ -1,4 +1,5 @@
-//! What a swarm tells those who know some of it already: new failures, known ones, and paths that nobody took.
+//! Compares merged results with the known failures, to find new failures and unreached coverage
+//! marks.
 
 use std::fmt::{self, Write};
 
@@ -8,22 +9,23 @@ use super::known::{Known, KnownFailure};
 use super::merge::Merged;
 use super::summary::Failures;
 use crate::run::{ALL_HELD, CauseKey, NOTHING_COMPARED, gravest};
+use crate::units::plural;
 
-/// Results, held against what is known.
+/// Merged results, classified against a [`Known`] file.
 pub struct News<'a> {
     merged: &'a Merged,
     fresh: Vec<(&'a CauseKey, &'a Failures)>,
     old: Vec<(&'a CauseKey, &'a Failures, &'a KnownFailure)>,
-    /// Known failures that did not happen.
+    /// Known failures that did not occur.
     gone: Vec<&'a KnownFailure>,
-    /// Marks that no run passed, and nothing excuses that.
+    /// Marks that no run reached and that are not listed as unreachable.
     missing: Vec<Mark>,
-    /// Marks that some run passed, although it was said that none can.
+    /// Marks that a run reached although they are listed as unreachable.
     excused_in_vain: Vec<Mark>,
 }
 
 impl<'a> News<'a> {
-    /// Holds `merged` against `known`.
+    /// Compares `merged` with `known`.
     pub fn new(merged: &'a Merged, known: &'a Known) -> Self {
         let (mut fresh, mut old) = (Vec::new(), Vec::new());
         for (key, failures) in merged.summary.causes() {
@@ -40,7 +42,8 @@ impl<'a> News<'a> {
         Self { merged, fresh, old, gone, missing, excused_in_vain }
     }
 
-    /// The exit status: the gravest new failure's; a path that nobody took compared nothing, nor did a shard without results.
+    /// Returns the exit status of the most severe new failure. An unreached mark or missing results
+    /// count as [`NOTHING_COMPARED`].
     pub fn exit_code(&self) -> u8 {
         let is_whole = self.missing.is_empty() && self.merged.missing().is_none();
         let unseen = !is_whole || self.merged.summary.runs() == 0;
@@ -48,7 +51,7 @@ impl<'a> News<'a> {
         gravest(self.fresh.iter().map(|(key, _)| key.exit).chain([unseen]))
     }
 
-    /// As one JSON object.
+    /// Returns the comparison as a JSON object.
     pub fn to_json(&self) -> serde_json::Value {
         let texts = |marks: &[Mark]| marks.iter().map(|mark| mark.text()).collect::<Vec<_>>();
         serde_json::json!({
@@ -61,15 +64,15 @@ impl<'a> News<'a> {
         })
     }
 
-    /// For the page of a run in CI.
+    /// Returns a Markdown report for a CI job summary.
     pub fn markdown(&self) -> String {
         let summary = &self.merged.summary;
         let mut text = format!("## Swarm: {}\n\n", self.verdict());
         let hours = summary.simulated_secs() / 3600.0;
         let _ = writeln!(
             text,
-            "{} seeds ({}), {hours:.0} simulated hours.\n",
-            summary.runs(),
+            "{} ({}), {hours:.0} simulated hours.\n",
+            plural(summary.runs(), "seed"),
             self.merged.covered
         );
         if !self.fresh.is_empty() {
@@ -96,13 +99,13 @@ impl<'a> News<'a> {
         match (self.fresh.len(), self.missing.len()) {
             (0, 0) if self.merged.summary.runs() == 0 => "nothing was run".to_owned(),
             (0, 0) => "nothing new".to_owned(),
-            (0, marks) => format!("{marks} marks never reached"),
+            (0, marks) => format!("{} never reached", plural(marks, "mark")),
             (1, _) => "a new failure".to_owned(),
             (several, _) => format!("{several} new failures"),
         }
     }
 
-    /// All but the new failures, a line each.
+    /// Returns one line for each finding other than the new failures.
     fn lines(&self) -> Vec<String> {
         let old = self.old.iter().map(|(key, failures, known)| {
             format!("known: {}, seeds {}: {}", named(key), failures.seeds(), known.why)
@@ -110,12 +113,12 @@ impl<'a> News<'a> {
         let gone = self
             .gone
             .iter()
-            .map(|KnownFailure { kind, site, .. }| format!("known, and did not happen: {kind} at {site}"));
+            .map(|KnownFailure { kind, site, .. }| format!("known, but did not occur: {kind} at {site}"));
         let missing = self.missing.iter().map(|mark| format!("never reached: {}", mark.text()));
         let vain = self
             .excused_in_vain
             .iter()
-            .map(|mark| format!("reached, although it is excused: {}", mark.text()));
+            .map(|mark| format!("reached, although listed as unreachable: {}", mark.text()));
         old.chain(gone).chain(missing).chain(vain).chain(self.merged.missing()).collect()
     }
 }
@@ -125,7 +128,7 @@ impl fmt::Display for News<'_> {
         for line in self.lines() {
             writeln!(f, "{line}")?;
         }
-        write!(f, "beside what is known: {}", self.verdict())
+        write!(f, "compared with the known failures: {}", self.verdict())
     }
 }
 
@@ -133,7 +136,7 @@ fn named(key: &CauseKey) -> String {
     format!("{} at {}", key.kind, key.site)
 }
 
-/// Text that stays within one cell of a table or one item of a list.
+/// Escapes and truncates text so that it fits one Markdown table cell or list item.
 fn cell(text: &str, chars_max: usize) -> String {
     let cut = text.chars().count() > chars_max;
     let text: String = text.chars().take(chars_max).collect();
@@ -141,5 +144,5 @@ fn cell(text: &str, chars_max: usize) -> String {
     if cut { text + " ..." } else { text }
 }
 
-/// Of what happened, in a table.
+/// Maximum length of a failure message in the table.
 const CAUSE_CHARS_MAX: usize = 300;

@@ -1,13 +1,13 @@
-//! Sets of seeds as people read them: `1-300, 302`.
+//! Sets of seeds, displayed as ranges: `1-300, 302`.
 
 use std::fmt;
 
-/// Seeds, as ranges from one to another, ascending, with gaps between them.
+/// A set of seeds as ascending, non-adjacent, inclusive ranges.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Ranges(Vec<(u64, u64)>);
 
 impl Ranges {
-    /// The ranges of `seeds`, which ascend; one that comes twice counts once.
+    /// Builds the set from ascending `seeds`. Duplicates count once.
     pub fn of(seeds: impl IntoIterator<Item = u64>) -> Self {
         let mut ranges: Vec<(u64, u64)> = Vec::new();
         for seed in seeds {
@@ -19,7 +19,7 @@ impl Ranges {
         Self(ranges)
     }
 
-    /// What of `first..=last` is in none of the ranges.
+    /// Returns the seeds of `first..=last` that are not in the set.
     pub fn gaps(&self, first: u64, last: u64) -> Self {
         let mut gaps = Vec::new();
         let mut next = Some(first);
@@ -37,12 +37,12 @@ impl Ranges {
         Self(gaps)
     }
 
-    /// How many seeds.
+    /// Returns the number of seeds.
     pub fn count(&self) -> u64 {
         self.0.iter().fold(0, |sum, (first, last)| sum.saturating_add((last - first).saturating_add(1)))
     }
 
-    /// Each from one to another.
+    /// Returns the first and last seed of each range.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
         self.0.iter().copied()
     }
@@ -67,7 +67,7 @@ impl fmt::Display for Ranges {
     }
 }
 
-/// Ranges that are written out.
+/// Maximum number of ranges displayed.
 const SHOWN_MAX: usize = 12;
 
 #[cfg(test)]

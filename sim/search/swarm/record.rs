@@ -1,4 +1,4 @@
-//! What is kept of a run: one line of JSON.
+//! The stored result of one run, which is one line of JSON.
 
 use std::sync::OnceLock;
 
@@ -11,58 +11,58 @@ use crate::run::{ALL_HELD, Cause, CauseKey, Future, Report};
 use crate::search::results_file::{LineError, read_json};
 use crate::units::{as_file, quoted};
 
-/// How a run ended, as results files and `--json` show it.
+/// The result of a run, as written to results files and JSON output.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Record {
     #[serde(rename = "type")]
     line: LineOfRun,
-    /// The scenario, if it was one.
+    /// The name of the scenario, or `None` for a seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The seed.
     pub seed: u64,
-    /// The exit status of the command, had this been the only run.
+    /// The exit status for this run alone.
     pub exit: u8,
-    /// The kind of failure: an invariant, or a word.
+    /// The kind of failure: see [`Cause::word`].
     pub kind: Option<String>,
-    /// Where the failure was noticed. Failures of one kind and site are taken for one bug.
+    /// The place that detected the failure. Failures with equal kind and site count as one bug.
     pub site: Option<String>,
-    /// What failed, in words.
+    /// The failure message.
     pub cause: Option<String>,
     /// The hash of the trace, in hex.
     pub trace: String,
-    /// Steps of nodes.
+    /// Number of node steps.
     pub steps: u64,
-    /// World time at the end.
+    /// Simulated time at the end.
     pub simulated_ns: u64,
-    /// Time on the wall.
+    /// Wall-clock duration.
     pub wall_us: u64,
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: u32,
-    /// How many groups.
+    /// Number of groups.
     pub groups: u64,
-    /// What stood still to the end, and may, for the run goes beyond its fault budget.
+    /// The stall that the run ended in, which is allowed because the run exceeds its fault budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall: Option<String>,
-    /// Of a scenario, the faults that were not carried out as somebody wrote them down, and why. A seed draws what its budget may
-    /// not allow: there they are only counted.
+    /// The faults of a scenario that did not run as written, with the reasons. A seed routinely
+    /// draws faults over its budget, so those are only counted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deviations: Vec<String>,
-    /// Of a scenario, the changes that were due and of which nothing came, and why.
+    /// The changes of a scenario that were due but had no effect, with the reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub idle_changes: Vec<String>,
-    /// What there was of everything.
+    /// The run's counters.
     pub tally: Tally,
-    /// How much the oracles compared, by invariant.
+    /// Number of oracle comparisons, by invariant.
     pub compared: Counts,
-    /// The marks that it passed, and how often.
+    /// Hit counts of the coverage marks.
     pub marks: MarkCounts,
-    /// The command that runs it once more.
+    /// The command that replays the run.
     pub replay: String,
 }
 
-/// Tells the line of a run from the first line of a file.
+/// The tag that distinguishes a result line from the header line.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 enum LineOfRun {
     #[serde(rename = "run")]
@@ -70,12 +70,12 @@ enum LineOfRun {
 }
 
 impl Record {
-    /// What is kept of the run of a seed.
+    /// Builds the record of a seed's run.
     pub fn of_seed(report: &Report) -> Self {
         Self::new(report, &report.seed.to_string())
     }
 
-    /// What is kept of the run of a scenario file.
+    /// Builds the record of a scenario's run.
     pub fn of_scenario(report: &Report, name: &str, file: &str) -> Self {
         let deviations = report.deviations.iter().map(ToString::to_string).collect();
         let idle_changes = report.idle_changes.iter().map(ToString::to_string).collect();
@@ -109,26 +109,29 @@ impl Record {
         }
     }
 
-    /// What the failure shares with others of its bug; `None` when all held.
+    /// Returns the key that groups failures of one bug, or `None` if the run passed.
     pub fn key(&self) -> Option<CauseKey> {
         let (kind, site) = (self.kind.clone()?, self.site.clone()?);
         Some(CauseKey { exit: self.exit, kind, site })
     }
 
-    /// As a line, without its end.
+    /// Returns the record as a JSON line, without the newline.
     pub fn to_line(&self) -> String {
         serde_json::to_string(self).expect("plain data is always JSON")
     }
 
-    /// Reads a line that [`Self::to_line`] wrote.
+    /// Parses a line that [`Self::to_line`] wrote.
     ///
     /// # Errors
-    /// [`LineError`] when it is no such line.
+    /// [`LineError`] if the line is invalid.
     pub fn read(line: &[u8]) -> Result<Self, LineError> {
         let record: Self = read_json(line)?;
         let told = [&record.kind, &record.site, &record.cause].map(Option::is_some);
         if told != [record.exit != ALL_HELD; 3] {
-            let what = format!("exit {}: kind, site and cause belong to a failure, all or none", record.exit);
+            let what = format!(
+                "exit {}: a failure needs kind, site and cause, and a passing run has none of them",
+                record.exit
+            );
             return Err((1, what));
         }
         Ok(record)
@@ -144,12 +147,12 @@ fn replay_of(what: &str, report: &Report) -> String {
     format!("{} replay {} {how}", program(), quoted(what))
 }
 
-/// How the program that runs is called on a command line.
+/// Returns the command that starts this program.
 pub(crate) fn program() -> &'static str {
     PROGRAM.get().copied().unwrap_or("chronon-sim")
 }
 
-/// Set by programs of others, once, before anything runs: it is for people to copy.
+/// The command of a custom application, for replay lines. Set once, before any run.
 pub(crate) static PROGRAM: OnceLock<&str> = OnceLock::new();
 
 #[cfg(test)]
@@ -193,7 +196,7 @@ mod tests {
         let (column, what) = refused("\"seed\"", "\"sed\"");
         assert!(column > 10 && what.starts_with("unknown field `sed`, expected one of"), "{column}: {what}");
         assert!(refused("\"run\"", "\"walk\"").1.contains("unknown variant `walk`, expected `run`"));
-        assert!(refused("\"exit\":15", "\"exit\":0").1.contains("belong to a failure"));
+        assert!(refused("\"exit\":15", "\"exit\":0").1.contains("a failure needs kind"));
         let (column, what) = Record::read(&line.as_bytes()[..line.len() - 1]).expect_err("cut off");
         assert_eq!((column, what.as_str()), (line.len() - 1, "EOF while parsing an object"));
     }

@@ -1,4 +1,4 @@
-//! `DIR/results.jsonl`: what a swarm was in the first line, then a line a run.
+//! A swarm's `DIR/results.jsonl`: a header line with its parameters, then one line per run.
 
 use std::path::Path;
 use std::{fs, io};
@@ -10,7 +10,7 @@ use super::seeds::Seeds;
 use crate::search::results_file::{self, LineError, Results, ResultsError, read_json, read_lines};
 use crate::units::Shard;
 
-/// What a swarm was: results that differ in it do not belong together.
+/// The parameters of a swarm. A swarm can resume only results with an equal header.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Header {
@@ -18,16 +18,16 @@ pub struct Header {
     line: LineOfSwarm,
     /// The first seed.
     pub start: u64,
-    /// How many; no end when there is none.
+    /// The number of seeds, or `None` for no limit.
     pub seeds: Option<u64>,
-    /// Which of the seeds.
+    /// The shard, if the swarm runs only one.
     #[serde(with = "shard_text")]
     pub shard: Option<Shard>,
-    /// Each was run twice and compared.
+    /// True if each seed ran twice and the runs were compared.
     pub check_determinism: bool,
     /// The version of the program.
     pub version: String,
-    /// The hash of the program: another program may run the same seed another way.
+    /// The hash of the executable. Another build may run the same seed differently.
     pub program: String,
 }
 
@@ -38,10 +38,10 @@ enum LineOfSwarm {
 }
 
 impl Header {
-    /// The header of a swarm that this program runs.
+    /// Creates the header for a swarm of this executable.
     ///
     /// # Errors
-    /// When the program's own file cannot be read.
+    /// If the executable cannot be read.
     pub fn new(
         start: u64,
         seeds: Option<u64>,
@@ -59,15 +59,15 @@ impl Header {
         Ok(header)
     }
 
-    /// The seeds that it names.
+    /// Returns the seeds of the swarm.
     ///
     /// # Errors
-    /// When there are no such seeds.
+    /// If the range is empty or overflows.
     pub fn seeds(&self) -> Result<Seeds, String> {
         Seeds::new(self.start, self.seeds, self.shard)
     }
 
-    /// As the arguments that made it.
+    /// Returns the command-line options that give this header.
     pub fn arguments(&self) -> String {
         let mut text = format!("--start {}", self.start);
         if let Some(seeds) = self.seeds {
@@ -83,26 +83,26 @@ impl Header {
     }
 }
 
-/// What a results file holds.
+/// The contents of a swarm's results file.
 pub type Past = results_file::Past<Header, Record>;
 
-/// Reads the results in `dir`; `None` when there are none.
+/// Reads the results in `dir`. Returns `None` if there are none.
 ///
 /// # Errors
-/// [`ResultsError`] when the file cannot be read, or a whole line of it is not what a swarm writes.
+/// [`ResultsError`] if the file cannot be read or a complete line is invalid.
 pub fn read(dir: &Path) -> Result<Option<Past>, ResultsError> {
     read_lines(&dir.join(RESULTS), Header::read, Record::read)
 }
 
-/// Opens the file in `dir` for writing, and reads what it holds.
+/// Opens the results file in `dir` for writing, and reads its contents.
 ///
 /// # Errors
-/// [`ResultsError`] when the file cannot be written or read, or another process writes to it.
+/// [`ResultsError`] if the file cannot be written or read, or another process is writing to it.
 pub fn open(dir: &Path) -> Result<(Results, Option<Past>), ResultsError> {
     Results::open(&dir.join(RESULTS), Header::read, Record::read)
 }
 
-/// A shard as `--shard` takes it.
+/// Serializes a shard in the `I/N` form of `--shard`.
 mod shard_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -118,5 +118,5 @@ mod shard_text {
     }
 }
 
-/// The name of the file in its folder.
+/// The name of the results file in its directory.
 pub(super) const RESULTS: &str = "results.jsonl";

@@ -2,7 +2,7 @@
 
 use crate::units::Shard;
 
-/// A span of seeds, all of them or a shard's.
+/// A range of seeds, optionally restricted to one shard.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Seeds {
     first: u64,
@@ -12,20 +12,21 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// `count` seeds from `first` on, or all up to the last one there is; of these, those that `shard` takes.
+    /// Returns the seeds of `shard` among the `count` seeds that start at `first`. Without a count,
+    /// the range has no end.
     ///
     /// # Errors
-    /// What was found and what is allowed.
+    /// If `count` is zero or the range overflows.
     pub fn new(first: u64, count: Option<u64>, shard: Option<Shard>) -> Result<Self, String> {
         let Some(count) = count else { return Ok(Self { first, last: u64::MAX, endless: true, shard }) };
-        let last = count.checked_sub(1).ok_or("0 seeds: a swarm has at least one")?;
+        let last = count.checked_sub(1).ok_or("0 seeds: a swarm needs at least one")?;
         let last = first.checked_add(last).ok_or_else(|| {
-            format!("{count} seeds from {first} on go past the last seed there is, {}", u64::MAX)
+            format!("{count} seeds from {first} go past the last possible seed, {}", u64::MAX)
         })?;
         Ok(Self { first, last, endless: false, shard })
     }
 
-    /// How many; `None` when there is no end to them.
+    /// Returns the number of seeds, or `None` if the range has no end.
     pub fn count(&self) -> Option<u64> {
         if self.endless {
             return None;
@@ -37,12 +38,12 @@ impl Seeds {
         Some(((self.last - first) / shard.of).saturating_add(1))
     }
 
-    /// Whether `seed` is one of them.
+    /// Returns true if `seed` is in the set.
     pub fn contains(&self, seed: u64) -> bool {
         (self.first..=self.last).contains(&seed) && self.shard.is_none_or(|shard| shard.takes(seed))
     }
 
-    /// All of them, ascending.
+    /// Returns the seeds in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + use<> {
         let (last, step) = (self.last, self.shard.map_or(1, |shard| shard.of));
         let first = self.shard.map_or(Some(self.first), |shard| first_of(shard, self.first));
@@ -50,7 +51,7 @@ impl Seeds {
     }
 }
 
-/// The first seed of a shard from `seed` on.
+/// Returns the first seed of `shard` that is at least `seed`.
 fn first_of(shard: Shard, seed: u64) -> Option<u64> {
     let (rest, wanted) = (seed % shard.of, shard.index - 1);
     let ahead = if wanted >= rest { wanted - rest } else { shard.of - (rest - wanted) };
@@ -77,7 +78,7 @@ mod tests {
             for of in 1..=9 {
                 let mut shared: Vec<u64> =
                     (1..=of).flat_map(|index| listed(first, count, Some(Shard { index, of }))).collect();
-                // Sorted and not freed of doubles: a seed that two shards take shows.
+                // Duplicates stay in, so that a seed in two shards fails the test.
                 shared.sort_unstable();
                 assert_eq!(shared, all, "{count} from {first} on in {of} shards");
             }

@@ -1,7 +1,9 @@
-//! What came of many runs.
+//! Statistics of many runs, and their failures grouped by cause.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
+
+use chronon_core::types::Mark;
 
 use super::record::Record;
 use crate::config::OPERATIONS_MIN;
@@ -9,8 +11,9 @@ use crate::oracle::Counts;
 use crate::record::marks::MarkTally;
 use crate::record::tally::Tally;
 use crate::run::{CauseKey, NOTHING_COMPARED, gravest, gravity};
+use crate::units::plural;
 
-/// What came of a swarm, or of several shards of one.
+/// The summary of a swarm, or of several shards of one. `Display` prints all statistics.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Summary {
     runs: u64,
@@ -25,7 +28,7 @@ pub struct Summary {
     tally: Tally,
     counts: Counts,
     marks: MarkTally,
-    /// What was to be run and has no results.
+    /// A description of the planned shards or seeds that have no results.
     pub(super) missing: Option<String>,
 }
 
@@ -33,12 +36,13 @@ pub struct Summary {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Failures {
     count: u64,
-    /// The lowest seeds, each with what it failed by and what replays it: the same whatever the order of the runs.
+    /// The lowest failing seeds, each with its message and replay command. They do not depend on
+    /// the order of the runs.
     first: BTreeMap<u64, (String, String)>,
 }
 
 impl Summary {
-    /// Adds a run. True when it failed by a cause that was not there before.
+    /// Adds a run. Returns true if it failed with a new cause.
     pub fn add(&mut self, record: &Record) -> bool {
         self.runs += 1;
         self.simulated_ns.push(record.simulated_ns);
@@ -54,14 +58,14 @@ impl Summary {
         self.add_failure(record)
     }
 
-    /// Adds what was wrong with a run that is counted already. True when its cause was not there before.
+    /// Adds the failure of a run that is already counted. Returns true if its cause is new.
     pub(super) fn add_failure(&mut self, record: &Record) -> bool {
         let Some(key) = record.key() else { return false };
         let cause = record.cause.clone().unwrap_or_default();
         self.fail(key, record.seed, cause, record.replay.clone())
     }
 
-    /// Adds a failure that is not of one run alone. True when its cause was not there before.
+    /// Adds a failure, which may involve several runs. Returns true if its cause is new.
     pub(super) fn fail(&mut self, key: CauseKey, seed: u64, cause: String, replay: String) -> bool {
         let failures = self.failures.entry(key).or_default();
         failures.count += 1;
@@ -72,41 +76,42 @@ impl Summary {
         failures.count == 1
     }
 
-    /// Runs so far.
+    /// Returns the number of runs.
     pub fn runs(&self) -> u64 {
         self.runs
     }
 
-    /// Failures so far.
+    /// Returns the number of failures.
     pub fn failed(&self) -> u64 {
         self.failures.values().map(|failures| failures.count).sum()
     }
 
-    /// Simulated seconds so far.
+    /// Returns the total simulated time in seconds.
     pub fn simulated_secs(&self) -> f64 {
         self.simulated_sum_ns as f64 / 1e9
     }
 
-    /// The exit status: the gravest failure's. Where nothing was run, or a part was not, that compared nothing.
+    /// Returns the exit status of the most severe failure. No runs, or missing results, count as
+    /// [`NOTHING_COMPARED`].
     pub fn exit_code(&self) -> u8 {
         let is_whole = self.runs > 0 && self.missing.is_none();
         let failures = self.failures.keys().map(|key| key.exit);
         gravest(failures.chain((!is_whole).then_some(NOTHING_COMPARED)))
     }
 
-    /// How many of them passed each mark.
+    /// Returns the number of runs that reached each mark.
     pub(super) fn marks(&self) -> &MarkTally {
         &self.marks
     }
 
-    /// The causes, the gravest first, and of those the most frequent.
+    /// Returns the causes by descending severity, and then by descending frequency.
     pub(super) fn causes(&self) -> Vec<(&CauseKey, &Failures)> {
         let mut causes: Vec<_> = self.failures.iter().collect();
         causes.sort_by_key(|(key, failures)| (gravity(key.exit), u64::MAX - failures.count));
         causes
     }
 
-    /// As one JSON object.
+    /// Returns the summary as a JSON object.
     pub fn to_json(&self) -> serde_json::Value {
         let spread = |values: &[u64], scale: f64| {
             let [low, middle, high] = spread_of(values).map(|value| value as f64 / scale);
@@ -151,7 +156,7 @@ impl fmt::Display for Summary {
             ("groups", &self.groups, 1.0),
             ("nodes", &self.nodes, 1.0),
         ];
-        writeln!(f, "{:<22}{:>12}{:>12}{:>12}", "a seed", "median", "min", "max")?;
+        writeln!(f, "{:<22}{:>12}{:>12}{:>12}", "per seed", "median", "min", "max")?;
         for (name, values, scale) in rows {
             let [low, middle, high] = spread_of(values).map(|value| value as f64 / scale);
             writeln!(f, "{name:<22}{middle:>12.3}{low:>12.3}{high:>12.3}")?;
@@ -164,36 +169,65 @@ impl fmt::Display for Summary {
             self.runs
         )?;
         let Tally { view_changes, crashes, starts, messages, lost, duplicated, echoed, .. } = &self.tally;
-        writeln!(f, "view changes {view_changes}, crashes {crashes}, starts {starts}")?;
+        writeln!(f, "view changes {view_changes}, crashes {crashes}, boots {starts}")?;
         writeln!(
             f,
-            "messages {messages}, lost {lost}, doubled {duplicated}, echoed {echoed}, disk ops {}",
+            "messages {messages}, lost {lost}, duplicated {duplicated}, replayed {echoed}, disk ops {}",
             self.tally.disk_ops
         )?;
         let Tally { committed, repeated, abandoned, .. } = &self.tally;
-        writeln!(f, "operations: committed {committed}, asked again {repeated}, abandoned {abandoned}")?;
+        writeln!(f, "operations: committed {committed}, resent {repeated}, abandoned {abandoned}")?;
         writeln!(
             f,
             "faults:{}",
             listed(self.tally.faults.iter().map(|(word, count)| (word.as_ref(), *count)))
         )?;
         let spared = self.tally.spared.iter().map(|(word, count)| (word.as_ref(), *count));
-        writeln!(f, "faults that the budget, or how things stood, spared:{}", listed(spared))?;
+        writeln!(f, "faults skipped (over the fault budget, or not applicable):{}", listed(spared))?;
         writeln!(
             f,
-            "attempts at side effects:{}",
+            "side effect attempts:{}",
             listed(self.tally.attempts.iter().map(|(word, count)| (word.as_ref(), *count)))
         )?;
         let fates = self.tally.fates.iter().map(|(word, count)| (word.as_ref(), *count));
-        writeln!(f, "fates of events:{}", listed(fates))?;
+        writeln!(f, "event outcomes:{}", listed(fates))?;
         let Tally { rotted, disks_lost, beyond_budget, stalled, halts, .. } = &self.tally;
         writeln!(
             f,
-            "flushes rotted {rotted}, disks lost {disks_lost}; beyond the fault budget: {beyond_budget} seeds, of which {stalled} ended with a \
-             stall or a halt that says what is lost ({halts} halts)"
+            "flushes corrupted {rotted}, disks lost {disks_lost}; beyond the fault budget: {beyond_budget} seeds, of which {stalled} ended with a \
+             stall or a halt that reports the loss ({halts} halts)"
         )?;
         writeln!(f, "compared:{}", listed(self.counts.iter()))?;
         writeln!(f, "{}", self.marks)?;
+        self.write_verdict(f)
+    }
+}
+
+impl Summary {
+    /// Returns the short form of the summary: four lines of totals, the failures, and the verdict.
+    pub(crate) fn brief(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| {
+            let Tally { committed, crashes, view_changes, faults, .. } = &self.tally;
+            let steps = plural(self.steps.iter().sum::<u64>(), "step");
+            let (seconds, operations) = (self.simulated_secs(), plural(committed, "committed operation"));
+            writeln!(f, "simulated: {seconds:.0} s, {steps}, {operations}")?;
+            let faults: u64 = faults.values().sum();
+            writeln!(f, "faults injected: {faults}, crashes: {crashes}, view changes: {view_changes}")?;
+            let invariants = self.counts.iter().filter(|(_, count)| *count > 0).count();
+            writeln!(
+                f,
+                "checked: {} of {}",
+                plural(self.counts.total(), "comparison"),
+                plural(invariants, "invariant")
+            )?;
+            let (all, never) = (Mark::ALL.len(), self.marks.never_reached().count());
+            writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
+            self.write_verdict(f)
+        })
+    }
+
+    /// Writes the failures by cause, and then the last line.
+    fn write_verdict(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (key, failures) in self.causes() {
             failures.show(key, f)?;
         }
@@ -208,20 +242,20 @@ impl fmt::Display for Summary {
             1 => " of one cause".to_owned(),
             several => format!(" of {several} causes"),
         };
-        write!(f, "{} seeds, {} failed{causes}: {verdict}", self.runs, self.failed())?;
+        write!(f, "{}, {} failed{causes}: {verdict}", plural(self.runs, "seed"), self.failed())?;
         self.missing.as_ref().map_or(Ok(()), |missing| write!(f, ", {missing}"))
     }
 }
 
 impl Failures {
-    /// The lowest seeds, and whether there are more.
+    /// Lists the lowest seeds, followed by `...` if there are more.
     pub(super) fn seeds(&self) -> String {
         let seeds: Vec<String> = self.first.keys().map(u64::to_string).collect();
         let more = if self.count > seeds.len() as u64 { ", ..." } else { "" };
         seeds.join(", ") + more
     }
 
-    /// What the lowest seed failed by, and what replays it.
+    /// Returns the message and the replay command of the lowest seed.
     pub(super) fn example(&self) -> (&str, &str) {
         self.first.values().next().map_or(("", ""), |(cause, replay)| (cause, replay))
     }
@@ -256,7 +290,7 @@ fn listed<'a>(counts: impl Iterator<Item = (&'a str, u64)>) -> String {
     })
 }
 
-/// Least, middle and greatest.
+/// Returns the minimum, median and maximum.
 fn spread_of(values: &[u64]) -> [u64; 3] {
     let mut sorted = values.to_vec();
     sorted.sort_unstable();
@@ -266,7 +300,7 @@ fn spread_of(values: &[u64]) -> [u64; 3] {
     }
 }
 
-/// Seeds of a cause that are named.
+/// Maximum number of seeds listed per cause.
 const SEEDS_SHOWN_MAX: usize = 8;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Swarms that are cut off, go on, are split and put together.
+//! Tests of interrupted, resumed, sharded and merged swarms.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use crate::standard::simulation;
 use crate::units::Shard;
 use chronon_core::types::{Mark, Marks};
 
-/// A record of a run that did not happen: only what the tests look at tells it from others.
+/// Builds a fake record in which only the fields that the tests check vary.
 fn record(seed: u64, trace: &str, fails_at: Option<&str>) -> Record {
     let (exit, rest) = match fails_at {
         Some(site) => (10, format!("\"kind\":\"StateSafety\",\"site\":\"{site}\",\"cause\":\"op {seed}\"")),
@@ -169,7 +169,7 @@ fn shards_put_together_are_the_swarm() {
     let text = merge(&shards[..2]).expect("two of three").to_string();
     assert!(text.contains("seeds covered: 6 (1, 3-4, 6-7, 9)\ngaps: 3 (2, 5, 8)\n"), "{text}");
     assert!(text.contains("shards without results: 3/3"), "{text}");
-    // All that ran held, and two thirds did not run.
+    // Every run passed, but two of the three shards are missing.
     let part = merge(&shards[..1]).expect("one of three");
     assert_eq!((part.summary.exit_code(), part.exit_code()), (14, 14));
     assert_eq!(part.summary.to_json()["exit"], 14);
@@ -216,7 +216,7 @@ fn results_that_do_not_belong_together_are_refused() {
     another.program = "another".to_owned();
     write(&other, &another, &[]);
     let error = merge(&[&one, &other]).expect_err("two programs").to_string();
-    assert!(error.contains("different programs"), "{error}");
+    assert!(error.contains("different builds"), "{error}");
     let error = merge(&[&one, &none]).expect_err("nothing there").to_string();
     assert!(error.starts_with(&format!("{}: no results", none.display())), "{error}");
 }
@@ -237,13 +237,23 @@ fn failures_of_one_cause_are_one_line_whatever_their_order() {
 }
 
 #[test]
+fn the_brief_summary_of_a_passing_swarm_has_five_lines_and_keeps_every_failure() {
+    let text = summary(&[record(1, "aa", None)]).brief().to_string();
+    assert_eq!(text.lines().count(), 5, "{text}");
+    assert!(text.ends_with("\n1 seed, 0 failed: all held"), "{text}");
+    let failed = summary(&[record(1, "aa", Some("a.rs:1")), record(2, "aa", Some("b.rs:2"))]);
+    let failures = |text: String| text[text.find("FAILED").expect("a failure")..].to_owned();
+    assert_eq!(failures(failed.brief().to_string()), failures(failed.to_string()));
+}
+
+#[test]
 fn a_swarm_without_runs_compared_nothing() {
     assert_eq!(summary(&[]).exit_code(), 14);
     assert_eq!(summary(&[record(1, "aa", None)]).exit_code(), 0);
 }
 
 #[test]
-fn who_knows_a_failure_hears_of_new_ones_and_of_paths_that_nobody_took() {
+fn only_new_failures_and_unreached_marks_fail_a_comparison_with_known_ones() {
     let dir = tempfile::tempdir().expect("a folder");
     let known = dir.path().join("known.toml");
     fs::write(&known, "[[failure]]\nkind = \"StateSafety\"\nsite = \"a.rs\"\nwhy = \"slow disks\"\n")
@@ -268,7 +278,7 @@ fn who_knows_a_failure_hears_of_new_ones_and_of_paths_that_nobody_took() {
     assert_eq!(news.exit_code(), 10);
     let row = "| StateSafety at b.rs:7 | 2 | op 2 | `chronon-sim replay 2 --trace` |\n";
     assert!(news.markdown().contains(row), "{}", news.markdown());
-    assert!(news.markdown().contains("* known, and did not happen: StateSafety at a.rs\n"));
+    assert!(news.markdown().contains("* known, but did not occur: StateSafety at a.rs\n"));
 
     let blind = results("blind", &[record(1, "aa", None)]);
     let news = News::new(&blind, &known);

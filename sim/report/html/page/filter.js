@@ -5,12 +5,12 @@ const FAMILIES = [
   { name: "log", title: "The log", shown: true, kinds: ["prepare", "prepare-ok", "request-entries", "entries", "covered"] },
   {
     name: "views",
-    title: "Changes of view",
+    title: "View changes",
     shown: true,
     kinds: ["start-view-change", "do-view-change", "start-view", "hand-over"],
   },
   { name: "clients", title: "Clients", shown: true, kinds: ["asks", "request", "reply", "hears", "gives-up"] },
-  { name: "process", title: "Starts, deaths, lost disks", shown: true, kinds: ["start", "crash", "rot", "disk-lost"] },
+  { name: "process", title: "Boots, crashes, lost disks", shown: true, kinds: ["start", "crash", "rot", "disk-lost"] },
   {
     name: "copies",
     title: "Snapshots and archives",
@@ -19,12 +19,12 @@ const FAMILIES = [
   },
   {
     name: "reads",
-    title: "Reads beside the log",
+    title: "Reads that bypass the log",
     shown: false,
     kinds: ["query", "request-read-index", "confirm-view", "view-confirmed", "read-index", "look-up"],
   },
   { name: "work", title: "Side effects and operators", shown: false, kinds: ["side-effect-done", "work", "order"] },
-  { name: "disk", title: "Answers of the disk", shown: false, kinds: ["disk", "disk-read", "disk-write", "disk-barrier", "disk-file"] },
+  { name: "disk", title: "Disk completions", shown: false, kinds: ["disk", "disk-read", "disk-write", "disk-barrier", "disk-file"] },
   { name: "timeout", title: "Timeouts", shown: false, kinds: ["timeout"] },
   { name: "heartbeat", title: "Heartbeats", shown: false, kinds: ["heartbeat", "digests"] },
 ];

@@ -107,7 +107,7 @@ class Lanes {
     pen.fillStyle = this.colours.faint;
     pen.font = "14px system-ui, sans-serif";
     pen.fillText(
-      "No step that is shown falls into this time: zoom out with the wheel or -",
+      "No visible steps in this time range: zoom out with the wheel or -",
       GUTTER + 30,
       this.stepY(this.places.findIndex(Boolean)),
     );
@@ -151,10 +151,10 @@ class Lanes {
       primary: `leads view ${viewName(view)}`,
       backup: `follows view ${viewName(view)}`,
       learner: `learns in view ${viewName(view)}`,
-      outside: "is no member",
-      "view-change": `wants view ${viewName(view)}`,
+      outside: "is not a member",
+      "view-change": `changes to view ${viewName(view)}`,
       down: "is down",
-      recovering: "reads its disk",
+      recovering: "is recovering",
       halted: "has halted",
     };
     pen.globalAlpha = { backup: 0.28, recovering: 0.35, learner: 0.15, outside: 0.06, waiting: 0.45 }[what] ?? 1;

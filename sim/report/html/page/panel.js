@@ -24,15 +24,15 @@ function tellVerdict(run, follow, select) {
     const what = failure.breaks ? `broke ${failure.word}` : (ENDS[failure.word] ?? `failed (${failure.word})`);
     say("headline", `${who} ${what}${failure.group === null ? "" : ` in group ${failure.group}`}, at ${seconds(facts.end)}`);
     say("promise", failure.promise && `The promise: ${failure.promise}.`);
-    say("seen", `What was seen: ${failure.what}`);
+    say("seen", `Observed: ${failure.what}`);
     const seen = document.getElementById("seen");
     seen.replaceChildren(...withOps(seen.textContent, follow));
     tellWhy(run, failure.no_return, select);
   } else {
-    say("headline", `Every promise held, for ${seconds(facts.end)}`);
+    say("headline", `All invariants held for ${seconds(facts.end)}`);
   }
   const thinned = facts.left_out
-    ? ` This run is long: its first ${count(facts.left_out)} steps are left out here, up to ${seconds(run.step_at[0])}; who led when, and the faults, are shown from the beginning.`
+    ? ` This run is long: its first ${count(facts.left_out)} steps are left out here, up to ${seconds(run.step_at[0])}; roles and faults are shown for the whole run.`
     : "";
   const several = (number, word) => `${count(number)} ${word}${number === 1 ? "" : "s"}`;
   const size = [
@@ -42,7 +42,7 @@ function tellVerdict(run, follow, select) {
     several(facts.lanes.length - run.nodes, "client"),
     several(facts.faults.length, "fault"),
   ];
-  say("setup", `${capital(facts.name)}: ${size.join(", ")}.${thinned} Again: ${facts.replay}`);
+  say("setup", `${capital(facts.name)}: ${size.join(", ")}.${thinned} Replay: ${facts.replay}`);
   document.getElementById("setup").title = facts.setup;
 }
 
@@ -52,17 +52,17 @@ function tellWhy(run, door, select) {
   const why = document.getElementById("why");
   why.hidden = false;
   if (door.at === null) {
-    why.textContent = "Why: it fails without any fault, too, from the beginning on.";
+    why.textContent = "Why: the run fails even without faults.";
     return;
   }
   const step = run.stepAt(door.at);
   const what = door.fault ?? (step === null ? "the next step" : `${run.laneName(run.step_lane[step])} ${run.summary(step)}`);
   const button = element("button", { type: "button", className: "op", title: "Show it", onclick: () => select(step) }, withShortNames(what));
-  why.replaceChildren(`Why: until ${seconds(door.at)} it could still end well. What closed the door: `, button, ".");
+  why.replaceChildren(`Why: until ${seconds(door.at)} the run could still pass. The decisive event: `, button, ".");
 }
 
 /** How a run ends that breaks no promise. */
-const ENDS = { panic: "panicked", halt: "halted", spins: "took step after step while time stood still" };
+const ENDS = { panic: "panicked", halt: "halted", spins: "looped without time advancing" };
 
 /** A text in which a click on an op shows what became of it. */
 function withOps(text, follow) {
@@ -71,7 +71,7 @@ function withOps(text, follow) {
     if (!op) return part;
     return element(
       "button",
-      { type: "button", className: "op", title: "Show what became of it", onclick: () => follow(Number(op[1])) },
+      { type: "button", className: "op", title: "Follow this op", onclick: () => follow(Number(op[1])) },
       part,
     );
   });
@@ -86,7 +86,7 @@ function tellStory(run, group, goTo) {
   const { facts } = run;
   const told = facts.story.filter((line) => !group || line.group === null || line.group === group);
   const list = document.querySelector("#story ol");
-  document.querySelector("#story h2").textContent = facts.failure ? "How it came to this" : "What happened";
+  document.querySelector("#story h2").textContent = facts.failure ? "Timeline of the failure" : "Timeline";
   const guilty = facts.failure?.lane == null ? null : new RegExp(`\\b${run.laneName(facts.failure.lane)}\\b`);
   const line = ({ at, what }) => {
     const text = element(
@@ -148,7 +148,7 @@ async function tellStep(run, step, select) {
     .slice(0, LINES_MAX)
     .forEach((line) => said.append(element("span", { className: line.startsWith("-> ") ? "effect" : "input" }, `${line}\n`)));
   if (lines.length > LINES_MAX) said.append(`and ${count(lines.length - LINES_MAX)} more lines`);
-  const title = element("h3", {}, "What it says");
+  const title = element("h3", {}, "Input and effects");
   place.replaceChildren(head, when, ...stateOf(run, step), ...causesOf(run, step, select), title, said);
   place.dataset.step = step;
 }
@@ -171,7 +171,7 @@ function causesOf(run, step, select) {
       ),
     );
   });
-  return [element("h3", {}, "It came of"), element("ol", { className: "causes" }, ...items)];
+  return [element("h3", {}, "Caused by"), element("ol", { className: "causes" }, ...items)];
 }
 
 function stateOf(run, step) {
@@ -181,7 +181,7 @@ function stateOf(run, step) {
   const process = run.processAt(lane, run.step_at[step]);
   if (process)
     return [
-      element("h3", {}, `After it, ${name} ${{ down: "is down", recovering: "reads its disk", halted: "has halted" }[process]}`),
+      element("h3", {}, `After it, ${name} ${{ down: "is down", recovering: "is recovering", halted: "has halted" }[process]}`),
     ];
   const rows = [];
   for (const { id } of run.facts.groups) {

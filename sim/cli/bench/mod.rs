@@ -1,12 +1,16 @@
-//! `chronon-sim bench`: how fast the simulator is, on three nodes at 100 requests a simulated second, all oracles on.
+//! `chronon-sim bench`: measures the simulator on three nodes at 100 requests per simulated second,
+//! with all oracles on.
+
+mod checker;
+mod core_share;
+mod memory;
 
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
 
-use super::bench_checker;
-use super::core_share::CoreShare;
-use super::memory::peak_memory_mib;
+use self::core_share::CoreShare;
+use self::memory::peak_memory_mib;
 use super::progress::Progress;
 use crate::config::{Ahead, Asks, WorldConfig};
 use crate::run::{ALL_HELD, NOT_DETERMINISTIC, Report, Simulation};
@@ -14,30 +18,32 @@ use crate::scenario::{nodes_up_to, quiet_config};
 use crate::standard::{Standard, StandardWorkload, simulation};
 use crate::time::{SECOND, WorldTime};
 
-/// What to measure.
+/// Arguments of `bench`.
 #[derive(Debug, Args)]
 pub(super) struct BenchArgs {
     #[command(subcommand)]
-    what: Option<What>,
-    /// Simulated seconds. The other measurements shrink with it: try 10 for a quick look.
+    what: Option<Benchmark>,
+    /// Simulated seconds. The other measurements scale with this value.
     #[arg(long, default_value_t = SECONDS_DEFAULT, value_parser = |text: &str| chronon_text::parse_seconds(text, 86_400))]
     seconds: u64,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
-    /// The linearizability checker, on generated histories of every model: seconds, memory, what it gives up on.
-    Checker(bench_checker::CheckerArgs),
+enum Benchmark {
+    /// Measure the linearizability checker on generated histories.
+    ///
+    /// Prints the time, the memory and the verdicts for each model and history size.
+    Checker(checker::CheckerArgs),
 }
 
-/// Runs and prints the figures; the exit status.
+/// Prints the measurements and returns the exit status.
 pub(super) fn run(args: &BenchArgs, json: bool) -> Result<u8, String> {
     match &args.what {
-        Some(What::Checker(checker)) => {
+        Some(Benchmark::Checker(checker_args)) => {
             if args.seconds != SECONDS_DEFAULT {
                 eprintln!("warning: --seconds has no effect on `bench checker`; --histories sets its size");
             }
-            bench_checker::run(checker, json)
+            checker::run(checker_args, json)
         }
         None => run_simulator(args.seconds, json),
     }
@@ -47,7 +53,7 @@ fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
     let config = bench_config(seconds);
     let simulation = simulation();
     let report = simulation.run(config, None);
-    // A fork draws the faults of the rest of the run, which takes a run of some length.
+    // A fork draws the faults of the rest of the run, so the run must be long enough to have some.
     let forks = forks_a_second(&bench_config(seconds.max(2 * FORK_AT_SECONDS)))?;
     let Report { steps, simulated, tally, wall, .. } = &report;
     let wall = wall.as_secs_f64().max(1e-9);
@@ -93,7 +99,7 @@ fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
         );
         match memory {
             Some(mib) => println!("{mib} MiB of memory at most"),
-            None => println!("memory: this system does not tell"),
+            None => println!("memory: not available on this system"),
         }
     }
     if let Some(cause) = &report.cause {
@@ -103,12 +109,13 @@ fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
     Ok(ALL_HELD)
 }
 
-/// Scales a count of the default bench down to a bench of `seconds`, so that a short bench is short.
+/// Scales a count of the default bench down to a bench of `seconds`, so that a short bench is
+/// short.
 fn scaled(count: u64, seconds: u64) -> u64 {
     (count * seconds / SECONDS_DEFAULT).clamp(1, count)
 }
 
-/// The core's share of the time: of the bench itself, and of a swarm's seeds.
+/// Measures the core's share of CPU time, in the bench run and in seeds 1 to `last_seed`.
 fn shares(
     simulation: &Simulation<Standard, StandardWorkload>,
     seconds: u64,
@@ -137,7 +144,7 @@ fn bench_config(seconds: u64) -> WorldConfig {
     config
 }
 
-/// How often a world in the middle of its run can be cloned and sent another way.
+/// Measures how many times per second a running world can be cloned and forked.
 fn forks_a_second(config: &WorldConfig) -> Result<f64, String> {
     let mut world = simulation().world(config.clone(), false).map_err(|error| error.to_string())?;
     world.run_until(WorldTime::from_nanos(FORK_AT_SECONDS * SECOND));

@@ -1,5 +1,7 @@
-//! How much of a run's time the nodes themselves take: what they were given is recorded and given to them once more,
-//! without a world around them. Time is of this thread's processor: what else the machine does plays no part.
+//! Measures the share of a run's time that the nodes take, as opposed to the simulator.
+//!
+//! The nodes' inputs are recorded and then replayed without the simulated world. Times are thread
+//! CPU times, so other processes do not count.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -20,8 +22,11 @@ use crate::standard::{Standard, StandardWorkload};
 use crate::time::WorldTime;
 use crate::world::World;
 
-/// Time of runs, and what of it the nodes take: `Node::step`, `Node::deadline`, which every driver asks after it, and, in
-/// runs whose messages go as bytes, reading and writing these, as a node's driver does with the same code.
+/// The total time of some runs, and the part of it that the nodes take.
+///
+/// That part covers `Node::step` and `Node::deadline`, which every driver calls after a step. In
+/// runs that send bytes it also covers encoding and decoding, for which a real driver uses the same
+/// code.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CoreShare {
     whole: Duration,
@@ -29,16 +34,16 @@ pub(super) struct CoreShare {
 }
 
 impl CoreShare {
-    /// The part of the time that is the core's, from 0 to 1.
+    /// Returns the core's share of the time, from 0 to 1.
     pub(super) fn fraction(&self) -> f64 {
         self.core.as_secs_f64() / self.whole.as_secs_f64().max(1e-9)
     }
 
-    /// Runs `config`, and its nodes alone, in turns, `rounds` times, and adds the least time of each: what else the
-    /// machine does makes either slower, never quicker.
+    /// Alternately runs `config` and its nodes alone, `rounds` times, and adds the minimum time of
+    /// each. Noise can only make a run slower.
     ///
     /// # Errors
-    /// Says where the nodes alone went another way than in the world.
+    /// If the replayed nodes behave differently than in the world.
     pub(super) fn add(&mut self, config: &WorldConfig, rounds: u64) -> Result<(), String> {
         let (mut whole, mut core) = (Duration::MAX, Duration::MAX);
         for _ in 0..rounds {
@@ -55,7 +60,7 @@ impl CoreShare {
     }
 }
 
-/// What the nodes of a run are given.
+/// Runs `config` and returns the inputs of its nodes.
 fn record(config: &WorldConfig) -> Result<Vec<Recorded>, String> {
     let recorder = Recorder { in_bytes: config.bytes_on_the_wire, ..Recorder::default() };
     let mut oracles = oracle::all();
@@ -72,7 +77,7 @@ fn world(
     world.map_err(|error| error.to_string())
 }
 
-/// Gives nodes what was recorded; the time that it took them.
+/// Feeds the recorded inputs to new nodes and returns the CPU time that they take.
 fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, String> {
     let randomness = Randomness::new(config.seed, 0);
     let mut nodes: BTreeMap<NodeId, Node<Standard, MarkCounts>> = BTreeMap::new();
@@ -104,23 +109,25 @@ fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, Str
         }
         let found = effects.len();
         if found != expected {
-            return Err(format!("node {node} alone has {found} effects; in the world {expected}"));
+            return Err(format!(
+                "a step of node {node} has {found} effects in the replay, but had {expected}"
+            ));
         }
         effects.clear();
     }
     Ok(processor_time() - began)
 }
 
-/// What this thread has computed so far.
+/// Returns the CPU time of this thread.
 fn processor_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Writes down what nodes are given.
+/// A passive oracle that records the inputs of nodes.
 #[derive(Clone, Default)]
 struct Recorder {
-    /// Messages go as bytes in this run.
+    /// True if this run encodes messages as bytes.
     in_bytes: bool,
     recorded: Arc<Mutex<Vec<Recorded>>>,
 }
@@ -128,7 +135,7 @@ struct Recorder {
 struct Recorded {
     node: NodeId,
     boot: u64,
-    /// Nothing when the process started.
+    /// `None` marks the start of a process.
     step: Option<Step>,
 }
 
@@ -140,7 +147,7 @@ struct Step {
 
 enum Given {
     Input(Input),
-    /// A message as it goes from node to node.
+    /// An encoded message.
     Bytes {
         from: NodeId,
         bytes: Bytes,
@@ -161,8 +168,8 @@ impl Recorder {
         }
     }
 
-    /// The step that was pushed last had so many effects.
-    fn went(&self, effects: usize) {
+    /// Sets the number of effects of the last recorded step.
+    fn set_effect_count(&self, effects: usize) {
         if let Ok(mut recorded) = self.recorded.lock()
             && let Some(step) = recorded.last_mut().and_then(|last| last.step.as_mut())
         {
@@ -184,7 +191,7 @@ impl Oracle for Recorder {
                 };
                 self.push(*node, *boot, Some(Step { now: *now, given, effects: 0 }));
             }
-            Observed::Step { effects, .. } => self.went(effects.len()),
+            Observed::Step { effects, .. } => self.set_effect_count(effects.len()),
             _ => {}
         }
     }

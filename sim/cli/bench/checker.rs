@@ -1,7 +1,8 @@
-//! `chronon-sim bench checker`: how fast the linearizability checker is, how much memory it takes, what it gives up on.
+//! `chronon-sim bench checker`: measures the time, memory and verdicts of the linearizability
+//! checker.
 //!
-//! Every history is judged in a process of its own, so that its memory is its own as well: this command starts itself
-//! once a row. A row's histories are generated from seeds, so anybody gets the same ones.
+//! The command starts its own executable once per row, so that each row has its own peak memory.
+//! Histories are generated from fixed seeds, so they are the same on every machine.
 
 use std::process::Command;
 use std::time::Instant;
@@ -13,33 +14,35 @@ use crate::checker::generate::{Recipe, history};
 use crate::checker::{Limits, MODELS, Verdict, check};
 use crate::run::ALL_HELD;
 
-/// Which histories.
+/// Arguments of `bench checker`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct CheckerArgs {
-    /// Only this model.
+    /// Measure only this model.
     #[arg(long, value_name = "NAME", value_parser = MODELS)]
     model: Option<String>,
-    /// Histories of each row.
+    /// Number of histories per row.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     histories: u64,
-    /// Only this row, in this process.
+    /// Measure only this row, in this process.
     #[arg(long, value_name = "N", hide = true)]
     row: Option<usize>,
 }
 
-/// Operations, clients a key, keys.
+/// History sizes: operations, clients per key, and keys.
 const SIZES: [(usize, u64, u64); 3] = [(10_000, 20, 1), (100_000, 5, 1), (100_000, 5, 20)];
 
-/// How many different values are written: never one twice, or so many.
+/// Numbers of distinct values written. `None` means that no value repeats.
 const VALUES: [Option<u64>; 3] = [None, Some(100), Some(5)];
 
 const LOST_PPM: u32 = 10_000;
 
-/// Runs and prints the table; the exit status.
+/// Prints the table and returns the exit status.
 pub(super) fn run(args: &CheckerArgs, json: bool) -> Result<u8, String> {
     let rows = rows();
     if let Some(row) = args.row {
-        let recipe = rows.get(row).ok_or_else(|| format!("--row {row}: there are {}", rows.len()))?;
+        let recipe = rows
+            .get(row)
+            .ok_or_else(|| format!("--row {row}: there are only {} rows, counted from 0", rows.len()))?;
         println!("{}", measure(recipe, args.histories)?);
         return Ok(ALL_HELD);
     }
@@ -49,7 +52,7 @@ pub(super) fn run(args: &CheckerArgs, json: bool) -> Result<u8, String> {
         );
     }
     let program =
-        std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
+        std::env::current_exe().map_err(|error| format!("cannot locate this executable: {error}"))?;
     for (row, recipe) in rows.iter().enumerate() {
         if args.model.as_ref().is_some_and(|model| model != recipe.model) {
             continue;
@@ -78,7 +81,7 @@ fn rows() -> Vec<Recipe> {
     for model in MODELS {
         for (operations, clients, keys) in SIZES {
             for values in VALUES {
-                // What a mutex holds has no values.
+                // Mutex operations have no values.
                 if model == "mutex" && values.is_some() {
                     continue;
                 }

@@ -1,6 +1,6 @@
-//! How much memory this process takes.
+//! The memory use of this process.
 
-/// The most memory that this process ever held.
+/// Returns the peak resident set size, or `None` on a system without `/proc`.
 pub(super) fn peak_memory_mib() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;

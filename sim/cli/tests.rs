@@ -1,0 +1,190 @@
+//! Tests of argument parsing, help pages and man pages.
+
+use std::ffi::OsString;
+
+use clap::Parser;
+use clap::error::ErrorKind;
+
+use super::{Cli, Command, CustomCli, PROGRAM, SharedCommand, definition, man, standard, try_parse};
+
+fn refused(arguments: &[&str]) -> String {
+    let all = ["chronon-sim"].iter().chain(arguments);
+    match Cli::try_parse_from(all) {
+        Ok(cli) => panic!("accepted: {cli:?}"),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[test]
+fn wrong_arguments_are_named_with_what_is_allowed() {
+    let cases: [(&[&str], &str); 12] = [
+        (&["swarm", "--start", "0xzz"], "`0xzz` is not a seed"),
+        (&["swarm", "--for", "10"], "`10` is not a span"),
+        (&["swarm", "--shard", "3/2"], "`3/2` is not a shard"),
+        (&["swarm", "--jobs", "0"], "1..=1024"),
+        (&["swarm", "--seeds", "5", "--for", "1s"], "cannot be used with"),
+        (&["swarm", "--seeds", "0"], "0 is not in 1.."),
+        (&["swarm", "--resume"], "--out <DIR>"),
+        (&["merge"], "<DIR>..."),
+        (&["replay", "3", "--fork-at", "9"], "--branch <B>|--forks <K>"),
+        (&["shrink", "3", "--fork-at", "9", "-o", "a.toml"], "--branch <B>"),
+        (&["replay", "3", "--fork-at", "9", "--futures", "9", "--trace"], "cannot be used with"),
+        (&["run"], "<FILE|DIR>..."),
+    ];
+    for (arguments, expected) in cases {
+        let error = refused(arguments);
+        assert!(error.contains(expected), "{arguments:?} gives {error}");
+    }
+}
+
+#[test]
+fn a_swarm_needs_no_arguments() {
+    let cli = Cli::try_parse_from(["chronon-sim", "swarm"]).expect("a swarm");
+    let Command::SharedCommand(SharedCommand::Swarm(args)) = cli.command else { panic!("a swarm") };
+    assert_eq!((args.start, args.seeds, args.time), (None, None, None));
+}
+
+#[test]
+fn a_file_that_is_read_is_not_written_and_none_is_written_twice() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [read, page] = ["a.toml", "a.html"].map(|name| folder.path().join(name));
+    std::fs::write(&read, "").expect("a file");
+    let other_name = folder.path().join(".").join("a.toml");
+    let cli = Cli::try_parse_from(["chronon-sim".as_ref(), "replay".as_ref(), read.as_os_str()]);
+    let Command::SharedCommand(SharedCommand::Replay { what, .. }) = cli.expect("a replay").command else {
+        panic!("a replay")
+    };
+    let refused = |save, html| what.check_distinct_files(&[("--save", save), ("--html", html)]).unwrap_err();
+    assert!(
+        refused(Some(other_name.as_path()), None).contains("this is the input file; choose another file")
+    );
+    assert!(refused(None, Some(read.as_path())).starts_with("--html "));
+    assert!(refused(Some(page.as_path()), Some(page.as_path())).contains("--save writes to the same file"));
+    assert_eq!(what.check_distinct_files(&[("--save", None), ("--html", Some(&page))]), Ok(()));
+}
+
+#[test]
+fn replay_takes_a_seed_or_a_file_and_says_what_it_could_not_read() {
+    let simulation = standard::simulation();
+    let replayed = |what| {
+        let cli = Cli::try_parse_from(["chronon-sim", "replay", what]).expect("a replay");
+        let Command::SharedCommand(SharedCommand::Replay { what, .. }) = cli.command else {
+            panic!("a replay")
+        };
+        what.find(&simulation)
+    };
+    assert_eq!(replayed("0x11").expect("a seed").config.seed, 17);
+    let error = replayed("17x").expect_err("no seed and no file");
+    assert!(error.contains("`17x` is not a seed") && error.contains("no such file"), "{error}");
+    let error = replayed("no/such.toml").expect_err("no such file");
+    assert!(error.starts_with("no/such.toml: "), "{error}");
+}
+
+/// Parses a command line that starts with the program's name.
+fn parsed<C: Parser>(line: &str) -> Result<(C, bool), clap::Error> {
+    let words = shlex::split(line).expect("shell words");
+    try_parse(PROGRAM, words.into_iter().map(OsString::from).collect())
+}
+
+/// Returns `prefix` and the command line of every command below it.
+fn commands(command: &clap::Command, prefix: &str) -> Vec<String> {
+    let below = command
+        .get_subcommands()
+        .flat_map(|child| commands(child, &format!("{prefix} {}", child.get_name())));
+    std::iter::once(prefix.to_owned()).chain(below).collect()
+}
+
+fn check_help<C: Parser>() {
+    let help = |line: &str| match parsed::<C>(line) {
+        Err(error) if error.kind() == ErrorKind::DisplayHelp => error.to_string(),
+        _ => panic!("`{line}` prints no help"),
+    };
+    let root = definition::<C>(PROGRAM);
+    let overview = help("chronon-sim -h");
+    for name in root.get_subcommands().map(clap::Command::get_name) {
+        assert!(overview.contains(&format!("\n  {name} ")), "{name} is under no heading:\n{overview}");
+    }
+    for command in commands(&root, PROGRAM) {
+        for page in ["-h", "--help"].map(|flag| help(&format!("{command} {flag}"))) {
+            assert_eq!(page.lines().find(|line| line.chars().count() > 100), None, "{command}");
+            let (_, examples) = page.split_once("\nExamples:\n").unwrap_or_else(|| panic!("{page}"));
+            // In a narrow terminal a comment wraps, so select the commands by their first word.
+            let examples: Vec<&str> =
+                examples.lines().map(str::trim).filter(|line| line.starts_with(PROGRAM)).collect();
+            assert!(!examples.is_empty(), "{command} has no example");
+            for example in examples {
+                assert!(example.starts_with(&command), "`{example}` is no example of {command}");
+                if let Err(error) = parsed::<C>(example) {
+                    assert_eq!(error.kind(), ErrorKind::DisplayHelp, "{example}: {error}");
+                }
+            }
+        }
+    }
+    root.debug_assert();
+}
+
+#[test]
+fn every_help_page_fits_100_columns_and_ends_with_examples_that_parse() {
+    check_help::<Cli>();
+    check_help::<CustomCli>();
+}
+
+#[test]
+fn every_spelling_selects_the_format_before_and_after_the_command() {
+    let is_json = |line: String| parsed::<Cli>(&line).unwrap_or_else(|error| panic!("{line}: {error}")).1;
+    for command in ["swarm", "bench checker", "shrink 1 --out a.toml", "shrink 1 -o a.toml"] {
+        for (option, json) in
+            [("", false), ("-o text", false), ("-o json", true), ("--output json", true), ("--json", true)]
+        {
+            assert_eq!(is_json(format!("chronon-sim {option} {command}")), json, "{option} {command}");
+            assert_eq!(is_json(format!("chronon-sim {command} {option}")), json, "{command} {option}");
+        }
+        let error = parsed::<Cli>(&format!("chronon-sim --json {command} -o text")).expect_err("two formats");
+        assert!(error.to_string().contains("both text and json"), "{error}");
+    }
+}
+
+#[test]
+fn shrink_writes_one_file_and_never_takes_a_format_for_its_name() {
+    let out = |options: &str| {
+        let (cli, _) = parsed::<Cli>(&format!("chronon-sim shrink 1 {options}")).expect("a shrink");
+        let Command::SharedCommand(SharedCommand::Shrink(args)) = cli.command else { panic!("a shrink") };
+        args.out().map(|path| path.display().to_string())
+    };
+    for (options, file) in
+        [("-o a.toml", "a.toml"), ("-o json --out a.toml", "a.toml"), ("--out json", "json")]
+    {
+        assert_eq!(out(options), Ok(file.to_owned()));
+    }
+    assert!(out("-o json").is_err_and(|error| error.contains("--out FILE")));
+    assert!(out("-o a.toml --out b.toml").is_err_and(|error| error.contains("two output files")));
+    assert!(refused(&["shrink", "1"]).contains("--out <OUT.toml>"));
+}
+
+#[test]
+fn former_option_names_are_hidden_aliases() {
+    for (command, old, new) in
+        [("replay 1 --fork-at 5", "--futures=2", "--forks=2"), ("exhaust", "--rot", "--corruption")]
+    {
+        let with = |option| {
+            format!("{:?}", parsed::<Cli>(&format!("chronon-sim {command} {option}")).expect(option))
+        };
+        assert_eq!(with(old), with(new));
+    }
+}
+
+#[test]
+fn man_writes_one_page_per_command() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let dir = folder.path().join("man1");
+    let root = definition::<Cli>(PROGRAM);
+    let commands = commands(&root, PROGRAM);
+    assert_eq!(man::run(root.clone(), &dir, true), Ok(0));
+    assert_eq!(std::fs::read_dir(&dir).expect("the pages").count(), commands.len());
+    for command in commands {
+        let page = std::fs::read_to_string(dir.join(command.replace(' ', "-") + ".1")).expect(&command);
+        assert!(page.contains("Examples:") && !page.contains('\u{1b}'), "{page}");
+    }
+    let error = man::run(root, &dir.join("chronon-sim.1"), true).expect_err("not a directory");
+    assert!(error.starts_with("cannot write man pages into"), "{error}");
+}

@@ -1,0 +1,50 @@
+//! Describes faults for the explanation and the HTML report.
+
+use std::collections::BTreeSet;
+
+use crate::config::WorldConfig;
+use crate::env::net::Endpoint;
+use crate::faults::plan::FaultKind;
+use crate::units::show_span;
+
+/// Returns the fault's trace text, or a sentence if the fault isolates exactly one node.
+pub(super) fn describe(fault: &FaultKind, config: &WorldConfig) -> String {
+    let FaultKind::Cut { links, for_ns } = fault else { return fault.to_string() };
+    let cut: BTreeSet<(Endpoint, Endpoint)> = links.iter().copied().collect();
+    let nodes: Vec<Endpoint> = config.nodes.iter().copied().map(Endpoint::Node).collect();
+    let clients = config.client_ids().into_iter().map(Endpoint::Client);
+    let everyone: Vec<Endpoint> = nodes.iter().copied().chain(clients).collect();
+    for (peers, from) in [(&everyone, ""), (&nodes, " from the other nodes")] {
+        for node in &config.nodes {
+            let end = Endpoint::Node(*node);
+            let others = peers.iter().filter(|peer| **peer != end);
+            if cut == others.flat_map(|peer| [(end, *peer), (*peer, end)]).collect() {
+                return format!("node {node} is cut off{from} for {}", show_span(*for_ns));
+            }
+        }
+    }
+    fault.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::forgetful::failing;
+    use crate::time::SECOND;
+
+    #[test]
+    fn only_a_cut_of_all_links_of_a_node_is_called_cut_off() {
+        let (_, config) = failing();
+        let node = |index: usize| Endpoint::Node(config.nodes[index]);
+        let isolating = |peers: &[Endpoint]| FaultKind::Cut {
+            links: peers.iter().flat_map(|peer| [(node(2), *peer), (*peer, node(2))]).collect(),
+            for_ns: SECOND,
+        };
+        let mut peers = vec![node(0), node(1)];
+        assert_eq!(describe(&isolating(&peers), &config), isolating(&peers).to_string());
+        peers.push(node(3));
+        assert_eq!(describe(&isolating(&peers), &config), "node 3 is cut off from the other nodes for 1s");
+        peers.extend(config.client_ids().into_iter().map(Endpoint::Client));
+        assert_eq!(describe(&isolating(&peers), &config), "node 3 is cut off for 1s");
+    }
+}
