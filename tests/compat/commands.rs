@@ -1,6 +1,6 @@
-//! Commands, flags, their possible values, and environment variables.
+//! Checks commands, flags, their possible values, and environment variables.
 //!
-//! Help pages are read only to record a release. The tests ask whether a spelling is accepted, so a
+//! Help pages are read only to record a release. The tests check that a spelling is accepted, so a
 //! hidden alias passes. No probe gets as far as starting a node or opening a connection.
 
 use std::collections::BTreeMap;
@@ -37,8 +37,8 @@ pub fn accepted(programs: &Programs, lines: &Lines) -> Lines {
     let mut accepted = Lines::new();
     for batch in batches.into_values() {
         let flags: Vec<&str> = batch.iter().map(|line| split(line).1).collect();
-        let is_whole = parses(programs, &format!("{} {}", split(batch[0]).0, flags.join(" ")));
-        accepted.extend(batch.into_iter().filter(|line| is_whole || parses(programs, line)).cloned());
+        let all_parse = parses(programs, &format!("{} {}", split(batch[0]).0, flags.join(" ")));
+        accepted.extend(batch.into_iter().filter(|line| all_parse || parses(programs, line)).cloned());
     }
     accepted
 }
@@ -50,7 +50,7 @@ pub fn variables_read(programs: &Programs, lines: &Lines) -> Lines {
         let (variable, command) = line.split_once(' ').unwrap();
         let without = programs.run(command, &folder);
         assert!(!without.status.success(), "`{command}` has to fail for lack of arguments");
-        // A text has to be UTF-8, and a path cannot be empty.
+        // A text value must be UTF-8, and a path cannot be empty.
         [&b"\xff"[..], b"", b"?"].into_iter().any(|value| {
             let mut with = programs.command(command);
             with.env(variable, OsStr::from_bytes(value)).current_dir(folder.path());

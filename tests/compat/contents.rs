@@ -1,10 +1,10 @@
-//! The state that tools/make_fixtures.py writes, stated value by value.
+//! Checks the state that tools/make_fixtures.py writes, value by value.
 //!
-//! `check_*` functions change nothing. `use_*` functions consume the state, and so reveal what no
-//! query shows: secrets, attempt counts, ordering keys and waiting side effects.
+//! `check_*` functions change nothing. `use_*` functions consume the state, and so reveal data that
+//! no query shows: secrets, attempt counts, ordering keys and pending side effects.
 //!
-//! The fixtures were written in January 2025. Their leases and back-offs are over, and their other
-//! deadlines lie in the next century, so no assertion depends on today's date.
+//! The fixtures were written in January 2025. Their leases and backoffs have expired, and their
+//! other deadlines are in the next century, so no assertion depends on today's date.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
@@ -16,9 +16,9 @@ use jiff::Timestamp;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::programs::{Client, PATIENCE, assert_has, text, wait_until};
+use crate::programs::{Client, TIMEOUT, assert_has, text, wait_until};
 
-/// Prefixes of names: state in snapshots, and the same state in the journal behind them.
+/// Name prefixes of the two copies of the state: one in snapshots, one in the journal after them.
 pub const PARTS: [&str; 2] = ["snapshot", "journal"];
 
 /// The kind of fixture. A backup keeps neither attempts of open deliveries nor counters.
@@ -43,7 +43,7 @@ pub fn check_applications(client: &Client) {
         assert_has(&show("dead"), &json!({ "state": "given_up", "attempts": 1 }));
         assert_has(&show("waiting"), &json!({ "state": "under_way" }));
     }
-    // The first commands of the registers lie in the first chunk of their archive.
+    // The first register commands are in the first chunk of their group's archive.
     let is_greeting =
         |op| client.ask(&format!("log entry --group=1 --op={op}")).to_string().contains("hello");
     assert!((1..=4).any(is_greeting), "the archive lost the first write");
@@ -145,7 +145,8 @@ fn check_dead_letters(client: &Client, topic: &str, source: Source) {
     assert_eq!(replay(client, topic), kept.map(|id| format!("payload of {id}")));
 }
 
-/// The open and the resting delivery come again. The dropped and the discarded letter never do.
+/// Checks that the open delivery and the one in backoff are redelivered, and that the dropped and
+/// the discarded dead letter are not.
 fn use_deliveries(client: &Client, topic: &str, source: Source) {
     let (group, attempt) = (format!("{topic} workers"), if source == Source::Directory { 2 } else { 1 });
     let expected = json!([{ "id": "open", "attempt": attempt }, { "id": "resting", "attempt": attempt }]);
@@ -220,7 +221,7 @@ fn use_endpoints(client: &Client, part: &str) {
     client.ask(&format!("topic resume {part}-hooks"));
     let (sender, posts) = mpsc::channel();
     thread::spawn(move || sender.send(receive(&receiver)));
-    let (head, body) = posts.recv_timeout(PATIENCE).expect("the waiting event is posted");
+    let (head, body) = posts.recv_timeout(TIMEOUT).expect("the waiting event is posted");
     assert_eq!(body, "payload of unposted");
     let signed = format!("{}.{}.{body}", header(&head, "webhook-id"), header(&head, "webhook-timestamp"));
     let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64_STANDARD.decode(SECRET).unwrap());
@@ -246,7 +247,7 @@ fn header<'a>(head: &'a str, name: &str) -> &'a str {
     headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).unwrap_or_else(|| panic!("no {name} in {head}")).1
 }
 
-/// Claims for `"TOPIC GROUP"` until at least `count` deliveries have come. Sorts them by id.
+/// Claims from `"TOPIC GROUP"` until at least `count` deliveries have arrived. Sorts them by id.
 pub fn claim(client: &Client, group: &str, count: usize) -> Vec<Value> {
     let mut claimed = Vec::new();
     wait_until(&format!("{group} gets {count} deliveries"), || {
@@ -273,7 +274,7 @@ fn replay(client: &Client, topic: &str) -> Vec<String> {
     lines.iter().filter_map(|line| line["payload"].as_str().map(str::to_owned)).collect()
 }
 
-/// Looks up the id of a letter, which the fixture keeps in a register.
+/// Looks up the id of a letter of the post demo. The fixture stores it in a register.
 fn letter(client: &Client, part: &str, fate: &str) -> String {
     text(&client.ask(&format!("kv get {part}-{fate}"))["value"]).to_owned()
 }

@@ -1,5 +1,5 @@
-//! Golden vectors for docs/encoding.md. The bytes are written out from that page, so they hold any
-//! implementation of `chronon_core::codec` to it.
+//! Golden vectors for docs/encoding.md. The bytes were derived from that page, so they check any
+//! implementation of `chronon_core::codec` against it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;

@@ -1,5 +1,6 @@
-//! The interfaces of a release, each a sorted text file. A line that no longer holds fails a test;
-//! additions pass. The same code records a release and checks the current build.
+//! Checks the interfaces of a release, each recorded as a sorted text file. A line that is no
+//! longer true fails a test; additions pass. The same code records a release and checks the current
+//! build.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -49,7 +50,7 @@ fn check_node(release: &Release) {
     assert_kept(release, &node_outputs::observe(&Programs::current(), Some(&read(release, "metrics"))));
 }
 
-/// Tries each recorded line on the current build; `holding` returns those that still hold.
+/// Tries each recorded line on the current build. `holding` returns the lines that are still true.
 fn probe(release: &Release, name: &str, holding: fn(&Programs, &Lines) -> Lines) {
     assert_kept(release, &[(name, holding(&Programs::current(), &read(release, name)))]);
 }

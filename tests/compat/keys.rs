@@ -1,7 +1,7 @@
-//! Keys of configuration files and of scenario files.
+//! Checks the keys of configuration files and of scenario files.
 //!
-//! A probe is a file with that key alone. It is refused either way, for it is incomplete, but the
-//! error calls the key unknown only when it is.
+//! A probe is a file that contains only the key under test. The file is always rejected because it
+//! is incomplete, but the error says "unknown" only if the key is unknown.
 
 use std::fs;
 
@@ -21,7 +21,8 @@ pub fn config_accepted(programs: &Programs, keys: &Lines) -> Lines {
     })
 }
 
-/// A key is a path such as `fault[].crash.at`, in which `[]` marks an array of tables.
+/// Returns the accepted keys. A key is a path such as `fault[].crash.at`, in which `[]` marks an
+/// array of tables.
 pub fn scenario_accepted(_: &Programs, paths: &Lines) -> Lines {
     let folder = Folder::new("compat-scenario-keys");
     let file = folder.path().join("probe.toml");
@@ -47,7 +48,7 @@ fn known(keys: &Lines, error_for: impl Fn(&str) -> String) -> Lines {
     keys.iter().filter(is_known).cloned().collect()
 }
 
-/// Lists the flags of `serve` that are keys too.
+/// Lists the flags of `serve` that are also configuration keys.
 pub fn list_config(programs: &Programs, serve_help: &str) -> Lines {
     let key = |entry: &String| Some(entry.strip_prefix("--")?.split(' ').next()?.replace('-', "_"));
     config_accepted(programs, &section(serve_help, "Options:").iter().filter_map(key).collect())

@@ -1,10 +1,11 @@
-//! Both compatibility promises: stored data opens, and interfaces stay. See docs/compatibility.md.
+//! Tests both compatibility promises: stored data opens, and interfaces keep working. See
+//! docs/compatibility.md.
 //!
 //! Besides running the tests, this binary has two modes:
 //!
-//! * `--record BIN_DIR REVISION` writes down the interfaces of a release.
-//! * With [`programs::AS_SIMULATOR`] set it is `chronon-sim`, because Cargo builds no binary of
-//!   another package for a test.
+//! * `--record BIN_DIR REVISION` records the interfaces of a release.
+//! * With [`programs::AS_SIMULATOR`] set it acts as `chronon-sim`, because Cargo does not build the
+//!   binaries of other packages for a test.
 
 mod commands;
 mod contents;
@@ -28,7 +29,7 @@ use libtest_mimic::{Arguments, Trial};
 
 use programs::{Programs, Release};
 
-/// The releases whose data and interfaces are kept, each in the folder of its name.
+/// The releases to stay compatible with. Each has a folder of the same name.
 const RELEASES: [&str; 1] = ["729db8d"];
 
 fn main() -> ExitCode {

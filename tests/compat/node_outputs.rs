@@ -1,4 +1,5 @@
-//! A tour of a real cluster, which notes JSON keys, metrics, HTTP routes and gRPC services.
+//! Runs commands against a real cluster and records JSON keys, metrics, HTTP routes and gRPC
+//! services.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -13,7 +14,7 @@ use serde_json::Value;
 use crate::folder::Folder;
 use crate::interfaces::Lines;
 use crate::outputs::Shapes;
-use crate::programs::{Client, PATIENCE, Programs, stderr, text, wait_until};
+use crate::programs::{Client, Programs, TIMEOUT, stderr, text, wait_until};
 use crate::protobuf;
 
 struct Tour<'a> {
@@ -33,7 +34,7 @@ pub fn observe(programs: &Programs, expected_metrics: Option<&Lines>) -> [(&'sta
     }
     cluster.start(0).unwrap();
     let requests = cluster.addresses()[0];
-    wait_until("the node is ready", || client::status(requests, PATIENCE).is_ok_and(|report| report.ready));
+    wait_until("the node is ready", || client::status(requests, TIMEOUT).is_ok_and(|report| report.ready));
     let mut tour = Tour { client: Client::new(programs, &folder, &cluster), shapes };
     let http = cluster.http_address(0);
 
@@ -198,10 +199,10 @@ impl Tour<'_> {
     }
 }
 
-/// Scrapes until everything expected was seen. A recording scrapes for a fixed time instead.
+/// Scrapes until every expected line was seen. Without `expected`, scrapes for a fixed time.
 fn metrics(http: SocketAddr, expected: Option<&Lines>) -> Lines {
     let (start, mut seen) = (Instant::now(), Lines::new());
-    let limit = if expected.is_some() { PATIENCE } else { Duration::from_secs(20) };
+    let limit = if expected.is_some() { TIMEOUT } else { Duration::from_secs(20) };
     loop {
         seen.extend(request(http, "GET /metrics").1.lines().flat_map(series));
         if expected.is_some_and(|expected| expected.is_subset(&seen)) || start.elapsed() > limit {
@@ -228,7 +229,7 @@ fn series(line: &str) -> Vec<String> {
 /// Sends `"METHOD PATH"`, and returns the status code and the body.
 fn request(address: SocketAddr, route: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(format!("{route} HTTP/1.0\r\ncontent-length: 0\r\n\r\n").as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();

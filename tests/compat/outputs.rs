@@ -1,4 +1,4 @@
-//! JSON keys and exit statuses of commands, and the commands that need no running cluster.
+//! Records the JSON keys and exit statuses of commands, and runs the commands that need no cluster.
 
 use std::fs;
 use std::process::Output;
@@ -14,7 +14,7 @@ use crate::programs::{Programs, Release, json_lines, stderr};
 pub struct Shapes(pub Lines);
 
 impl Shapes {
-    /// Notes the exit status and the keys of everything printed. Returns the last value.
+    /// Records the exit status and the keys of everything printed. Returns the last value.
     pub fn note(&mut self, label: &str, output: &Output) -> Value {
         eprint!("{}", stderr(output));
         self.0.insert(format!("{label}: exit {}", output.status.code().unwrap()));
@@ -98,7 +98,7 @@ fn shapes(programs: &Programs, folder: &Folder, program: &str, commands: &[&str]
 /// Objects whose keys depend on what happened in a simulated run.
 const COUNTS: [&str; 6] = [".attempts", ".compared", ".fates", ".spared", "summary.faults", "tally.faults"];
 
-/// A run that fails, because it leaves the cluster no time to settle.
+/// A scenario that fails because it leaves the cluster no time to recover.
 const STALLS: &str = r#"
 name = "no time to heal"
 length = "20ms"

@@ -13,10 +13,10 @@ use crate::folder::{CHRONON, Folder, log_of};
 
 /// The variable that turns the test binary into `chronon-sim`.
 pub const AS_SIMULATOR: &str = "COMPAT_AS_SIMULATOR";
-/// The limit of every wait. It is generous because other tests share the machine.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+/// The timeout of every wait. It is generous because other tests share the machine.
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A named test of what a release left behind.
+/// A named test of a release's data or interfaces.
 pub type ReleaseTest = (&'static str, fn(&Release));
 
 /// The folder of a release.
@@ -116,7 +116,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// Starts the nodes that do not run, and waits until all are ready.
+/// Starts the nodes that are not running, and waits until all are ready.
 pub fn start(cluster: &mut LocalCluster) {
     cluster.start_all().unwrap();
     wait_until("every node is ready", || {
@@ -130,7 +130,7 @@ pub fn start(cluster: &mut LocalCluster) {
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
-        assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(start.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         thread::sleep(Duration::from_millis(100));
     }
 }

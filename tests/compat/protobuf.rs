@@ -1,4 +1,4 @@
-//! Services, messages, fields and enum values, as a running node tells them by reflection.
+//! Lists the services, messages, fields and enum values of a running node through gRPC reflection.
 
 use std::net::SocketAddr;
 
@@ -14,11 +14,11 @@ use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 use crate::interfaces::Lines;
-use crate::programs::PATIENCE;
+use crate::programs::TIMEOUT;
 
 pub fn observe(address: SocketAddr) -> Lines {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let endpoint = Channel::from_shared(format!("http://{address}")).unwrap().timeout(PATIENCE);
+        let endpoint = Channel::from_shared(format!("http://{address}")).unwrap().timeout(TIMEOUT);
         let channel = endpoint.connect().await.unwrap();
         let mut lines = Lines::new();
         for file in files(&channel).await {
@@ -64,7 +64,8 @@ async fn reflect(channel: &Channel, question: MessageRequest) -> MessageResponse
     answers.message().await.unwrap().unwrap().message_response.unwrap()
 }
 
-/// Calls a method without any message. A handler complains of that; a missing route is UNIMPLEMENTED.
+/// Calls a method without a message. A handler rejects that call; a missing route returns
+/// UNIMPLEMENTED.
 async fn is_served(channel: &Channel, path: &str) -> bool {
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await.unwrap();

@@ -1,4 +1,4 @@
-//! Scenario files and swarm results of a release are read, and mean what they meant.
+//! Checks that the scenario files and swarm results of a release load with the same meaning.
 
 use chronon_sim::scenario::{Scenario, files_of};
 use chronon_sim::standard::simulation;
@@ -26,7 +26,7 @@ fn read_scenarios(release: &Release) {
     let times: Vec<u64> = duel.plan.iter().map(|fault| fault.at.as_nanos() / 1_000_000).collect();
     assert_eq!(times, [5000, 6500, 20_000, 22_000]);
 
-    // `replay --save` writes spans with fractions down to the nanosecond.
+    // `replay --save` writes durations with nanosecond precision.
     let saved = load(&folder.path().join("saved/5.toml")).config;
     assert_eq!((saved.seed, saved.nodes.len(), saved.groups.len(), saved.plan.len()), (5, 1, 8, 51));
     assert_eq!((saved.faults_ns, saved.timeouts.heartbeat.as_nanos()), (72_635_941_779, 176_073_912));

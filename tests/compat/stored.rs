@@ -1,4 +1,5 @@
-//! Data directories and backups of a release open whole, and the cluster goes on working.
+//! Checks that the data directories and backups of a release open intact, and that the cluster
+//! keeps working.
 
 use chronon::cli::local_cluster::LocalCluster;
 use serde_json::{Value, json};
@@ -22,7 +23,7 @@ fn open_directories(release: &Release, fixture: &str, size: u16) {
     start(&mut cluster);
     let client = Client::new(&programs, &folder, &cluster);
 
-    // The cluster of three was founded with a fourth voter, which it removed.
+    // The three-node cluster was bootstrapped with a fourth voter, which was later removed.
     let voters: Vec<Value> = (1..=size).map(|node| json!({ "node": node, "votes": true })).collect();
     for report in client.rows("status") {
         let groups = report["groups"].as_array().unwrap();
@@ -33,7 +34,7 @@ fn open_directories(release: &Release, fixture: &str, size: u16) {
         }
     }
     contents::check_applications(&client);
-    check_topics_and_go_on(&client, &mut cluster, Source::Directory);
+    check_topics_across_a_crash(&client, &mut cluster, Source::Directory);
     contents::check_applications(&client);
     contents::use_applications(&client);
 }
@@ -46,11 +47,11 @@ fn restore_backup(release: &Release) {
     start(&mut cluster);
     let client = Client::new(&programs, &folder, &cluster);
     assert_has(&client.ask("cluster restore backup"), &json!({ "topics": 14 }));
-    check_topics_and_go_on(&client, &mut cluster, Source::Backup);
+    check_topics_across_a_crash(&client, &mut cluster, Source::Backup);
 }
 
 /// Checks the topics before and after a crash, with writes of this build on top of the old data.
-fn check_topics_and_go_on(client: &Client, cluster: &mut LocalCluster, source: Source) {
+fn check_topics_across_a_crash(client: &Client, cluster: &mut LocalCluster, source: Source) {
     contents::check_topics(client, source);
     client.ask("topic create fresh");
     client.ask("publish fresh news --id=new --in=1s");

@@ -1,4 +1,5 @@
-//! Files in memory, behind a disk that takes no time and never fails: an engine can be started on what a power failure left.
+//! An in-memory disk that completes at once and never fails. Tests use it to start a storage engine
+//! on the files that a power failure left.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,10 +9,10 @@ use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOutcome, FileId, VirtualDisk};
 use chronon_core::types::Blob;
 
-/// What a disk holds.
+/// The contents of a disk, by file.
 pub type Image = BTreeMap<FileId, Bytes>;
 
-/// The disk. Whoever has made it sees what is written.
+/// A disk backed by an [`Image`]. Its creator shares the image and sees every write.
 pub struct ImageDisk {
     files: Rc<RefCell<Image>>,
     done: Vec<DiskDone>,
@@ -60,7 +61,7 @@ impl VirtualDisk for ImageDisk {
     }
 }
 
-/// Writes into a file that is there; other images that share it stay as they are.
+/// Writes into an existing file. Other images that share the file's bytes are not changed.
 pub fn write(image: &mut Image, file: FileId, offset: usize, data: &[u8]) {
     let mut bytes = Vec::from(image.remove(&file).expect("it is there"));
     bytes[offset..offset + data.len()].copy_from_slice(data);

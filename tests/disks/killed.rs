@@ -1,5 +1,7 @@
-//! A real disk whose crash is a `SIGKILL`: what a script submits right before one is done by a child process, which dies in the middle
-//! of it. The child is this program, and lays out the same script.
+//! A real disk that is crashed by `SIGKILL`.
+//!
+//! A child process runs the operations that a script submits right before a crash, and dies while
+//! they are in flight. The child is this test binary, and generates the same script from the seed.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
@@ -15,26 +17,26 @@ use serde::{Deserialize, Serialize};
 use crate::script::{Step, script};
 use crate::subjects::{Real, Subject};
 
-/// The disk.
+/// A real disk whose last operations before each crash run in a child process.
 pub struct Killed {
     real: Real,
     seed: u64,
-    /// Submitted, and kept back until it is known whether a crash follows.
+    /// Submitted operations, held back until it is known whether a crash follows.
     burst: Vec<DiskOp>,
 }
 
-/// What a child is to do.
+/// The instructions for a child process.
 #[derive(Deserialize, Serialize)]
-struct Order {
+struct ChildTask {
     backend: String,
     directory: PathBuf,
     seed: u64,
-    /// Which operations of the script.
+    /// The script operations to run.
     ids: Vec<u64>,
 }
 
 impl Killed {
-    /// For the script of this seed.
+    /// Creates a disk for the script of `seed`.
     pub fn new(backend: Backend, seed: u64) -> Self {
         Self { real: Real::new(backend), seed, burst: Vec::new() }
     }
@@ -53,10 +55,10 @@ impl Subject for Killed {
     fn crash(&mut self) -> Vec<DiskDone> {
         let (seed, ids) = (self.seed, self.burst.drain(..).map(|op| op.id().0).collect());
         let output = self.real.restart_after(|backend, directory| {
-            let order = Order { backend: backend.to_string(), directory: directory.to_owned(), seed, ids };
+            let task = ChildTask { backend: backend.to_string(), directory: directory.to_owned(), seed, ids };
             Command::new(std::env::current_exe().expect("a test has a file"))
                 .args(["--exact", TEST, "--nocapture"])
-                .env(ORDER, serde_json::to_string(&order).expect("its path is text"))
+                .env(TASK_VARIABLE, serde_json::to_string(&task).expect("its path is text"))
                 .output()
                 .expect("it can be run")
         });
@@ -69,10 +71,11 @@ impl Subject for Killed {
     }
 }
 
-/// In a child: submits what it was ordered to, tells what is done, and is killed when some of it is.
-pub fn die_if_ordered() {
-    let Ok(order) = std::env::var(ORDER) else { return };
-    let Order { backend, directory, seed, ids } = serde_json::from_str(&order).expect("it is an order");
+/// In a child process, submits the task's operations, prints the ids of those that completed, and
+/// kills itself partway through. Does nothing in any other process.
+pub fn run_if_child() {
+    let Ok(task) = std::env::var(TASK_VARIABLE) else { return };
+    let ChildTask { backend, directory, seed, ids } = serde_json::from_str(&task).expect("it is an order");
     let (backend, wake): (Backend, _) =
         (backend.parse().expect("it is one"), Wake::new().expect("there are files left"));
     let directory = DataDirectory::open(&directory).expect("it is there");
@@ -85,7 +88,7 @@ pub fn die_if_ordered() {
         }
     }
     disk.kick();
-    // Where in a script a burst begins is as good as drawn.
+    // The id of a burst's first operation is effectively random.
     let awaited = ids.first().map_or(0, |first| *first as usize % ids.len());
     let mut done = Vec::new();
     while done.len() < awaited {
@@ -96,7 +99,7 @@ pub fn die_if_ordered() {
     kill_process(getpid(), Signal::KILL).expect("a process may kill itself");
 }
 
-/// The test that begins with [`die_if_ordered`].
-const TEST: &str = "what_a_killed_process_leaves_conforms_on_either_disk";
-/// The variable that holds the order of a child.
-const ORDER: &str = "CHRONON_KILLED_DISK";
+/// The name of the test that begins with [`run_if_child`].
+const TEST: &str = "both_backends_conform_after_a_kill";
+/// The environment variable that passes the task to a child.
+const TASK_VARIABLE: &str = "CHRONON_KILLED_DISK";

@@ -1,7 +1,10 @@
-//! One suite for every disk: the same operations, with crashes, on the simulated disk and on the real ones. What a disk
-//! shows must be what the model allows, so that what the simulator proves holds of what runs in production.
+//! A conformance suite for all disk implementations.
 //!
-//! A crash of a real disk here is a disk that is dropped, or a process that is killed with operations in flight; power cuts are not this suite's.
+//! The same operations and crashes run on the simulated disk and on the real backends. Every result
+//! must be one that the model allows, so that the simulator's findings also apply to production.
+//!
+//! A real disk crashes here by being dropped, or by its process being killed with operations in
+//! flight. Real power cuts are tested in `tests/real_faults/`.
 
 mod image;
 mod killed;
@@ -18,8 +21,8 @@ use model::Model;
 use script::{Step, script};
 use subjects::{Lying, Real, Simulated, Subject};
 
-/// Runs a script; what the subject showed that the model does not allow.
-fn judge(subject: &mut dyn Subject, steps: &[Step]) -> Result<Model, String> {
+/// Runs a script. Fails with the first result that the model does not allow.
+fn run_script(subject: &mut dyn Subject, steps: &[Step]) -> Result<Model, String> {
     let mut model = Model::default();
     for step in steps {
         match step {
@@ -46,28 +49,28 @@ fn judge(subject: &mut dyn Subject, steps: &[Step]) -> Result<Model, String> {
 
 /// Waits until nothing is in flight.
 fn settle(subject: &mut dyn Subject, model: &mut Model) -> Result<(), String> {
-    let mut patience = 20_000;
+    let mut polls_left = 20_000;
     while model.in_flight() > 0 {
         for done in subject.poll() {
             model.complete(&done)?;
         }
-        patience -= 1;
-        if patience == 0 {
+        polls_left -= 1;
+        if polls_left == 0 {
             return Err(format!("{} operations never complete", model.in_flight()));
         }
     }
     Ok(())
 }
 
-/// Says so where a disk cannot be tested.
-fn is_granted(backend: Backend) -> bool {
+/// Returns true if the backend is available on this machine. Otherwise prints the reason.
+fn is_available(backend: Backend) -> bool {
     Backend::granted(&[backend]).inspect_err(|refused| eprintln!("skipped: {refused}")).is_ok()
 }
 
 fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
     let (mut reads, mut survived, mut lost, mut replaced) = (0, 0, 0, 0);
     for seed in 1..=SEEDS {
-        match judge(&mut *make(seed), &script(seed)) {
+        match run_script(&mut *make(seed), &script(seed)) {
             Ok(model) => {
                 reads += model.compared;
                 survived += model.survived;
@@ -96,18 +99,18 @@ fn the_synchronous_disk_conforms() {
 
 #[test]
 fn the_disk_on_io_uring_conforms() {
-    if is_granted(Backend::IoUring) {
+    if is_available(Backend::IoUring) {
         conforms(|_| Box::new(Real::new(Backend::IoUring)));
     }
 }
 
 #[test]
-fn what_a_killed_process_leaves_conforms_on_either_disk() {
-    killed::die_if_ordered();
-    for backend in [Backend::IoUring, Backend::Sync].into_iter().filter(|backend| is_granted(*backend)) {
+fn both_backends_conform_after_a_kill() {
+    killed::run_if_child();
+    for backend in [Backend::IoUring, Backend::Sync].into_iter().filter(|backend| is_available(*backend)) {
         let (mut survived, mut lost) = (0, 0);
         for seed in 1..=KILLED_SEEDS {
-            let judged = judge(&mut Killed::new(backend, seed), &script(seed));
+            let judged = run_script(&mut Killed::new(backend, seed), &script(seed));
             let model = judged.unwrap_or_else(|what| panic!("{backend}, script {seed}: {what}"));
             survived += model.survived;
             lost += model.lost;
@@ -118,15 +121,15 @@ fn what_a_killed_process_leaves_conforms_on_either_disk() {
 }
 
 #[test]
-fn a_disk_that_forgets_a_write_is_told() {
-    let told = |seed| judge(&mut Lying::about_writes(seed), &script(seed)).is_err();
-    assert!((1..=SEEDS).all(told));
+fn a_disk_that_drops_a_write_is_rejected() {
+    let is_rejected = |seed| run_script(&mut Lying::about_writes(seed), &script(seed)).is_err();
+    assert!((1..=SEEDS).all(is_rejected));
 }
 
 #[test]
-fn a_disk_that_answers_a_barrier_before_its_writes_is_told() {
-    let told = |seed| judge(&mut Lying::about_barriers(seed), &script(seed)).is_err();
-    assert!((1..=SEEDS).all(told));
+fn a_disk_that_completes_a_barrier_before_its_writes_is_rejected() {
+    let is_rejected = |seed| run_script(&mut Lying::about_barriers(seed), &script(seed)).is_err();
+    assert!((1..=SEEDS).all(is_rejected));
 }
 
 const SEEDS: u64 = 12;

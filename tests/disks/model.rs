@@ -1,4 +1,4 @@
-//! What a disk may show.
+//! A reference model of the results that a disk may return, before and after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,39 +7,39 @@ use chronon_core::types::Blob;
 
 use crate::script::{BLOCKS, FILES};
 
-/// What is known of a disk.
+/// The known state of a disk.
 #[derive(Debug, Default)]
 pub struct Model {
     files: BTreeMap<FileId, Vec<Block>>,
-    /// Each with its place in the order of submission.
-    flying: BTreeMap<DiskOpId, (u64, DiskOp)>,
+    /// Operations in flight, each with its submission number.
+    pending: BTreeMap<DiskOpId, (u64, DiskOp)>,
     serial: u64,
-    /// After a crash: what each block may hold is read before anything else is asked.
+    /// True from a crash until every file was read back. No other operation runs in that time.
     after_crash: bool,
-    /// Files that a crash may have left away.
-    doubtful: BTreeSet<FileId>,
-    /// Files that a crash may have left as they were, or replaced by ones of this content, all of it.
+    /// Files that may be missing after a crash.
+    maybe_missing: BTreeSet<FileId>,
+    /// Files that a crash left either unchanged or entirely replaced with this content.
     replaced: BTreeMap<FileId, u64>,
-    /// Sectors that were compared.
+    /// The number of sectors compared.
     pub compared: u64,
-    /// Speculative sectors that a crash left, and those that it did not.
+    /// The numbers of written but unsynced sectors that survived a crash, and that did not.
     pub survived: u64,
     pub lost: u64,
-    /// Files that a crash left replaced.
+    /// The number of files found replaced after a crash.
     pub replaced_whole: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Block {
-    /// What a crash is sure to leave, by sector.
+    /// The content of each sector as of the last barrier.
     durable: [u64; SECTORS],
-    /// Writes since, oldest first: place in the order of submission, and content.
+    /// Later writes, oldest first, as (submission number, content).
     speculative: Vec<(u64, u64)>,
 }
 
 impl Model {
     pub fn in_flight(&self) -> usize {
-        self.flying.len()
+        self.pending.len()
     }
 
     pub fn submit(&mut self, op: &DiskOp) {
@@ -51,16 +51,17 @@ impl Model {
                 block.speculative.push((serial, number));
             }
         }
-        self.flying.insert(op.id(), (self.serial, op.clone()));
+        self.pending.insert(op.id(), (self.serial, op.clone()));
     }
 
     pub fn complete(&mut self, done: &DiskDone) -> Result<(), String> {
-        let (serial, op) = self.flying.remove(&done.id).ok_or_else(|| format!("{done} completes nothing"))?;
+        let (serial, op) =
+            self.pending.remove(&done.id).ok_or_else(|| format!("{done} completes nothing"))?;
         let exists = |file| self.files.contains_key(file);
         match (&op, &done.outcome) {
             (DiskOp::Allocate { file, .. }, DiskOutcome::Done) => {
                 self.files.insert(*file, file_of(0));
-                self.doubtful.remove(file);
+                self.maybe_missing.remove(file);
                 Ok(())
             }
             (DiskOp::Put { file, data, .. }, DiskOutcome::Done) => {
@@ -70,7 +71,7 @@ impl Model {
             (DiskOp::Write { file, .. }, DiskOutcome::Done) if exists(file) => Ok(()),
             (DiskOp::Barrier { .. }, DiskOutcome::Done) => self.cover(serial),
             (DiskOp::Write { file, .. } | DiskOp::Read { file, .. }, DiskOutcome::Missing)
-                if !exists(file) || self.doubtful.contains(file) =>
+                if !exists(file) || self.maybe_missing.contains(file) =>
             {
                 self.files.remove(file);
                 Ok(())
@@ -92,18 +93,18 @@ impl Model {
         }
     }
 
-    /// Everything in flight is gone; the reads that say what is left.
+    /// Drops all operations in flight. Returns the reads that reveal the disk's contents.
     pub fn crash(&mut self) -> Vec<DiskOp> {
-        for (_, op) in std::mem::take(&mut self.flying).into_values() {
+        for (_, op) in std::mem::take(&mut self.pending).into_values() {
             match op {
                 DiskOp::Allocate { file, .. } => {
-                    self.doubtful.insert(file);
+                    self.maybe_missing.insert(file);
                     self.files.entry(file).or_insert_with(|| file_of(0));
                 }
                 DiskOp::Put { file, data, .. } => {
                     self.replaced.insert(file, number_of(&data));
                     if !self.files.contains_key(&file) {
-                        self.doubtful.insert(file);
+                        self.maybe_missing.insert(file);
                         self.files.insert(file, file_of(0));
                     }
                 }
@@ -121,9 +122,9 @@ impl Model {
         reads.collect()
     }
 
-    /// What was submitted before `serial` is durable, and must all have completed.
+    /// Makes all writes submitted before `serial` durable. Fails if one of them has not completed.
     fn cover(&mut self, serial: u64) -> Result<(), String> {
-        let early = self.flying.values().find(|(at, op)| *at < serial && matches!(op, DiskOp::Write { .. }));
+        let early = self.pending.values().find(|(at, op)| *at < serial && matches!(op, DiskOp::Write { .. }));
         if let Some((_, write)) = early {
             return Err(format!("a barrier completes before {}", write.id().0));
         }
@@ -137,7 +138,7 @@ impl Model {
     }
 
     fn compare(&mut self, file: FileId, offset: u64, data: &[u8]) -> Result<(), String> {
-        let (after_crash, zeroed) = (self.after_crash, self.doubtful.contains(&file));
+        let (after_crash, zeroed) = (self.after_crash, self.maybe_missing.contains(&file));
         if let Some(number) = self.replaced.remove(&file)
             && uniform(data) == Some(number)
         {
@@ -192,24 +193,24 @@ impl Model {
         }
     }
 
-    /// What a crash left is known.
+    /// Ends the read-back after a crash.
     pub fn recovered(&mut self) {
         self.after_crash = false;
-        self.doubtful.clear();
+        self.maybe_missing.clear();
     }
 }
 
-/// A file that holds one number over and over, durably.
+/// Returns a durable file filled with `number`.
 fn file_of(number: u64) -> Vec<Block> {
     vec![Block { durable: [number; SECTORS], speculative: Vec::new() }; BLOCKS as usize]
 }
 
-/// The number that a write's content repeats.
+/// Returns the number that fills a write.
 fn number_of(data: &Blob) -> u64 {
     u64::from_le_bytes(data.as_slice()[..8].try_into().expect("it is not empty"))
 }
 
-/// The number that these bytes hold over and over.
+/// Returns the number that fills `bytes`, or `None` if they are not uniform.
 fn uniform(bytes: &[u8]) -> Option<u64> {
     let mut words = bytes.chunks(8).map(|word| u64::from_le_bytes(word.try_into().expect("it is whole")));
     let first = words.next()?;
@@ -218,5 +219,5 @@ fn uniform(bytes: &[u8]) -> Option<u64> {
 
 const SECTOR_BYTES: usize = 512;
 const SECTORS: usize = BLOCK_BYTES / SECTOR_BYTES;
-/// Ids of the reads after a crash: beyond those of any script.
+/// The first id of the reads after a crash. It is above the ids of any script.
 const READS_FROM: u64 = 1 << 32;

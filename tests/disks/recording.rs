@@ -1,4 +1,4 @@
-//! A disk that remembers what it was asked and what it answered, in which order.
+//! A disk wrapper that records submissions and completions in order.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -6,7 +6,7 @@ use std::rc::Rc;
 use chronon_core::engine::{DiskDone, DiskOp, VirtualDisk};
 use chronon_core::types::Op;
 
-/// One thing that happened.
+/// One recorded event.
 #[derive(Clone, Debug)]
 pub enum Event {
     Submitted(DiskOp),
@@ -15,10 +15,10 @@ pub enum Event {
     Acknowledged(Op),
 }
 
-/// What happened, oldest first.
+/// The recorded events, oldest first.
 pub type Log = Rc<RefCell<Vec<Event>>>;
 
-/// The disk.
+/// A disk that passes operations to `disk` and records them in `log`.
 pub struct Recording {
     pub disk: Box<dyn VirtualDisk>,
     pub log: Log,

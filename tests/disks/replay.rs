@@ -1,6 +1,9 @@
-//! Durability proved by replay: what a journal asked of a real disk is recorded; at every moment of it the power fails, the
-//! disk keeps any subset of the sectors that no barrier covers, and what is then on it is held against what was
-//! acknowledged by then: as an inspection reads it, and as an engine does that is started on it.
+//! Tests durability by replaying the journal's disk operations with a power failure at every step.
+//!
+//! The test records the operations that a journal issues to a real disk. At each point of the
+//! recording, the disk may keep any subset of the sectors that no fsync barrier covers. Every entry
+//! acknowledged by then must be in the resulting image, both for offline inspection and for an
+//! engine that starts on it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,19 +24,19 @@ use chronon_core::types::{Archiving, EntryHeader, GroupId, Nanos, Op};
 use chronon_sim::random::{Draw, Purpose, Randomness};
 
 use crate::image::{self, Image, ImageDisk};
-use crate::is_granted;
+use crate::is_available;
 use crate::recording::{Event, Log, Recording};
 
-/// A run that was recorded.
+/// A recorded run.
 struct Run {
-    /// What the disk held before it.
+    /// The files before the run.
     files: BTreeMap<FileId, Vec<u8>>,
     events: Vec<Event>,
-    /// What was appended, from op 1.
+    /// The appended entries, from op 1.
     entries: Vec<EntryHeader>,
 }
 
-/// A journal that rolls over several small segments, frees them and uses them again.
+/// Records a journal that fills several small segments, frees them and reuses them.
 fn record(backend: Backend, config: EngineConfig) -> Run {
     let beside =
         std::env::current_exe().expect("a test has a file").parent().expect("in a folder").to_owned();
@@ -67,10 +70,11 @@ fn write(backend: Backend, config: EngineConfig, path: &Path) -> (Log, Vec<Entry
     let mut draw = Randomness::new(7, 0).draw(Purpose::Workload, 0, &[]);
     let mut entries = Vec::new();
     for flush in 0..FLUSHES {
-        // First short flushes, one at a time: every subset of their sectors can be tried. Then longer ones that overlap.
+        // The first flushes are short and sequential, so that every subset of their sectors can be
+        // tried. Later ones are longer and overlap.
         let (overlap, most, bytes_max) = if flush < FLUSHES / 2 { (false, 1, 2000) } else { (true, 3, 4000) };
         for _ in 0..1 + draw.below(most) {
-            // Some are written from where they lie.
+            // Some payloads are large enough to be written without a copy.
             let bytes =
                 draw.below(bytes_max) as usize + if overlap && flush % 4 == 0 { 2 * BLOCK_BYTES } else { 0 };
             entries.push(lone.append(Bytes::from(vec![draw.below(256) as u8; bytes])).expect("it is open"));
@@ -85,22 +89,22 @@ fn write(backend: Backend, config: EngineConfig, path: &Path) -> (Log, Vec<Entry
     (log, entries)
 }
 
-/// What is known of the disk at a moment of the run.
-struct Moment {
+/// The state of the disk at one point of the run.
+struct DiskState {
     files: Image,
-    /// Writes that no barrier covers, in the order of their submission.
+    /// Writes that no barrier covers, in submission order.
     uncovered: Vec<(u64, FileId, usize, Bytes)>,
     allocating: BTreeMap<DiskOpId, (FileId, usize)>,
     putting: BTreeMap<DiskOpId, (FileId, Bytes)>,
-    /// How much had been submitted before each barrier.
+    /// The submission number of each barrier in flight.
     barriers: BTreeMap<DiskOpId, u64>,
-    /// Writes that have not completed, each with its place among all that was submitted.
+    /// The submission number of each write in flight.
     writing: BTreeMap<DiskOpId, u64>,
     submitted: u64,
     acknowledged: Op,
 }
 
-impl Moment {
+impl DiskState {
     fn start(files: &BTreeMap<FileId, Vec<u8>>) -> Self {
         Self {
             files: files.iter().map(|(file, bytes)| (*file, Bytes::from(bytes.clone()))).collect(),
@@ -114,9 +118,12 @@ impl Moment {
         }
     }
 
+    /// Advances past `event`.
+    ///
     /// # Errors
-    /// When a barrier completes before a write that was submitted earlier.
-    fn pass(&mut self, event: &Event) -> Result<(), String> {
+    ///
+    /// Fails if a barrier completes before a write that was submitted earlier.
+    fn advance(&mut self, event: &Event) -> Result<(), String> {
         match event {
             Event::Submitted(op) => {
                 self.submitted += 1;
@@ -159,7 +166,8 @@ impl Moment {
         Ok(())
     }
 
-    /// The sectors that the power's failure may keep or lose: of which write, and which of it.
+    /// Returns the sectors that a power failure may keep or lose, as (write index, sector in the
+    /// write).
     fn sectors(&self) -> Vec<(usize, usize)> {
         let of = |(index, (_, _, _, data)): (usize, &(u64, FileId, usize, Bytes))| {
             (0..data.len() / SECTOR_BYTES).map(move |sector| (index, sector))
@@ -167,7 +175,7 @@ impl Moment {
         self.uncovered.iter().enumerate().flat_map(of).collect()
     }
 
-    /// The disk as the power's failure leaves it.
+    /// Returns the disk after a power failure that keeps the sectors selected by `keeps`.
     fn image(&self, keeps: impl Fn(usize) -> bool, draw: &mut Draw) -> Image {
         let mut image: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
         for (_, (index, sector)) in self.sectors().into_iter().enumerate().filter(|(unit, _)| keeps(*unit)) {
@@ -190,9 +198,9 @@ impl Moment {
     }
 }
 
-/// Starts an engine on the image, which believes checksums, reads again what is doubtful and records where the journal ended. What it
-/// finds is judged, and so is what it leaves.
-fn judge_start(image: Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<(), String> {
+/// Starts an engine on the image, and checks both the log that it recovers and the files that it
+/// leaves. Recovery trusts checksums, re-reads doubtful blocks and records where the journal ended.
+fn check_recovery(image: Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<(), String> {
     let files = Rc::new(RefCell::new(image));
     let (_, opened) = LoneEngine::open(config(), Box::new(ImageDisk::new(&files)), &mut || Ok(()))
         .map_err(|error| format!("a start fails: {error}"))?;
@@ -200,19 +208,19 @@ fn judge_start(image: Image, acknowledged: Op, entries: &[EntryHeader]) -> Resul
         return Err(format!("a start finds the snapshot of op {op}, which is not whole"));
     }
     let found = opened.logs.get(&GROUP).and_then(|log| log.entries.keys().next_back().copied());
-    // What a start has found, its node may acknowledge.
+    // A node may acknowledge any entry that it recovered.
     let acknowledged = acknowledged.max(found.unwrap_or_default());
-    let covered =
-        judge(&files.borrow(), acknowledged, entries).map_err(|what| format!("after a start: {what}"))?;
-    judge_log(&opened.logs, covered, acknowledged, entries).map_err(|what| format!("in a start: {what}"))
+    let covered = check_image(&files.borrow(), acknowledged, entries)
+        .map_err(|what| format!("after a start: {what}"))?;
+    check_log(&opened.logs, covered, acknowledged, entries).map_err(|what| format!("in a start: {what}"))
 }
 
-/// Inspects the image; up to which op snapshot and archive stand for the log.
-fn judge(image: &Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<Op, String> {
+/// Inspects the image. Returns the last op that both the snapshot and the archive cover.
+fn check_image(image: &Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<Op, String> {
     let read = |file| image.get(&file).map(|bytes| ReadFile { bytes: bytes.clone(), unreadable: Vec::new() });
     let inspection = inspect(read)?;
-    if let Some(rotten) = inspection.findings.iter().find(|finding| finding.damage != Damage::Torn) {
-        return Err(format!("flush {} is called rotten: {:?}", rotten.flush, rotten.damage));
+    if let Some(corrupt) = inspection.findings.iter().find(|finding| finding.damage != Damage::Torn) {
+        return Err(format!("flush {} is called rotten: {:?}", corrupt.flush, corrupt.damage));
     }
     if let Some(gone) = inspection.snapshots.iter().find(|snapshot| !snapshot.is_whole) {
         return Err(format!("the manifest names snapshot {}, which is not whole", gone.slot));
@@ -227,12 +235,12 @@ fn judge(image: &Image, acknowledged: Op, entries: &[EntryHeader]) -> Result<Op,
     }
     let covered =
         inspection.snapshots.iter().map(|snapshot| snapshot.op).max().unwrap_or_default().min(archived);
-    judge_log(&inspection.logs?, covered, acknowledged, entries)?;
+    check_log(&inspection.logs?, covered, acknowledged, entries)?;
     Ok(covered)
 }
 
-/// Holds a log against what was acknowledged and what was ever appended.
-fn judge_log(
+/// Checks that the log has every acknowledged entry, and only entries that were appended.
+fn check_log(
     logs: &BTreeMap<GroupId, RecoveredLog>,
     covered: Op,
     acknowledged: Op,
@@ -258,7 +266,7 @@ fn judge_log(
     Ok(())
 }
 
-/// How much was tried.
+/// Counts of the cases that a replay tried.
 #[derive(Debug, Default)]
 struct Tried {
     moments: u64,
@@ -267,11 +275,11 @@ struct Tried {
     starts: u64,
 }
 
-/// Lets the power fail at every moment of the run.
+/// Simulates a power failure at every point of the run.
 fn replay(run: &Run) -> Result<Tried, String> {
-    let (mut moment, mut tried) = (Moment::start(&run.files), Tried::default());
+    let (mut moment, mut tried) = (DiskState::start(&run.files), Tried::default());
     for (index, event) in run.events.iter().enumerate() {
-        moment.pass(event)?;
+        moment.advance(event)?;
         if matches!(event, Event::Submitted(DiskOp::Read { .. } | DiskOp::Barrier { .. })) {
             continue;
         }
@@ -291,13 +299,13 @@ fn replay(run: &Run) -> Result<Tried, String> {
             }
             tried.images += 1;
             let image = moment.image(|unit| keep[unit], &mut draw);
-            let judged = if draw.below(STARTED_ONE_IN) == 0 {
+            let checked = if draw.below(STARTED_ONE_IN) == 0 {
                 tried.starts += 1;
-                judge_start(image, moment.acknowledged, &run.entries)
+                check_recovery(image, moment.acknowledged, &run.entries)
             } else {
-                judge(&image, moment.acknowledged, &run.entries).map(drop)
+                check_image(&image, moment.acknowledged, &run.entries).map(drop)
             };
-            judged.map_err(|what| {
+            checked.map_err(|what| {
                 format!("after event {index}, sample {sample} of {sectors} sectors: {what}")
             })?;
         }
@@ -305,7 +313,7 @@ fn replay(run: &Run) -> Result<Tried, String> {
     Ok(tried)
 }
 
-fn holds(backend: Backend) {
+fn assert_durable(backend: Backend) {
     let run = record(backend, config());
     let tried = replay(&run).unwrap_or_else(|what| panic!("{backend}: {what}"));
     eprintln!("{backend}: {tried:?}, {} entries", run.entries.len());
@@ -327,36 +335,36 @@ fn holds(backend: Backend) {
 }
 
 #[test]
-fn what_was_acknowledged_survives_any_power_failure_on_io_uring() {
-    if is_granted(Backend::IoUring) {
-        holds(Backend::IoUring);
+fn acknowledged_entries_survive_any_power_failure_on_io_uring() {
+    if is_available(Backend::IoUring) {
+        assert_durable(Backend::IoUring);
     }
 }
 
 #[test]
-fn what_was_acknowledged_survives_any_power_failure_on_threads() {
-    holds(Backend::Sync);
+fn acknowledged_entries_survive_any_power_failure_on_threads() {
+    assert_durable(Backend::Sync);
 }
 
 #[test]
-fn what_a_journal_in_a_hurry_acknowledged_survives_any_power_failure() {
+fn acknowledged_entries_survive_any_power_failure_in_large_segment_mode() {
     let ever = Nanos::from_secs(3600);
-    let hurried = EngineConfig {
+    let large_segments = EngineConfig {
         segment_hurried_within: ever,
         segment_calm_after: ever,
         long_flush_bytes: 2000,
         ..config()
     };
-    let backend = if is_granted(Backend::IoUring) { Backend::IoUring } else { Backend::Sync };
-    let run = record(backend, hurried);
-    let is_long = |event: &Event| matches!(event, Event::Submitted(DiskOp::Allocate { file: FileId::Segment(_), bytes, .. }) if *bytes > hurried.segment_bytes);
+    let backend = if is_available(Backend::IoUring) { Backend::IoUring } else { Backend::Sync };
+    let run = record(backend, large_segments);
+    let is_long = |event: &Event| matches!(event, Event::Submitted(DiskOp::Allocate { file: FileId::Segment(_), bytes, .. }) if *bytes > large_segments.segment_bytes);
     assert!(run.events.iter().any(is_long), "no segment was long");
     let tried = replay(&run).unwrap_or_else(|what| panic!("{backend}: {what}"));
     assert!(tried.images > 10_000 && tried.starts > 2_000, "too little was tried: {tried:?}");
 }
 
 #[test]
-fn a_disk_whose_barriers_do_nothing_is_found_out() {
+fn a_disk_whose_barriers_do_nothing_is_detected() {
     let mut run = record(Backend::Sync, config());
     let half = run.events.len() / 2;
     let mut place = 0..;
@@ -364,7 +372,7 @@ fn a_disk_whose_barriers_do_nothing_is_found_out() {
         let late = place.next().is_some_and(|place| place > half);
         !(late && matches!(event, Event::Submitted(DiskOp::Barrier { .. })))
     });
-    let told = replay(&run).expect_err("acknowledged entries are gone");
+    let error = replay(&run).expect_err("acknowledged entries are gone");
     let losses = [
         "was acknowledged, and is lost",
         "which is not whole",
@@ -372,16 +380,16 @@ fn a_disk_whose_barriers_do_nothing_is_found_out() {
         "rotten behind offset",
         "no two equal copies",
     ];
-    assert!(losses.iter().any(|loss| told.contains(loss)), "{told}");
+    assert!(losses.iter().any(|loss| error.contains(loss)), "{error}");
 }
 
-/// Short chunks, and all of them are kept.
+/// Small chunks, all of them retained.
 const ARCHIVE: Archiving = Archiving { chunk_bytes: 8 << 10, chunks_max: 1000 };
 const FLUSHES: u64 = 120;
 const SECTOR_BYTES: usize = 512;
-/// Moments with no more sectors than this are tried with every subset of them.
+/// Points with at most this many unsynced sectors are tried with every subset of them.
 const EXHAUSTIVE_SECTORS_MAX: usize = 8;
-/// Images of other moments.
+/// The number of images sampled at any other point.
 const SAMPLES: u64 = 24;
-/// An engine is started on one image in so many; the others are inspected alone, which takes less.
+/// An engine is started on one in this many images. The others are only inspected, which is faster.
 const STARTED_ONE_IN: u64 = 8;

@@ -1,4 +1,4 @@
-//! What a disk is asked, laid out before the run.
+//! Generates random scripts of disk operations and crashes.
 
 use std::collections::BTreeSet;
 
@@ -6,22 +6,23 @@ use chronon_core::engine::{BLOCK_BYTES, DiskOp, DiskOpId, FileId};
 use chronon_core::types::Blob;
 use chronon_sim::random::{Draw, Purpose, Randomness};
 
-/// One thing that is done.
+/// One step of a script.
 #[derive(Debug)]
 pub enum Step {
     Submit(DiskOp),
     /// Wait until nothing is in flight.
     Settle,
-    /// Whatever is in flight is never heard of again.
+    /// Crash. Operations in flight never complete.
     Crash,
 }
 
-/// A write's content: its number, over and over.
+/// Returns `blocks` blocks filled with `number`.
 pub fn content(number: u64, blocks: u64) -> Blob {
     Blob::from(number.to_le_bytes().repeat(blocks as usize * BLOCK_BYTES / 8))
 }
 
-/// Operations such as an engine makes: whatever touches the same blocks waits for what is in flight there.
+/// Generates the script of `seed`. As in the engine, an operation waits for those in flight on the
+/// same blocks.
 pub fn script(seed: u64) -> Vec<Step> {
     let mut draw = Randomness::new(seed, 0).draw(Purpose::Workload, 0, &[]);
     let mut writer = Writer { steps: Vec::new(), busy: BTreeSet::new(), last: 0 };
@@ -33,7 +34,7 @@ pub fn script(seed: u64) -> Vec<Step> {
         writer.step(&mut draw);
     }
     writer.settle();
-    // What is left is read back.
+    // Read everything back at the end.
     for file in FILES {
         writer.read(file, 0, BLOCKS);
     }
@@ -43,7 +44,7 @@ pub fn script(seed: u64) -> Vec<Step> {
 
 struct Writer {
     steps: Vec<Step>,
-    /// Blocks that something in flight touches.
+    /// Blocks that an operation in flight touches.
     busy: BTreeSet<(FileId, u64)>,
     last: u64,
 }
@@ -51,7 +52,7 @@ struct Writer {
 impl Writer {
     fn step(&mut self, draw: &mut Draw) {
         let file = FILES[draw.below(FILES.len() as u64) as usize];
-        // Some writes are longer than what a disk hands over at once.
+        // Some writes are longer than a backend submits in one request.
         let most = if draw.below(20) == 0 { BLOCKS } else { 6 };
         let from = draw.below(BLOCKS);
         let blocks = 1 + draw.below(most.min(BLOCKS - from));
@@ -59,7 +60,7 @@ impl Writer {
             0..55 => {
                 self.claim(file, from, blocks);
                 let offset = from * BLOCK_BYTES as u64;
-                // Every other write comes in two pieces, if it has as many blocks.
+                // Every other write has two buffers, if it has at least two blocks.
                 let Blob(whole) = content(self.last + 1, blocks);
                 let cut = (self.last % 2 * blocks / 2) as usize * BLOCK_BYTES;
                 let data = [whole.slice(..cut), whole.slice(cut..)].into_iter().collect();
@@ -111,9 +112,10 @@ impl Writer {
     }
 }
 
-/// The manifest makes the directory one that can be opened.
+/// The files of a script. The manifest is among them because a directory without one cannot be
+/// opened.
 pub const FILES: [FileId; 3] = [FileId::Manifest, FileId::Segment(0), FileId::Segment(7)];
 const MISSING: FileId = FileId::Snapshot(9);
-/// Blocks of each file.
+/// The length of each file, in blocks.
 pub const BLOCKS: u64 = 1100;
 const STEPS: usize = 300;

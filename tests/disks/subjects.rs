@@ -1,4 +1,4 @@
-//! The disks that are judged, and some that must be found out.
+//! The disks under test, and deliberately broken ones that the suite must reject.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,7 +16,7 @@ use chronon_sim::time::WorldTime;
 pub trait Subject {
     fn submit(&mut self, op: DiskOp);
     fn poll(&mut self) -> Vec<DiskDone>;
-    /// What was heard to complete right before.
+    /// Crashes the disk. Returns the operations that completed right before the crash.
     fn crash(&mut self) -> Vec<DiskDone>;
 }
 
@@ -58,7 +58,7 @@ impl Subject for Simulated {
     }
 }
 
-/// A directory of this machine.
+/// A real disk backend on a temporary directory.
 pub struct Real {
     folder: tempfile::TempDir,
     backend: Backend,
@@ -66,7 +66,7 @@ pub struct Real {
 }
 
 impl Real {
-    /// On a real filesystem: a tmpfs says nothing about `O_DIRECT`.
+    /// Creates the directory beside the test binary, because a tmpfs would not exercise `O_DIRECT`.
     pub fn new(backend: Backend) -> Self {
         let beside =
             std::env::current_exe().expect("a test has a file").parent().expect("in a folder").to_owned();
@@ -76,7 +76,8 @@ impl Real {
         Self { folder, backend, disk: Some(disk.expect("it starts")) }
     }
 
-    /// Drops the disk, which waits for what it has begun; lets somebody else have the directory; and starts again.
+    /// Drops the disk, which waits for the operations it has begun. Then runs `meanwhile` on the
+    /// unlocked directory, and reopens the disk.
     pub fn restart_after<T>(&mut self, meanwhile: impl FnOnce(Backend, &Path) -> T) -> T {
         self.disk = None;
         let path = self.folder.path().join("node");
@@ -108,7 +109,7 @@ impl Subject for Real {
     }
 }
 
-/// A disk that says that some operations are done, and does nothing.
+/// A disk that reports some operations as done without performing them.
 pub struct Lying {
     disk: Simulated,
     swallows: Box<dyn FnMut(&DiskOp) -> bool>,
@@ -116,7 +117,7 @@ pub struct Lying {
 }
 
 impl Lying {
-    /// Forgets one write in ten.
+    /// Drops one write in ten.
     pub fn about_writes(seed: u64) -> Self {
         let mut writes = 0;
         Self::new(seed, move |op| {
@@ -125,7 +126,7 @@ impl Lying {
         })
     }
 
-    /// Answers every barrier at once.
+    /// Completes every barrier at once.
     pub fn about_barriers(seed: u64) -> Self {
         Self::new(seed, |op| matches!(op, DiskOp::Barrier { .. }))
     }

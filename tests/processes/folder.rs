@@ -1,4 +1,4 @@
-//! The binary under test, where it may write, and what it says.
+//! The binary under test, its temporary folders and its logs.
 
 use std::path::{Path, PathBuf};
 
@@ -32,7 +32,7 @@ impl Drop for Folder {
     }
 }
 
-/// What a node has logged so far.
+/// Returns a node's log so far.
 pub fn log_of(cluster: &LocalCluster, index: usize) -> String {
     std::fs::read_to_string(cluster.log(index)).unwrap()
 }

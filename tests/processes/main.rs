@@ -1,4 +1,5 @@
-//! Real processes on a real disk: they are killed, paused, misused and fed with garbage, and must keep every promise.
+//! End-to-end tests with real processes on a real disk. Nodes are killed, paused, misused and sent
+//! malformed input, and must keep their guarantees.
 
 mod cli;
 mod cluster;

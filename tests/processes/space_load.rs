@@ -1,4 +1,4 @@
-//! A lone node under a load of long events, for the tests of disk space.
+//! A workload of large events on a single node, for the tests of disk space.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,16 +10,16 @@ use tokio::time::sleep;
 
 use crate::folder::CHRONON;
 
-/// Bytes of one batch, in MiB.
+/// The size of one batch.
 pub const BATCH_MIB: usize = 2;
 pub const BATCH_EVENTS: usize = 16;
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Formats and starts the cluster's only node, and returns a client of it.
 pub async fn start(cluster: &mut LocalCluster) -> Events {
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     Events::connect([server(cluster)], Duration::from_secs(20)).await.unwrap()
 }
 
@@ -59,13 +59,13 @@ pub fn mib_in(path: &Path) -> u64 {
 pub async fn assert_shrinks(path: &Path, mib: u64) {
     let began = Instant::now();
     while mib_in(path) > mib {
-        assert!(began.elapsed() < PATIENCE, "{} still takes {} MiB", path.display(), mib_in(path));
+        assert!(began.elapsed() < TIMEOUT, "{} still takes {} MiB", path.display(), mib_in(path));
         sleep(Duration::from_millis(100)).await;
     }
 }
 
 fn bytes_in(path: &Path) -> u64 {
-    // The node may remove a file between the listing and this look at it.
+    // The node may remove a file between the listing and this call.
     let length = |path: &Path| path.metadata().map_or(0, |file| file.len());
     let paths = path.read_dir().unwrap().map(|entry| entry.unwrap().path());
     paths.map(|path| if path.is_dir() { bytes_in(&path) } else { length(&path) }).sum()

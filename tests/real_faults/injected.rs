@@ -1,5 +1,5 @@
-//! System calls of a node on `SyncDisk` fail as on a bad disk or a full one: it halts at once or refuses commands, says so, and keeps
-//! what it acknowledged.
+//! Injects I/O errors and `ENOSPC` into the system calls of a node on `SyncDisk`. The node must
+//! halt at once or refuse commands, report the cause, and keep every acknowledged write.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,14 +16,15 @@ use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder, log_of};
 use crate::series::{
-    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start, start_new, start_sound,
+    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start, start_healthy, start_new,
     wait_until,
 };
 
 #[test]
 fn a_call_that_fails_once_halts_the_node_and_loses_nothing() {
-    // The manifest, as it is written at a start; a flush of the journal; a new file, its folder and its name. Which of the two
-    // calls a write is depends on where its bytes happen to lie.
+    // The faults hit, in order: the manifest write at boot, a journal flush, a new file's fsync,
+    // its directory's fsync, and its rename. A write uses either of two system calls, depending on
+    // the layout of its buffers.
     let faults = [
         ("pwritev,pwrite64", "1", SHORT),
         ("pwritev,pwrite64", "40", SHORT),
@@ -41,63 +42,64 @@ fn a_call_that_fails_once_halts_the_node_and_loses_nothing() {
 fn halts_and_loses_nothing(call: &str, number: &str, bytes: usize) {
     let (folder, mut series, mut node) =
         start_injected(&format!("injected-{call}-{number}"), call, "EIO", number);
-    series.write_until_silence(&node, bytes);
+    series.write_until_timeout(&node, bytes);
     assert_halts_for(&mut node, IO_ERROR);
     drop(node);
-    series.assert_kept(&start_sound(folder.path(), Backend::Sync));
+    series.assert_durable(&start_healthy(folder.path(), Backend::Sync));
 }
 
 #[test]
 fn a_node_that_finds_no_space_for_new_files_refuses_commands_and_loses_nothing() {
     let (folder, mut series, mut node) = start_without_space("no-space", "1+");
-    let refusal = series.write_until_silence(&node, LONG);
+    let refusal = series.write_until_timeout(&node, LONG);
     assert!(refusal.contains(NO_SPACE), "{refusal}");
     assert!(node.ended(0).is_none() && report(&node).full);
     drop(node);
-    series.assert_kept(&start_sound(folder.path(), Backend::Sync));
+    series.assert_durable(&start_healthy(folder.path(), Backend::Sync));
 }
 
 #[test]
-fn a_node_that_finds_space_again_goes_on_by_itself() {
+fn a_node_resumes_by_itself_once_space_is_free() {
     let (_folder, mut series, node) = start_without_space("space-again", "1..2");
     let mut client = client(&node, Duration::from_secs(20));
-    // More than its one segment has room for.
+    // Write more than the node's only segment holds.
     (0..600).for_each(|_| series.write(&mut client, LONG).unwrap());
     assert!(log_of(&node, 0).contains(&format!("cannot allocate: {NO_SPACE}")));
-    series.assert_kept(&node);
+    series.assert_durable(&node);
 }
 
-/// As on a filesystem that copies on write, where blocks that a file has are of no use to the next write.
+/// Models a copy-on-write filesystem, where overwriting allocated blocks can still run out of
+/// space.
 #[test]
 fn no_space_for_a_write_into_a_prewritten_segment_halts_the_node_and_loses_nothing() {
     let (folder, mut series, mut node) =
         start_injected("no-space-within", "pwritev,pwrite64", "ENOSPC", "40");
-    series.write_until_silence(&node, SHORT);
+    series.write_until_timeout(&node, SHORT);
     assert_halts_for(&mut node, &format!("cannot write: {NO_SPACE}"));
     drop(node);
-    let node = start_sound(folder.path(), Backend::Sync);
-    series.assert_kept(&node);
+    let node = start_healthy(folder.path(), Backend::Sync);
+    series.assert_durable(&node);
     series.write(&mut client(&node, Duration::from_secs(10)), SHORT).unwrap();
 }
 
 #[test]
-fn where_the_kernel_refuses_io_uring_a_node_runs_and_nobody_claims_to_have_tested_it() {
+fn without_io_uring_a_node_falls_back_and_no_tool_reports_it_as_tested() {
     let folder = Folder::new("no-io-uring");
     let program = injecting(folder.path(), "", "io_uring_setup", "EPERM", "1+");
     let run = |words: &str| {
         Command::new(&program).args(words.split(' ')).current_dir(folder.path()).output().unwrap()
     };
-    let tells =
+    let reports_refusal =
         |output: &Output| String::from_utf8_lossy(&output.stderr).contains("the kernel refuses io_uring");
     let both = run("-o json crash-test test --rounds 1");
-    assert!(both.status.success() && tells(&both), "{both:?}");
+    assert!(both.status.success() && reports_refusal(&both), "{both:?}");
     let said: Value = serde_json::from_slice(&both.stdout).unwrap();
     let tested: Vec<&Value> = said["disks"].as_array().unwrap().iter().map(|disk| &disk["disk"]).collect();
     assert_eq!(tested, ["sync"]);
     assert!(run("crash-test clean test").status.success());
     for words in ["crash-test test", "crash-test write test", "crash-test recover test", "bench journal"] {
         let output = run(&format!("{words} --disk io_uring"));
-        assert!(!output.status.success() && tells(&output), "{words}: {output:?}");
+        assert!(!output.status.success() && reports_refusal(&output), "{words}: {output:?}");
     }
     let log = fs::read_to_string(folder.path().join("test/node-1.log")).unwrap();
     assert!(log.contains("SyncDisk is used"), "{log}");
@@ -109,13 +111,13 @@ fn a_call_that_is_interrupted_is_no_failure() {
     let mut client = client(&node, Duration::from_secs(10));
     (0..20).for_each(|_| series.write(&mut client, SHORT).unwrap());
     assert!(node.ended(0).is_none());
-    series.assert_kept(&node);
+    series.assert_durable(&node);
     let calls = folder.path().join("calls");
     wait_until("calls were interrupted", || fs::read_to_string(&calls).unwrap().contains("EINTR"));
 }
 
 #[test]
-fn a_start_that_cannot_flush_the_disk_says_so() {
+fn a_failed_flush_at_boot_is_reported() {
     let (folder, series, mut node) = start_injected("no-flush", "fdatasync", "EIO", "1");
     wait_until("the start has failed", || node.ended(0).is_some());
     let words = log_of(&node, 0);
@@ -124,15 +126,15 @@ fn a_start_that_cannot_flush_the_disk_says_so() {
         "{words}"
     );
     drop(node);
-    series.assert_kept(&start_sound(folder.path(), Backend::Sync));
+    series.assert_durable(&start_healthy(folder.path(), Backend::Sync));
 }
 
-/// A node that has written a little on a sound disk, started again with calls that fail.
+/// Writes a little on a healthy disk, then restarts the node with failing system calls.
 fn start_injected(name: &str, calls: &str, error: &str, numbers: &str) -> (Folder, Series, LocalCluster) {
     start_with(name, |folder| injecting(folder, "", calls, error, numbers))
 }
 
-/// The same, and what fails are writes to files that are being made.
+/// Like [`start_injected`], but only writes to files under construction fail, with `ENOSPC`.
 fn start_without_space(name: &str, numbers: &str) -> (Folder, Series, LocalCluster) {
     start_with(name, |folder| {
         let data = folder.canonicalize().unwrap().join("node-1");
@@ -151,11 +153,12 @@ fn start_with(name: &str, program: impl FnOnce(&Path) -> PathBuf) -> (Folder, Se
     (folder, series, node)
 }
 
-/// A program that runs `chronon`, lists calls of these kinds in the file `calls`, and has them fail by their number in each
-/// thread. `filter` tells strace of which files, if not of all.
+/// Writes a script that runs `chronon` under strace. Strace logs `calls` to the file `calls`, and
+/// fails those whose per-thread count is in `numbers`. `filter` may restrict it to certain files.
 fn injecting(folder: &Path, filter: &str, calls: &str, error: &str, numbers: &str) -> PathBuf {
     let path = folder.join("injecting");
-    // The node is the process that is started, and strace its grandchild: so the node can be killed.
+    // With `-D` the node is the started process and strace is its grandchild, so the node can be
+    // killed.
     let strace = format!(
         "strace -D -f --seccomp-bpf -o '{}' {filter} -e trace={calls} -e inject={calls}:error={error}:when={numbers}",
         folder.join("calls").display()

@@ -1,4 +1,4 @@
-//! The filesystem that can lose its power, before anybody is judged by it.
+//! Checks that the loop device's simulated power cut works, because other tests rely on it.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -8,7 +8,7 @@ use chronon::cli::loop_disk::LoopDisk;
 use crate::folder::Folder;
 
 #[test]
-fn a_cut_takes_what_nobody_synced_and_nothing_else() {
+fn a_power_cut_loses_exactly_the_unsynced_changes() {
     let folder = Folder::new("loop-disk");
     let disk = LoopDisk::make(&folder.path().join("disk")).unwrap();
     let at = |name: &str| disk.top().join(name);

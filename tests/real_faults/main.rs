@@ -1,6 +1,7 @@
-//! Real faults: disks that lose their power, go away or are full, and system calls that fail. They take root, loop devices,
-//! `xfsprogs` and `strace`, so these tests run with a feature alone: `cargo test --features real-faults --test real_faults`.
-//! `./check` does wherever it can.
+//! Real faults: disks that lose power, disappear or fill up, and system calls that fail.
+//!
+//! These tests need root, loop devices, `xfsprogs` and `strace`, so they are behind a feature:
+//! `cargo test --features real-faults --test real_faults`. `./check` runs them where it can.
 
 #[path = "../processes/folder.rs"]
 mod folder;

@@ -1,5 +1,5 @@
-//! A node's disk loses its power, goes away, or is full, on a filesystem of its own: nothing acknowledged is lost, and nobody
-//! is told what is not so.
+//! A node's filesystem loses power, disappears or fills up. No acknowledged write is lost, and no
+//! client gets a false response.
 
 use std::fs::File;
 use std::path::Path;
@@ -14,11 +14,11 @@ use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
 use crate::series::{
-    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start_new, start_sound, wait_until,
+    IO_ERROR, LONG, SHORT, Series, assert_halts_for, client, report, start_healthy, start_new, wait_until,
 };
 
 #[test]
-fn what_was_acknowledged_survives_power_cuts_on_either_disk() {
+fn acknowledged_writes_survive_power_cuts_on_either_disk() {
     let folder = Folder::new("power-cut");
     let output = Command::new(CHRONON)
         .args(["-o", "json", "crash-test", "test", "--rounds", "6", "--power-cut", "--dir"])
@@ -37,7 +37,7 @@ fn what_was_acknowledged_survives_power_cuts_on_either_disk() {
 }
 
 #[test]
-fn a_node_whose_disk_goes_away_halts_and_says_so_on_either_disk() {
+fn a_node_whose_disk_disappears_halts_with_the_cause_on_either_disk() {
     for backend in granted() {
         let folder = Folder::new(&format!("disk-gone-{backend}"));
         let disk = loop_disk(&folder);
@@ -48,42 +48,42 @@ fn a_node_whose_disk_goes_away_halts_and_says_so_on_either_disk() {
                 thread::sleep(Duration::from_millis(300));
                 disk.cut().unwrap();
             });
-            series.write_until_silence(&node, SHORT)
+            series.write_until_timeout(&node, SHORT)
         });
         assert_halts_for(&mut node, IO_ERROR);
         drop(node);
         disk.restore().unwrap();
-        series.assert_kept(&start_sound(folder.path(), backend));
+        series.assert_durable(&start_healthy(folder.path(), backend));
     }
 }
 
 #[test]
-fn a_node_on_a_full_disk_refuses_and_goes_on_once_there_is_space_on_either_disk() {
+fn a_full_node_refuses_writes_and_resumes_once_space_is_free_on_either_disk() {
     for backend in granted() {
         let folder = Folder::new(&format!("disk-full-{backend}"));
         let disk = loop_disk(&folder);
         let mut series = Series::default();
         let node = start_new(folder.path(), backend, &mut series);
         fill(disk.top());
-        let refusal = series.write_until_silence(&node, LONG);
+        let refusal = series.write_until_timeout(&node, LONG);
         assert!(refusal.contains("no space is left"), "{refusal}");
         assert!(report(&node).full, "{:?}", report(&node));
         drop(node);
 
-        // A start needs no space, and nothing that was acknowledged does.
-        let mut node = start_sound(folder.path(), backend);
+        // Neither a restart nor the acknowledged writes need free space.
+        let mut node = start_healthy(folder.path(), backend);
         std::fs::remove_file(disk.top().join(FILLER)).unwrap();
         wait_until("the node sees that there is space", || !report(&node).full);
-        series.assert_kept(&node);
+        series.assert_durable(&node);
         let mut client = client(&node, Duration::from_secs(10));
-        // More than the journal had room for.
+        // Write more than the journal had room for.
         (0..1000).for_each(|_| series.write(&mut client, LONG).unwrap());
         assert!(node.ended(0).is_none());
-        series.assert_kept(&node);
+        series.assert_durable(&node);
     }
 }
 
-/// A filesystem of its own for the node whose directory lies in `folder`.
+/// Creates a separate filesystem for the data directory of the node in `folder`.
 fn loop_disk(folder: &Folder) -> LoopDisk {
     let disk = LoopDisk::make(&folder.path().join("disk")).unwrap();
     std::os::unix::fs::symlink(disk.top(), folder.path().join("node-1")).unwrap();
@@ -94,7 +94,7 @@ fn granted() -> Vec<Backend> {
     Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
 }
 
-/// Leaves less space than a segment takes.
+/// Fills the filesystem until less than one segment is free.
 fn fill(top: &Path) {
     let space = statvfs(top).unwrap();
     let file = File::create_new(top.join(FILLER)).unwrap();

@@ -1,4 +1,5 @@
-//! A filesystem that is mounted read-only, as after an error of its disk. Permissions would not keep root from writing.
+//! A data directory on a read-only mount, as after a disk error. File permissions would not stop
+//! root from writing.
 
 use std::path::Path;
 use std::process::Command;

@@ -63,7 +63,7 @@ async fn a_full_node_recovers_once_events_are_settled_or_their_topic_is_deleted(
         topic(&cluster, &["create", name, "--partitions", "1"]);
     }
 
-    // With the default retention, settled events are kept for replay until space runs out.
+    // With the default retention, acknowledged events are retained for replay until space runs out.
     let accepted = fill(&events, "settled").await;
     settle(&events, "settled", accepted).await;
     assert_accepts_again(&events, "later").await;

@@ -1,4 +1,4 @@
-//! Nodes that are restarted in order, as an upgrade does it: nobody waits for what they had.
+//! Graceful shutdown, as in a rolling upgrade: a node's work moves to other nodes without delay.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,8 +15,8 @@ use crate::folder::{CHRONON, Folder};
 use crate::support::nemesis::assert_runs;
 use crate::support::program_after;
 
-const PATIENCE: Duration = Duration::from_secs(30);
-/// A member whose gateway died without a word is one for 15 seconds.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A consumer whose gateway crashed stays a member of its group for this long.
 const LEASE: Duration = Duration::from_secs(15);
 const EVENTS: usize = 20;
 
@@ -24,7 +24,7 @@ fn cluster_for_events(folder: &Folder) -> LocalCluster {
     let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().for_events();
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     let server = format!("http://{}", cluster.grpc_address(0));
     let made = ["topic", "create", "t", "--server", &server];
     assert!(Command::new(CHRONON).args(made).output().unwrap().status.success());
@@ -32,16 +32,16 @@ fn cluster_for_events(folder: &Folder) -> LocalCluster {
 }
 
 #[test]
-fn what_a_consumer_had_goes_to_another_at_once_when_its_node_ends_in_order() {
-    assert_handed_on("leaving", |cluster| {
+fn deliveries_move_to_another_consumer_at_once_on_graceful_shutdown() {
+    assert_redelivered("leaving", |cluster| {
         let ended = cluster.terminate(0).unwrap();
         assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
     });
 }
 
 #[test]
-fn what_a_consumer_had_goes_to_another_at_once_when_its_node_is_removed() {
-    assert_handed_on("removed", |cluster| {
+fn deliveries_move_to_another_consumer_at_once_when_their_node_is_removed() {
+    assert_redelivered("removed", |cluster| {
         let nodes = cluster.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let removed = ["cluster", "remove", "1", "--nodes", &nodes];
         let output = Command::new(CHRONON).args(removed).output().unwrap();
@@ -49,15 +49,16 @@ fn what_a_consumer_had_goes_to_another_at_once_when_its_node_is_removed() {
     });
 }
 
-/// A consumer at the first node has what another one gets once that node is gone.
-fn assert_handed_on(name: &str, goes: impl FnOnce(&mut LocalCluster) + Send + 'static) {
+/// Checks that the unacknowledged deliveries of a consumer at the first node go to a consumer at
+/// another node, before the lease expires, once `stop_node` has stopped or removed the first node.
+fn assert_redelivered(name: &str, stop_node: impl FnOnce(&mut LocalCluster) + Send + 'static) {
     let folder = Folder::new(name);
     let mut cluster = cluster_for_events(&folder);
     let [first, second] = [0, 1].map(|index| format!("http://{}", cluster.grpc_address(index)));
     block_on(async move {
         let (here, there) = (
-            Events::connect([first.as_str()], PATIENCE).await.unwrap(),
-            Events::connect([second.as_str()], PATIENCE).await.unwrap(),
+            Events::connect([first.as_str()], TIMEOUT).await.unwrap(),
+            Events::connect([second.as_str()], TIMEOUT).await.unwrap(),
         );
         let event = |number: usize| NewEvent::new("t", format!("{number}")).named(format!("event-{number}"));
         let published = here.publish_batch((0..EVENTS).map(event)).await.unwrap();
@@ -65,11 +66,11 @@ fn assert_handed_on(name: &str, goes: impl FnOnce(&mut LocalCluster) + Send + 's
         let mut held = here.subscribe(Subscribe::new("t", "g")).unwrap();
         held.next().await.unwrap().unwrap();
         let began = Instant::now();
-        let going = tokio::task::spawn_blocking(move || {
-            goes(&mut cluster);
+        let stopping = tokio::task::spawn_blocking(move || {
+            stop_node(&mut cluster);
             cluster
         });
-        let _cluster = going.await.unwrap();
+        let _cluster = stopping.await.unwrap();
         let mut deliveries = there.subscribe(Subscribe::new("t", "g")).unwrap();
         for _ in 0..EVENTS {
             deliveries.next().await.unwrap().unwrap().ack().await.unwrap();
@@ -93,12 +94,12 @@ fn publishers_notice_nothing_while_all_nodes_are_restarted_in_turn() {
         let ended = cluster.terminate(index).unwrap();
         assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
         cluster.start(index).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.wait_ready(TIMEOUT).unwrap();
     }
     restarted.store(true, Ordering::Relaxed);
     let published = publishing.join().unwrap();
     block_on(async {
-        let events = Events::connect(servers, PATIENCE).await.unwrap();
+        let events = Events::connect(servers, TIMEOUT).await.unwrap();
         let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
         let mut seen = vec![0; published];
         for _ in 0..published {
@@ -113,12 +114,12 @@ fn publishers_notice_nothing_while_all_nodes_are_restarted_in_turn() {
 }
 
 #[test]
-fn a_node_that_is_to_outlive_its_terminal_does() {
+fn a_node_started_with_sighup_ignored_survives_a_hangup() {
     let folder = Folder::new("hangup");
     let program = program_after(&folder, "trap '' HUP");
     let mut cluster = LocalCluster::format(&program, folder.path(), 1).unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     let process = Pid::from_raw(cluster.process(0).unwrap().try_into().unwrap()).unwrap();
     kill_process(process, Signal::HUP).unwrap();
     thread::sleep(Duration::from_secs(1));
@@ -127,9 +128,9 @@ fn a_node_that_is_to_outlive_its_terminal_does() {
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}");
 }
 
-/// One event after the other until all nodes were restarted; how many.
+/// Publishes events one by one until all nodes were restarted. Returns their number.
 async fn publish(servers: Vec<String>, restarted: &AtomicBool) -> usize {
-    let events = Events::connect(servers, PATIENCE).await.unwrap();
+    let events = Events::connect(servers, TIMEOUT).await.unwrap();
     let mut number = 0;
     while !restarted.load(Ordering::Relaxed) {
         let event = NewEvent::new("t", format!("{number}")).named(format!("event-{number}"));

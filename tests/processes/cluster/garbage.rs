@@ -1,4 +1,4 @@
-//! What is not part of the protocol, sent to both ports of a node.
+//! Malformed input and connection floods on a node's ports.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -16,10 +16,10 @@ use crate::support::load;
 use crate::support::nemesis::assert_runs;
 use crate::support::{cluster_of_three, program_after};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn what_is_not_a_frame_harms_nobody() {
+fn malformed_frames_are_logged_and_harm_no_node() {
     let folder = Folder::new("garbage");
     let mut cluster = cluster_of_three(&folder);
     let frame = |kind: u16, body: &[u8]| {
@@ -42,8 +42,9 @@ fn what_is_not_a_frame_harms_nobody() {
     ];
     for (name, bytes, words) in &cases {
         for (port, address) in [("requests", cluster.addresses()[0]), ("peers", cluster.peer_address(0))] {
-            let logged = strike(&cluster, address, bytes);
-            // A peer that does not begin with a hello is told apart before its body is read, and whatever its version.
+            let logged = send_until_closed(&cluster, address, bytes);
+            // The peer port rejects a first frame that is not a hello, before it checks the version
+            // or the body.
             let is_no_hello = ["another version", "a body of nonsense"].contains(name);
             let expected = if port == "peers" && is_no_hello { "kind 4" } else { words };
             assert!(logged.contains(expected), "{name} on the port for {port}: it logs {logged:?}");
@@ -57,7 +58,7 @@ fn what_is_not_a_frame_harms_nobody() {
 }
 
 #[test]
-fn a_peer_from_elsewhere_is_refused_by_name() {
+fn an_unknown_peer_is_refused_with_the_reason() {
     let folder = Folder::new("hello");
     let mut cluster = cluster_of_three(&folder);
     let own = ClusterId::new(u128::from_str_radix(CLUSTER, 16).unwrap());
@@ -71,15 +72,16 @@ fn a_peer_from_elsewhere_is_refused_by_name() {
     for (hello, words) in cases {
         let mut bytes = Vec::new();
         write_one(ProtocolVersion::LATEST, HELLO, &hello, &mut bytes);
-        let logged = strike(&cluster, cluster.peer_address(0), &bytes);
+        let logged = send_until_closed(&cluster, cluster.peer_address(0), &bytes);
         assert!(logged.contains(words), "{hello:?}: it logs {logged:?}");
     }
     load::open_accounts(&mut load::client(cluster.addresses()));
     assert_runs(&mut cluster, 0);
 }
 
-/// Sends bytes and waits until the node closes the connection, with or without a reset; what it has logged meanwhile.
-fn strike(cluster: &LocalCluster, address: SocketAddr, bytes: &[u8]) -> String {
+/// Sends bytes and waits until the node closes or resets the connection. Returns the text that the
+/// node logged meanwhile.
+fn send_until_closed(cluster: &LocalCluster, address: SocketAddr, bytes: &[u8]) -> String {
     let before = log_of(cluster, 0).len();
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -96,21 +98,20 @@ fn crc_of_header(frame: &[u8]) -> [u8; 4] {
 }
 
 #[test]
-fn more_connections_than_files_may_be_open_end_no_node() {
+fn a_node_survives_more_connections_than_its_open_file_limit() {
     let folder = Folder::new("flood");
     let program = program_after(&folder, "ulimit -n 500");
     let mut cluster = LocalCluster::at(&program, folder.path(), 1).unwrap().for_events();
-    // Each short chunk is a new file.
+    // Small chunks make the node open new files often.
     cluster = cluster.with_archive("65536:16");
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     let made = ["topic", "create", "t", "--server", &format!("http://{}", cluster.grpc_address(0))];
     assert!(Command::new(CHRONON).args(made).output().unwrap().status.success());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let events =
-            Events::connect([format!("http://{}", cluster.grpc_address(0))], PATIENCE).await.unwrap();
+        let events = Events::connect([format!("http://{}", cluster.grpc_address(0))], TIMEOUT).await.unwrap();
         let ports = [cluster.grpc_address(0), cluster.http_address(0), cluster.addresses()[0]];
         let connect = |port| (0..300).map(move |_| TcpStream::connect(port).unwrap());
         let _flood: Vec<TcpStream> = ports.into_iter().flat_map(connect).collect();

@@ -1,5 +1,7 @@
-//! An application that panics over an event: its group stands still on every node, also after restarts, and goes on once the event is
-//! skipped, from a snapshot that somebody still has. Nothing else is disturbed.
+//! An application that panics on an event halts its group on every node, also across restarts.
+//!
+//! The group resumes once an operator skips the event, from a snapshot that some node still has.
+//! Other groups are not affected.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,7 +22,8 @@ use serde_json::{Value, json};
 use crate::folder::{CHRONON, Folder};
 use crate::support::{assert_logged, flip_snapshots};
 
-/// Adds up 1000 divided by what it is given, each a byte.
+/// An application that adds `1000 / b` to a sum, where `b` is a command's first byte. It panics on
+/// zero.
 #[derive(Clone)]
 struct Divides;
 
@@ -58,13 +61,13 @@ impl ChrApplication for Divides {
 
 const GROUPS: &[(u32, &str)] = &[(0, "divides"), (1, "divides")];
 
-/// Under this name a process of these tests is told what it is to serve with.
-const SERVES: &str = "CHRONON_TEST_SERVES";
+/// The environment variable that passes command-line arguments to a node process.
+const ARGUMENTS_VARIABLE: &str = "CHRONON_TEST_SERVES";
 
 #[test]
 #[ignore = "a node of the test below, in a process of its own"]
 fn a_node() {
-    let arguments = std::env::var(SERVES).expect("the test below says what to serve with");
+    let arguments = std::env::var(ARGUMENTS_VARIABLE).expect("the test below says what to serve with");
     let mut arguments = arguments.lines().map(Into::into);
     if arguments.next() == Some("format".into()) {
         chronon::cli::format_own("divides", arguments, GROUPS).expect("a directory is formatted");
@@ -74,12 +77,12 @@ fn a_node() {
     }
 }
 
-/// A program that serves the application: this one, which runs `a_node`.
+/// Writes a script that serves the application by running `a_node` of this test binary.
 fn program(folder: &Folder) -> PathBuf {
     let path = folder.path().join("divides");
     let tests = std::env::current_exe().unwrap();
     let script = format!(
-        "#!/bin/sh\n{SERVES}=$(printf '%s\\n' \"$@\") exec '{}' --ignored --exact standstill::a_node --nocapture\n",
+        "#!/bin/sh\n{ARGUMENTS_VARIABLE}=$(printf '%s\\n' \"$@\") exec '{}' --ignored --exact cluster::halted_group::a_node --nocapture\n",
         tests.display()
     );
     fs::write(&path, script).unwrap();
@@ -90,14 +93,14 @@ fn program(folder: &Folder) -> PathBuf {
 const GROUP: GroupId = GroupId::new(0);
 const ANOTHER: GroupId = GroupId::new(1);
 
-fn divide(cluster: &LocalCluster, group: GroupId, by: u8, patience_s: u64) -> Result<(), String> {
-    let request_timeout = Duration::from_secs(patience_s);
+fn divide(cluster: &LocalCluster, group: GroupId, by: u8, timeout_s: u64) -> Result<(), String> {
+    let request_timeout = Duration::from_secs(timeout_s);
     let config = ClientConfig { request_timeout, ..ClientConfig::new(cluster.addresses()) };
     let answer = Client::new(config).ask(group, Blob::from(vec![by]));
     answer.map(|_| ()).map_err(|error| error.to_string())
 }
 
-/// The sum of a group, as one node has it.
+/// Queries one node for the sum of a group.
 fn sum(cluster: &LocalCluster, index: usize, group: GroupId) -> Result<u64, String> {
     let config = ClientConfig::new(vec![cluster.addresses()[index]]);
     let answer = client::query(&config, group, &0_u8, Freshness::Linearizable);
@@ -110,7 +113,8 @@ fn chronon(cluster: &LocalCluster, words: &[&str]) -> Output {
     Command::new(CHRONON).args(["-o", "json"]).args(words).args(["--nodes", &nodes]).output().unwrap()
 }
 
-/// What each node says. Those that do not answer yet are told as well, and the command fails while none does.
+/// Returns the status of each node, including nodes that do not answer yet. The exit status is
+/// ignored, because the command fails while no node answers.
 fn status(cluster: &LocalCluster) -> Vec<Value> {
     serde_json::from_slice(&chronon(cluster, &["status"]).stdout).unwrap()
 }
@@ -120,8 +124,8 @@ fn skip(cluster: &LocalCluster, (op, event): (u64, u64)) -> Output {
     chronon(cluster, &["group", "skip", "--group", "0", "--op", &op, "--event", &event])
 }
 
-/// Where each node says that the group stands still, once all of them do.
-fn standstill(cluster: &LocalCluster) -> (u64, u64) {
+/// Waits until all nodes report the group as halted at the same event. Returns its op and index.
+fn wait_for_halt(cluster: &LocalCluster) -> (u64, u64) {
     let start = Instant::now();
     loop {
         let halt = |node: &Value| {
@@ -149,7 +153,8 @@ fn running(folder: &Folder) -> LocalCluster {
     cluster
 }
 
-/// Adds 1000 by long commands until every node has a snapshot of the group; the sum.
+/// Sends large commands that each add 1000, until every node has a snapshot of the group. Returns
+/// the sum.
 fn add_until_saved(cluster: &LocalCluster) -> u64 {
     const WRITERS: u64 = 8;
     const COMMANDS: u64 = 32;
@@ -192,24 +197,24 @@ fn a_program_serves_no_groups_of_another_application() {
 }
 
 #[test]
-fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
+fn a_panic_halts_a_group_until_its_event_is_skipped() {
     let folder = Folder::new("standstill");
     let mut cluster = running(&folder);
     divide(&cluster, GROUP, 10, 30).unwrap();
 
     let refused = divide(&cluster, GROUP, 0, 3).unwrap_err();
     assert!(refused.contains("stands still"), "{refused}");
-    let (op, event) = standstill(&cluster);
+    let (op, event) = wait_for_halt(&cluster);
     assert!(refused.contains(&format!("op {op}, event {event}")), "{refused}");
     divide(&cluster, ANOTHER, 2, 30).unwrap();
 
-    // One node starts again, then all of them: the event is still there.
+    // Restart one node, then all of them. The group halts at the same event each time.
     cluster.kill(0);
     cluster.start(0).unwrap();
-    assert_eq!(standstill(&cluster), (op, event));
+    assert_eq!(wait_for_halt(&cluster), (op, event));
     (0..3).for_each(|index| cluster.kill(index));
     cluster.start_all().unwrap();
-    assert_eq!(standstill(&cluster), (op, event));
+    assert_eq!(wait_for_halt(&cluster), (op, event));
     let refused = divide(&cluster, GROUP, 5, 3).unwrap_err();
     assert!(refused.contains("stands still"), "{refused}");
 
@@ -225,12 +230,12 @@ fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
 }
 
 #[test]
-fn a_group_that_stands_still_tells_of_its_lost_snapshot_and_goes_on_from_a_peers() {
+fn a_halted_group_reports_its_lost_snapshot_and_resumes_from_a_peer() {
     let folder = Folder::new("standstill-rot");
     let mut cluster = running(&folder);
     let before = add_until_saved(&cluster);
     divide(&cluster, GROUP, 0, 3).unwrap_err();
-    let place = standstill(&cluster);
+    let place = wait_for_halt(&cluster);
 
     for index in 0..3 {
         assert!(flip_snapshots(&cluster.data_dir(index)) > 0);
@@ -243,7 +248,7 @@ fn a_group_that_stands_still_tells_of_its_lost_snapshot_and_goes_on_from_a_peers
         let waiting = json!([{ "group": 0, "at_least": node["groups"][0]["saved"] }]);
         assert_eq!(node["waiting"], waiting, "{node}: {skipped:?}");
     }
-    assert_eq!(standstill(&cluster), place, "nobody has a state to go on from");
+    assert_eq!(wait_for_halt(&cluster), place, "nobody has a state to go on from");
 
     cluster.kill(0);
     flip_snapshots(&cluster.data_dir(0));

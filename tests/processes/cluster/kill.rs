@@ -1,4 +1,5 @@
-//! Three processes under load are killed and paused at random; then the books are checked.
+//! Kills and pauses three nodes at random under load, then checks the bank's total and the
+//! linearizability of the registers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::folder::Folder;
 use crate::support::load::{self, Load};
-use crate::support::nemesis::{Deeds, torment};
+use crate::support::nemesis::{FaultCounts, inject_faults};
 use crate::support::{assert_replicas_converge, cluster_of_three, wait_until};
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::Prng;
@@ -29,10 +30,11 @@ fn nothing_is_lost_or_doubled_while_nodes_are_killed_and_paused() {
         .collect();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let deeds =
-        torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + span(), |deeds| deeds.kills >= 4);
+    let faults = inject_faults(&mut cluster, &mut Prng::from_key(seed), Instant::now() + span(), |faults| {
+        faults.kills >= 4
+    });
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
-    // After the last harm there must be progress again.
+    // The cluster must make progress after the last fault.
     let answered = shared.history.answered();
     wait_until("answers, now that all nodes run", || shared.history.answered() > answered + 100);
     shared.stop.store(true, Ordering::Relaxed);
@@ -43,20 +45,20 @@ fn nothing_is_lost_or_doubled_while_nodes_are_killed_and_paused() {
     let total = load::ACCOUNTS * load::PAID_IN;
     assert_eq!(audit, BankAnswer::Audit { accounts: load::ACCOUNTS, total }, "money came or went");
     assert_replicas_converge(&mut cluster);
-    tell(&shared, &deeds);
-    assert_enough_was_tried(&shared, &deeds);
+    print_summary(&shared, &faults);
+    assert_enough_was_tried(&shared, &faults);
     assert_linearizable(&shared, &folder);
 }
 
-/// A minute, or a quarter of one when somebody waits.
+/// Returns the test's duration: a minute, or 15 seconds with `CHRONON_QUICK=1`.
 fn span() -> Duration {
     let quick = std::env::var("CHRONON_QUICK").is_ok_and(|quick| quick == "1");
     Duration::from_secs(if quick { 15 } else { 60 })
 }
 
-fn tell(load: &Load, deeds: &Deeds) {
+fn print_summary(load: &Load, faults: &FaultCounts) {
     println!(
-        "{} register operations answered, {} unknown; {:?} transfers, {:?} audits; {deeds:?}",
+        "{} register operations answered, {} unknown; {:?} transfers, {:?} audits; {faults:?}",
         load.history.answered(),
         load.history.without_answer(),
         load.transfers,
@@ -64,9 +66,9 @@ fn tell(load: &Load, deeds: &Deeds) {
     );
 }
 
-/// A test that tried nothing proves nothing.
-fn assert_enough_was_tried(load: &Load, deeds: &Deeds) {
-    assert!(deeds.kills >= 4, "only {} kills", deeds.kills);
+/// Fails if the run had too few faults or operations to be meaningful.
+fn assert_enough_was_tried(load: &Load, faults: &FaultCounts) {
+    assert!(faults.kills >= 4, "only {} kills", faults.kills);
     let answered = load.history.answered();
     assert!(answered >= 1000, "only {answered} register operations were answered");
     assert!(load.transfers.load(Ordering::Relaxed) >= 100, "hardly a transfer took place");

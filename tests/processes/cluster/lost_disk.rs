@@ -1,4 +1,5 @@
-//! A disk is put back as it was, or wiped and formatted again: its node says nothing any more, and the others go on.
+//! A node whose disk was rolled back, or wiped and reformatted, stops taking part. The other nodes
+//! keep serving.
 
 use std::path::Path;
 use std::thread;
@@ -13,7 +14,7 @@ use crate::support::cluster_of_three;
 use crate::support::load;
 
 #[test]
-fn a_node_whose_disk_was_put_back_is_mute() {
+fn a_node_detects_that_its_disk_was_rolled_back() {
     let folder = Folder::new("put-back");
     let mut cluster = cluster_of_three(&folder);
     load::open_accounts(&mut load::client(cluster.addresses()));
@@ -27,17 +28,17 @@ fn a_node_whose_disk_was_put_back_is_mute() {
     std::fs::remove_dir_all(&disk).unwrap();
     std::fs::rename(&copy, &disk).unwrap();
     cluster.start(2).unwrap();
-    assert_mute(&cluster, "was made on another copy of the disk");
+    assert_rollback_detected(&cluster, "was made on another copy of the disk");
     assert_others_serve(&cluster);
 
-    // It knows from now on, whether or not anybody tells it again.
+    // The node has recorded the rollback, so it needs no peer to detect it again.
     (0..3).for_each(|index| cluster.kill(index));
     cluster.start(2).unwrap();
-    assert_mute(&cluster, "was made on another copy of the disk");
+    assert_rollback_detected(&cluster, "was made on another copy of the disk");
 }
 
 #[test]
-fn a_node_whose_disk_was_wiped_and_formatted_is_mute() {
+fn a_node_detects_that_its_disk_was_wiped_and_formatted() {
     let folder = Folder::new("wiped");
     let mut cluster = cluster_of_three(&folder);
     load::open_accounts(&mut load::client(cluster.addresses()));
@@ -49,12 +50,12 @@ fn a_node_whose_disk_was_wiped_and_formatted_is_mute() {
     std::fs::remove_dir_all(cluster.data_dir(2)).unwrap();
     cluster.format_node(2).unwrap();
     cluster.start(2).unwrap();
-    assert_mute(&cluster, "has heard start 2, and this is only start 1");
+    assert_rollback_detected(&cluster, "has heard start 2, and this is only start 1");
     assert_others_serve(&cluster);
 }
 
-/// The third node says so itself, with `why`.
-fn assert_mute(cluster: &LocalCluster, why: &str) {
+/// Checks that the third node reports and logs a disk rollback with the reason `why`.
+fn assert_rollback_detected(cluster: &LocalCluster, why: &str) {
     let (address, start) = (cluster.addresses()[2], Instant::now());
     loop {
         let report = client::status(address, Duration::from_secs(1));
@@ -74,7 +75,7 @@ fn assert_mute(cluster: &LocalCluster, why: &str) {
 }
 
 fn assert_others_serve(cluster: &LocalCluster) {
-    // The mute one is asked first.
+    // The client tries the rolled-back node first.
     let mut addresses = cluster.addresses();
     addresses.rotate_right(1);
     let mut client = load::client(addresses);

@@ -1,4 +1,5 @@
-//! Members come and go: a node joins, one whose disk is lost is replaced, one leaves, and everything acknowledged stays.
+//! Membership changes: adding a node, replacing one that lost its disk, and removing one. No
+//! acknowledged write is lost.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,8 +13,8 @@ use serde_json::Value;
 use crate::folder::{CHRONON, Folder};
 use crate::support::load;
 
-/// What a verb of `chronon cluster` answers, of these nodes.
-fn cluster_verb(nodes: &[SocketAddr], words: &[&str]) -> Result<Value, String> {
+/// Runs a `chronon cluster` subcommand against `nodes`. Returns its JSON output or its error text.
+fn cluster_command(nodes: &[SocketAddr], words: &[&str]) -> Result<Value, String> {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let output = Command::new(CHRONON)
         .args(["-o", "json", "cluster"])
@@ -28,9 +29,9 @@ fn cluster_verb(nodes: &[SocketAddr], words: &[&str]) -> Result<Value, String> {
     }
 }
 
-/// The members of every group, and whether each votes.
+/// Returns the members of every group, each with whether it votes.
 fn members(nodes: &[SocketAddr]) -> Vec<Vec<(u64, bool)>> {
-    let groups = cluster_verb(nodes, &["status"]).unwrap();
+    let groups = cluster_command(nodes, &["status"]).unwrap();
     let of = |group: &Value| {
         let members = group["members"].as_array().unwrap().iter();
         members.map(|member| (member["node"].as_u64().unwrap(), member["votes"].as_bool().unwrap())).collect()
@@ -58,48 +59,50 @@ fn nodes_join_are_replaced_and_leave() {
     load::open_accounts(&mut load::client(all[..3].to_vec()));
     let paid_in = total(all[..3].to_vec());
 
-    // By a name, which each of the others looks up.
+    // The address is a host name, which each of the other nodes resolves.
     let fourth = format!("localhost:{}", cluster.peer_address(3).port());
-    let added = cluster_verb(&all[..3], &["add", "4", "--address", &fourth]).unwrap();
+    let added = cluster_command(&all[..3], &["add", "4", "--address", &fourth]).unwrap();
     assert_eq!(
         added["changes"].as_array().unwrap().len(),
         6,
         "a learner and a voter in each of three groups"
     );
     assert_eq!(members(&all[..4]), vec![vec![(1, true), (2, true), (3, true), (4, true)]; 3]);
-    let again = cluster_verb(&all[..3], &["add", "4", "--address", &fourth]).unwrap();
+    let again = cluster_command(&all[..3], &["add", "4", "--address", &fourth]).unwrap();
     assert_eq!(again["changes"].as_array().unwrap().len(), 0, "there is nothing left to do");
 
     for node in ["1", "3", "1"] {
-        let led = cluster_verb(&all[..4], &["transfer", "1", node]).unwrap();
+        let led = cluster_command(&all[..4], &["transfer", "1", node]).unwrap();
         assert_eq!(led["primary"].as_u64(), node.parse().ok(), "{led}");
     }
-    let refused = cluster_verb(&all[..4], &["transfer", "1", "5"]).unwrap_err();
+    let refused = cluster_command(&all[..4], &["transfer", "1", "5"]).unwrap_err();
     assert!(refused.contains("node 5 has no vote: 1, 2, 3, 4 have one"), "{refused}");
     assert_eq!(total(all[..4].to_vec()), paid_in);
 
-    // The first node is gone with its disk. Founders have never heard of the fifth, nor it of the fourth.
+    // The first node is lost with its disk. The initial nodes do not know the fifth node, and the
+    // fifth does not know the fourth.
     cluster.kill(0);
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     cluster.start(4).unwrap();
     let fifth = cluster.peer_address(4).to_string();
-    cluster_verb(&all[1..4], &["replace", "1", "--by", "5", "--address", &fifth]).unwrap();
-    cluster_verb(&all[1..], &["remove", "2"]).unwrap();
+    cluster_command(&all[1..4], &["replace", "1", "--by", "5", "--address", &fifth]).unwrap();
+    cluster_command(&all[1..], &["remove", "2"]).unwrap();
     assert_eq!(members(&all[2..]), vec![vec![(3, true), (4, true), (5, true)]; 3]);
     cluster.kill(1);
     assert_eq!(total(all[2..].to_vec()), paid_in);
 
-    // They find each other after a restart as well, though no configuration says where.
+    // The nodes find each other after a restart, although no configuration file has their
+    // addresses.
     (2..5).for_each(|index| cluster.kill(index));
     (3..5).for_each(|index| cluster.start(index).unwrap());
     assert_eq!(total(all[3..].to_vec()), paid_in);
 
-    let refused = cluster_verb(&all[3..], &["remove", "77"]).unwrap();
+    let refused = cluster_command(&all[3..], &["remove", "77"]).unwrap();
     assert_eq!(refused["changes"].as_array().unwrap().len(), 0, "it is no member");
 }
 
 #[test]
-fn a_voter_is_not_removed_where_a_dead_one_would_be_needed_in_its_place() {
+fn a_voter_is_not_removed_if_the_quorum_would_then_need_a_dead_node() {
     let folder = Folder::new("no-majority");
     let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
     cluster.start_all().unwrap();
@@ -108,25 +111,25 @@ fn a_voter_is_not_removed_where_a_dead_one_would_be_needed_in_its_place() {
     load::open_accounts(&mut load::client(alive.clone()));
     let paid_in = total(alive.clone());
     cluster.kill(2);
-    // For so long at least a node counts as alive that is not heard of.
+    // A silent node counts as alive for at least this long.
     std::thread::sleep(Duration::from_secs(2));
-    let refused = cluster_verb(&alive, &["remove", "1", "--patience", "1"]).unwrap_err();
+    let refused = cluster_command(&alive, &["remove", "1", "--patience", "1"]).unwrap_err();
     assert!(refused.contains("would lose its quorum") && refused.contains("node 3 is not"), "{refused}");
     assert_eq!(total(alive.clone()), paid_in);
-    cluster_verb(&alive, &["remove", "3"]).unwrap();
+    cluster_command(&alive, &["remove", "3"]).unwrap();
     assert_eq!(members(&alive), vec![vec![(1, true), (2, true)]; 3]);
 }
 
-/// Waits until a node that was started says what it knows of its three groups.
+/// Waits until a newly started node reports all three groups.
 fn wait_for_answer(node: &[SocketAddr]) {
     let start = Instant::now();
-    while !cluster_verb(node, &["status"]).is_ok_and(|groups| groups.as_array().unwrap().len() == 3) {
+    while !cluster_command(node, &["status"]).is_ok_and(|groups| groups.as_array().unwrap().len() == 3) {
         assert!(start.elapsed() < Duration::from_secs(30), "{node:?} does not answer");
     }
 }
 
 #[test]
-fn of_two_voters_the_survivor_goes_on_alone_by_an_operators_word() {
+fn forced_reconfiguration_lets_one_of_two_voters_continue_alone() {
     let folder = Folder::new("survivor");
     let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap().founded_with(2);
     (0..3).for_each(|index| cluster.format_node(index).unwrap());
@@ -134,33 +137,35 @@ fn of_two_voters_the_survivor_goes_on_alone_by_an_operators_word() {
     let all = cluster.addresses();
     load::open_accounts(&mut load::client(all[..2].to_vec()));
     let paid_in = total(all[..2].to_vec());
-    let alive = cluster_verb(&all[..2], &["remove", "1", "--lost"]).unwrap_err();
+    let alive = cluster_command(&all[..2], &["remove", "1", "--lost"]).unwrap_err();
     assert!(alive.contains("node 1 answers at"), "{alive}");
 
-    // The first one is gone with its disk, and the second one starts with nobody there who knows it.
+    // The first node is lost with its disk. The second restarts with no peer that could confirm its
+    // boot.
     (0..2).for_each(|index| cluster.kill(index));
     std::fs::rename(cluster.data_dir(0), folder.path().join("found-again")).unwrap();
     cluster.start(1).unwrap();
     wait_for_answer(&all[1..2]);
-    let waits = cluster_verb(&all[..2], &["remove", "1", "--patience", "1"]).unwrap_err();
+    let waits = cluster_command(&all[..2], &["remove", "1", "--patience", "1"]).unwrap_err();
     assert!(waits.contains("one of two voters of group 0") && waits.contains("--lost"), "{waits}");
-    let gone = cluster_verb(&all[..2], &["remove", "1", "--lost"]).unwrap();
+    let gone = cluster_command(&all[..2], &["remove", "1", "--lost"]).unwrap();
     assert_eq!(gone["changes"].as_array().unwrap().len(), 3);
     assert_eq!(members(&all[1..2]), vec![vec![(2, true)]; 3]);
     assert_eq!(total(all[1..2].to_vec()), paid_in);
-    let again = cluster_verb(&all[..2], &["remove", "1", "--lost"]).unwrap();
+    let again = cluster_command(&all[..2], &["remove", "1", "--lost"]).unwrap();
     assert_eq!(again["changes"].as_array().unwrap().len(), 0, "there is nothing left to do");
 
     cluster.start(2).unwrap();
     let third = cluster.peer_address(2).to_string();
     let replaced =
-        cluster_verb(&all[1..], &["replace", "1", "--by", "3", "--address", &third, "--lost"]).unwrap();
+        cluster_command(&all[1..], &["replace", "1", "--by", "3", "--address", &third, "--lost"]).unwrap();
     assert_eq!(
         replaced["changes"].as_array().unwrap().len(),
         6,
         "a learner and a voter in each of three groups"
     );
-    // The disk is found after all: its node is told that it is no member, and leads nothing.
+    // The lost disk turns up again. Its node learns that it is no longer a member, and leads no
+    // group.
     std::fs::rename(folder.path().join("found-again"), cluster.data_dir(0)).unwrap();
     cluster.start(0).unwrap();
     wait_for_answer(&all[..1]);

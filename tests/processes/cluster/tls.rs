@@ -1,4 +1,4 @@
-//! gRPC over TLS: who shows no certificate of the authority is not believed, on either side.
+//! gRPC and webhooks over TLS. Each side rejects a peer without a certificate from the trusted CA.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::folder::{CHRONON, Folder};
 use crate::support::wait_until;
 
-/// An authority, and files of what it signs.
+/// A certificate authority that writes its certificates to a folder.
 struct Authority<'a> {
     folder: &'a Folder,
     name: &'a str,
@@ -38,12 +38,12 @@ impl<'a> Authority<'a> {
         text(self.folder.path().join(self.name))
     }
 
-    /// The files of a certificate for this machine and of its key.
+    /// Issues a certificate for 127.0.0.1. Returns the paths of the certificate and of its key.
     fn sign(&self, name: &str) -> [String; 2] {
         self.sign_until(name, 4096)
     }
 
-    /// The same of one that expires when a year begins.
+    /// Issues a certificate that expires at the start of `year`.
     fn sign_until(&self, name: &str, year: i32) -> [String; 2] {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
@@ -59,7 +59,7 @@ fn text(path: PathBuf) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// A node that serves over TLS, or is asked as if it did.
+/// A running node. `server` is its `https://` URL, even if the node does not serve TLS.
 struct Node {
     _process: Running,
     server: String,
@@ -74,7 +74,7 @@ impl Node {
         fs::read_to_string(&self.log).unwrap()
     }
 
-    /// The value of a series that Prometheus gets.
+    /// Returns the value of a Prometheus series.
     fn metric(&self, series: &str) -> f64 {
         let mut stream = TcpStream::connect(self.http).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").unwrap();
@@ -85,12 +85,12 @@ impl Node {
     }
 }
 
-/// A process that ends with this.
+/// A child process that is killed on drop.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Whether or not it runs still.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -131,7 +131,7 @@ fn start(folder: &Folder, flags: &[&str]) -> Node {
     Node { _process: process, server, grpc, http, requests, log }
 }
 
-/// Asks for something that needs an answer.
+/// Publishes one event, which needs a response from the node.
 fn ask(node: &Node, flags: &[&str]) -> Output {
     let verb = ["publish", "t", "hello", "--wait", "5s", "--server", &node.server];
     Command::new(CHRONON).args(verb).args(flags).output().unwrap()
@@ -147,7 +147,7 @@ fn assert_answered(output: &Output) {
 }
 
 #[test]
-fn a_node_and_its_clients_show_each_other_who_they_are() {
+fn a_node_and_its_clients_authenticate_each_other() {
     let folder = Folder::new("tls");
     let (own, foreign) = (Authority::new(&folder, "ca.pem"), Authority::new(&folder, "foreign.pem"));
     let ([certificate, key], ca) = (own.sign("node"), own.file());
@@ -170,7 +170,7 @@ fn a_node_and_its_clients_show_each_other_who_they_are() {
 }
 
 #[test]
-fn a_certificate_that_is_of_no_use_is_named_before_anything_is_served() {
+fn an_unusable_certificate_is_reported_before_serving() {
     let folder = Folder::new("no-tls");
     let own = Authority::new(&folder, "ca.pem");
     let [certificate, key] = own.sign("node");
@@ -192,7 +192,7 @@ fn a_certificate_that_is_of_no_use_is_named_before_anything_is_served() {
 }
 
 #[test]
-fn who_is_refused_for_good_hears_why_and_does_not_wait() {
+fn a_rejected_client_gets_the_reason_and_does_not_retry() {
     let folder = Folder::new("refused");
     let (own, foreign) = (Authority::new(&folder, "ca.pem"), Authority::new(&folder, "foreign.pem"));
     let ([certificate, key], ca) = (own.sign("node"), own.file());
@@ -222,14 +222,14 @@ fn who_is_refused_for_good_hears_why_and_does_not_wait() {
         [("no_certificate", 2.0, 20.0), ("bad_certificate", 4.0, 40.0), ("other", 0.0, 0.0)]
     {
         let counted = || node.metric(&format!("chronon_tls_handshakes_failed_total{{reason=\"{reason}\"}}"));
-        // The last client may be gone before it is counted.
+        // The last client may exit before the node counts its failure.
         wait_until(reason, || counted() >= least);
         assert!(counted() <= most, "{reason}: {}", counted());
     }
 }
 
 #[test]
-fn what_is_for_tls_is_never_said_in_clear() {
+fn a_tls_client_never_falls_back_to_plain_text() {
     let folder = Folder::new("clear");
     let own = Authority::new(&folder, "ca.pem");
     let ([certificate, key], ca) = (own.sign("node"), own.file());
@@ -258,7 +258,7 @@ fn what_is_for_tls_is_never_said_in_clear() {
 }
 
 #[test]
-fn files_that_are_replaced_are_taken_up_while_connections_go_on() {
+fn replaced_certificates_are_reloaded_without_dropping_connections() {
     let folder = Folder::new("renewed");
     let (before, after) = (Authority::new(&folder, "before.pem"), Authority::new(&folder, "after.pem"));
     let [certificate, key] = before.sign_until("node", 2020);
@@ -286,7 +286,7 @@ fn files_that_are_replaced_are_taken_up_while_connections_go_on() {
 }
 
 #[test]
-fn webhooks_reach_receivers_of_an_own_authority() {
+fn webhooks_reach_receivers_with_a_private_ca() {
     let folder = Folder::new("webhook-ca");
     let own = Authority::new(&folder, "ca.pem");
     let files = own.sign("receiver");
@@ -300,7 +300,7 @@ fn webhooks_reach_receivers_of_an_own_authority() {
     assert!(receiving.join().unwrap().ends_with("hello"));
 }
 
-/// The first request that comes.
+/// Answers the first request and returns it.
 fn receive_over_tls(receiver: &TcpListener, [certificate, key]: &[String; 2]) -> String {
     let certificate = CertificateDer::from_pem_file(certificate).unwrap();
     let shown = ServerConfig::builder()

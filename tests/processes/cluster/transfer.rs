@@ -1,5 +1,5 @@
-//! A node is away until the others have let go of what it lacks: it comes back by a snapshot of theirs. Then its own snapshots
-//! rot: it comes back by theirs once more.
+//! Snapshot transfer. A node is down until its peers have freed the log that it lacks, and catches
+//! up from their snapshot. Its own snapshots are then corrupted, and it fetches theirs again.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -16,33 +16,32 @@ use crate::support::load;
 use crate::support::nemesis::signal;
 use crate::support::{assert_logged, assert_replicas_converge, cluster_of_three, flip_snapshots};
 
-/// Bytes of a value.
 const VALUE_BYTES: u64 = 60 << 10;
 const WRITERS: u64 = 16;
 
 #[test]
-fn a_node_comes_back_by_a_snapshot_of_its_peers() {
+fn a_node_catches_up_by_snapshot_transfer() {
     let folder = Folder::new("transfer");
     let mut cluster = cluster_of_three(&folder);
     load::open_accounts(&mut load::client(cluster.addresses()));
     cluster.kill(2);
     write_more_than_a_journal_holds(&cluster.addresses()[..2]);
-    assert_comes_back(&mut cluster);
+    assert_catches_up(&mut cluster);
     assert_logged(&cluster, 0, "the journal was too long to wait for this voter");
 
     cluster.kill(2);
-    let rotten = flip_snapshots(&cluster.data_dir(2));
-    assert!(rotten > 0, "it had fetched a snapshot");
-    // What is over within a moment is not logged.
+    let corrupted = flip_snapshots(&cluster.data_dir(2));
+    assert!(corrupted > 0, "it had fetched a snapshot");
+    // Pause the peers, because the node does not log a state that lasts only a moment.
     (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::STOP));
     cluster.start(2).unwrap();
     assert_logged(&cluster, 2, "the group's snapshot is lost here, and is fetched from a peer");
     (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::CONT));
-    assert_comes_back(&mut cluster);
+    assert_catches_up(&mut cluster);
     assert_logged(&cluster, 2, "the group has a snapshot again");
 }
 
-/// Until the oldest segments are let go, although a voter has not got what is in them.
+/// Writes until the oldest segments are freed, although one voter lacks their entries.
 fn write_more_than_a_journal_holds(addresses: &[SocketAddr]) {
     let EngineConfig { segment_bytes, sealed_segments_max, .. } = EngineConfig::default();
     let writes = (u64::from(sealed_segments_max) + 3) * segment_bytes / VALUE_BYTES;
@@ -61,8 +60,8 @@ fn write_more_than_a_journal_holds(addresses: &[SocketAddr]) {
     });
 }
 
-/// The node that was killed comes back, and has applied what the others have.
-fn assert_comes_back(cluster: &mut LocalCluster) {
+/// Restarts the killed node and checks that it applies the same log as the others.
+fn assert_catches_up(cluster: &mut LocalCluster) {
     cluster.start_all().unwrap();
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     assert_replicas_converge(cluster);

@@ -1,4 +1,4 @@
-//! A node that takes connections and answers nothing is waited for once.
+//! A client waits only once for a node that accepts connections but never responds.
 
 use std::net::TcpListener;
 
@@ -11,12 +11,12 @@ use crate::folder::Folder;
 use crate::support::cluster_of_three;
 
 #[test]
-fn questions_and_orders_begin_with_who_answered_last() {
+fn queries_and_admin_requests_start_at_the_node_that_last_responded() {
     let folder = Folder::new("silent");
     let cluster = cluster_of_three(&folder);
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     silent.set_nonblocking(true).unwrap();
-    let calls_of_the_silent = |ask: &dyn Fn(&ClientConfig)| {
+    let connections_to_silent_node = |ask: &dyn Fn(&ClientConfig)| {
         let config = ClientConfig::new([vec![silent.local_addr().unwrap()], cluster.addresses()].concat());
         (0..4).for_each(|_| ask(&config));
         silent.incoming().map_while(Result::ok).count()
@@ -29,7 +29,7 @@ fn questions_and_orders_begin_with_who_answered_last() {
         let answer = client::order(config, AdminRequest { group, deed: AdminOp::Lead(NodeId::new(9)) });
         assert!(matches!(answer, Err(ClientError::Declined { .. })), "{answer:?}");
     };
-    assert_eq!(calls_of_the_silent(&question), 1);
-    // An election may have an order go round once more.
-    assert!(calls_of_the_silent(&order) < 4);
+    assert_eq!(connections_to_silent_node(&question), 1);
+    // An election may make an admin request try all nodes once more.
+    assert!(connections_to_silent_node(&order) < 4);
 }

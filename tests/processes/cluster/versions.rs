@@ -1,4 +1,4 @@
-//! A node among builds of another protocol version.
+//! Protocol version negotiation with a peer that runs an older build.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -28,10 +28,10 @@ fn next_frame(stream: &mut TcpStream, incoming: &mut BytesMut) -> Frame {
 }
 
 #[test]
-fn a_node_speaks_to_an_older_build_in_its_words() {
+fn a_node_uses_the_protocol_version_of_an_older_peer() {
     let folder = Folder::new("versions");
     let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 2).unwrap();
-    // Node 1 is an older build: this test. Node 2 dials it.
+    // This test plays node 1, an older build. Node 2 connects to it.
     let older = TcpListener::bind(cluster.peer_address(0)).unwrap();
     cluster.start(1).unwrap();
     let (mut stream, _) = older.accept().unwrap();

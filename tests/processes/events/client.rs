@@ -1,4 +1,4 @@
-//! The client library for events, against three processes of which the one that it talks to is killed.
+//! The events client library against real nodes, including failover when its node is killed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,7 +34,7 @@ async fn events(cluster: &LocalCluster) -> Events {
 }
 
 #[test]
-fn a_publisher_and_a_subscription_go_on_at_another_gateway() {
+fn a_publisher_and_a_subscription_fail_over_to_another_gateway() {
     let folder = Folder::new("client-events");
     let mut cluster = cluster(&folder, 3);
     on_a_runtime(async {
@@ -42,7 +42,7 @@ fn a_publisher_and_a_subscription_go_on_at_another_gateway() {
         let (publisher, mut sent) = (events.publisher(), Vec::new());
         let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
         for number in 0..300 {
-            // All have been talking to the first one.
+            // The publisher and the subscription are both connected to the first node.
             if number == 150 {
                 cluster.kill(0);
             }
@@ -58,7 +58,8 @@ fn a_publisher_and_a_subscription_go_on_at_another_gateway() {
             let delivered = next.expect("a delivery in time").unwrap().unwrap();
             let id = delivered.event().unwrap().message_id.clone();
             match delivered.ack().await {
-                // What was open when its gateway was lost may come twice; its first acknowledgement counts.
+                // A delivery that was open when its gateway died may arrive twice. Only the first
+                // ack counts.
                 Ok(()) | Err(EventsError::Refused { .. }) => *acknowledged.entry(id).or_default() += 1,
                 Err(error) => panic!("{id}: {error}"),
             }
@@ -69,7 +70,7 @@ fn a_publisher_and_a_subscription_go_on_at_another_gateway() {
 }
 
 #[test]
-fn what_is_acknowledged_at_another_gateway_makes_room_for_more() {
+fn an_ack_at_another_gateway_returns_a_credit() {
     let folder = Folder::new("acks-elsewhere");
     let cluster = cluster(&folder, 3);
     on_a_runtime(async {
@@ -94,7 +95,7 @@ fn what_is_acknowledged_at_another_gateway_makes_room_for_more() {
 }
 
 #[test]
-fn acknowledgements_that_come_together_are_answered_in_order_and_each_for_itself() {
+fn batched_acks_are_answered_individually_and_in_order() {
     let folder = Folder::new("acks-together");
     let cluster = cluster(&folder, 1);
     on_a_runtime(async {
@@ -106,9 +107,9 @@ fn acknowledgements_that_come_together_are_answered_in_order_and_each_for_itself
         let mut expected = Vec::new();
         for number in 0..300 {
             let id = deliveries.next().await.unwrap().unwrap().message().delivery_id.clone();
-            let in_vain = [id.clone(), "nonsense".to_owned(), "999999.1.1.1.a.g".to_owned()];
+            let invalid = [id.clone(), "nonsense".to_owned(), "999999.1.1.1.a.g".to_owned()];
             expected.push((id, true));
-            expected.extend(in_vain.into_iter().nth(number % 7).map(|id| (id, false)));
+            expected.extend(invalid.into_iter().nth(number % 7).map(|id| (id, false)));
         }
         let ack = |(delivery_id, _)| AckRequest { delivery_id, success: true, ..AckRequest::default() };
         let mut client = EventServiceClient::new(events.channel().await.unwrap());
@@ -124,7 +125,7 @@ fn acknowledgements_that_come_together_are_answered_in_order_and_each_for_itself
 }
 
 #[test]
-fn what_is_asked_of_the_library_is_answered_in_its_words() {
+fn the_library_returns_typed_results_and_errors() {
     let folder = Folder::new("client-words");
     let cluster = cluster(&folder, 1);
     on_a_runtime(async {

@@ -1,4 +1,5 @@
-//! Archives that are shorter than what is published while an event waits: the event and its payload stay, and the archives do not grow.
+//! Archive compaction. A pending event keeps its payload while more is published than the archives
+//! hold, and the archives stay bounded.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,13 +11,13 @@ use crate::folder::{CHRONON, Folder};
 
 /// Four chunks of 64 KiB for each group.
 const ARCHIVE: &str = "65536:4";
-/// More than that, for each of three groups.
+/// Enough events to exceed that limit in each of the three groups.
 const NOISE: usize = 600;
-/// About a chunk for each: what is not settled yet keeps an archive long by itself.
+/// About one chunk per group. Batches are small because unacknowledged events pin the archive too.
 const LITTLE_NOISE: usize = 50;
 const PAYLOAD_BYTES: usize = 4 << 10;
 
-/// Publishes to topic `t`, and has a consumer group settle all of it.
+/// Publishes `count` events to topic `t`, and acknowledges all of them in one consumer group.
 async fn noise(events: &Events, round: usize, count: usize) {
     let event = |number| {
         let payload = vec![b'x'; PAYLOAD_BYTES];
@@ -32,14 +33,14 @@ async fn noise(events: &Events, round: usize, count: usize) {
     }
 }
 
-/// Spare files, which wait for the next chunks, are none.
+/// Counts the archive chunks. Spare files for future chunks are not counted.
 fn chunks(cluster: &LocalCluster) -> usize {
     let files = cluster.data_dir(0).join("archive").read_dir().unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "chunk")).count()
 }
 
 #[test]
-fn an_event_that_waits_outlives_the_archive_and_does_not_hold_its_length_up() {
+fn a_pending_event_survives_compaction_and_does_not_pin_the_archive() {
     let folder = Folder::new("carrying");
     let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap();
     cluster = cluster.for_events().with_archive(ARCHIVE);
@@ -58,7 +59,8 @@ fn an_event_that_waits_outlives_the_archive_and_does_not_hold_its_length_up() {
         events.publish(NewEvent::new("waits", "for a consumer")).await.unwrap();
         let mut round = 0;
         noise(&events, round, NOISE).await;
-        // Longer than it was to be, until what waits is written once more and the next chunks come.
+        // The archive exceeds its limit until the pending events are re-appended and new chunks
+        // follow.
         while chunks(&cluster) > 3 * 8 {
             assert!(
                 began.elapsed() < Duration::from_secs(60),
@@ -69,7 +71,8 @@ fn an_event_that_waits_outlives_the_archive_and_does_not_hold_its_length_up() {
             noise(&events, round, LITTLE_NOISE).await;
         }
         let mut deliveries = events.subscribe(Subscribe::new("waits", "late")).unwrap();
-        // They may lie in different partitions: where the noise took longer than the wait, either comes first.
+        // The two events may be in different partitions. If both are due by now, either can come
+        // first.
         let mut payloads = Vec::new();
         for _ in 0..2 {
             let delivered = deliveries.next().await.unwrap().unwrap();

@@ -1,4 +1,5 @@
-//! The fate that users are told is what happened, also for ids that name several events.
+//! The status reported for an event matches what happened to it, also when several events share an
+//! id.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! Limits of size, count and time, as gRPC clients with default settings and health probes meet them.
+//! Size, count and time limits, as seen by gRPC clients with default settings and by health probes.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
@@ -36,7 +36,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::folder::{CHRONON, Folder};
 use crate::support::{program_after, wait_until};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const MIB: usize = 1 << 20;
 const CONTENT_BYTES_MAX: usize = 4 * MIB - 2048;
 
@@ -44,7 +44,7 @@ fn start(program: &Path, folder: &Folder, nodes: u16) -> LocalCluster {
     let mut cluster = LocalCluster::at(program, folder.path(), nodes).unwrap().for_events();
     cluster.format_all().unwrap();
     cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     cluster
 }
 
@@ -54,13 +54,12 @@ fn with_nodes(name: &str, nodes: u16, test: impl AsyncFnOnce(Channel, &mut Local
     let mut cluster = start(Path::new(CHRONON), &folder, nodes);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let events =
-            Events::connect([format!("http://{}", cluster.grpc_address(0))], PATIENCE).await.unwrap();
+        let events = Events::connect([format!("http://{}", cluster.grpc_address(0))], TIMEOUT).await.unwrap();
         let topic = ext::CreateTopicRequest { topic: "t".to_owned(), partitions: 1, ..Default::default() };
         let create = |channel, topic| async { TopicServiceClient::new(channel).create_topic(topic).await };
         events.call(topic, create).await.unwrap();
         let test = test(events.channel().await.unwrap(), &mut cluster);
-        timeout(2 * PATIENCE, test).await.expect("the test ends");
+        timeout(2 * TIMEOUT, test).await.expect("the test ends");
     });
 }
 
@@ -101,10 +100,10 @@ fn claim(count: u32) -> ext::ClaimRequest {
     }
 }
 
-/// The status line and the body of an HTTP answer.
+/// Sends a GET request and returns the raw HTTP response.
 fn get(address: SocketAddr, path: &str) -> String {
     let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
         .write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").as_bytes())
         .unwrap();
@@ -113,7 +112,7 @@ fn get(address: SocketAddr, path: &str) -> String {
 }
 
 #[test]
-fn a_long_batch_is_accepted_whole_and_claimed_in_parts_without_spending_attempts() {
+fn a_large_batch_is_accepted_and_claimed_in_parts_without_using_attempts() {
     with_nodes("limits-claim", 1, async |channel, _| {
         let events = (0..9).map(|id| event(id, MIB)).chain([event("largest", CONTENT_BYTES_MAX)]);
         assert_eq!(publish(&channel, events).await.published_count, 10);
@@ -151,8 +150,7 @@ fn an_event_that_no_default_client_receives_is_refused_unless_a_backup_has_it() 
             ClusterServiceClient::new(channel.clone()).restore(records).await.unwrap().get_ref().events,
             1
         );
-        let events =
-            Events::connect([format!("http://{}", cluster.grpc_address(0))], PATIENCE).await.unwrap();
+        let events = Events::connect([format!("http://{}", cluster.grpc_address(0))], TIMEOUT).await.unwrap();
         let mut deliveries = events.subscribe(client::events::Subscribe::new("old", "g")).unwrap();
         assert_eq!(deliveries.next().await.unwrap().unwrap().payload().len(), 4 * MIB);
         let mut effects = EffectServiceClient::new(channel).max_decoding_message_size(5 * MIB);
@@ -319,7 +317,7 @@ fn health_follows_readiness_and_open_streams_end_as_unavailable() {
         }
         cluster.start(1).unwrap();
         cluster.start(2).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.wait_ready(TIMEOUT).unwrap();
         becomes(ServingStatus::Serving).await;
 
         let mut results = EventStreamClient::new(channel.clone()).publish_stream(pending()).await.unwrap();
@@ -339,9 +337,9 @@ fn health_follows_readiness_and_open_streams_end_as_unavailable() {
 #[test]
 fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions() {
     let folder = Folder::new("limits-idle");
-    // Room for 66 connections over gRPC, and fewer on the other ports.
+    // This limit allows 66 gRPC connections, and fewer on the other ports.
     let cluster = start(&program_after(&folder, "ulimit -n 500"), &folder, 1);
-    // The HTTP port learns of readiness a moment after the request port.
+    // The HTTP port reports readiness slightly later than the request port.
     wait_until("HTTP is ready", || get(cluster.http_address(0), "/readyz").starts_with("HTTP/1.1 200"));
     let server = format!("http://{}", cluster.grpc_address(0));
     assert!(
@@ -359,16 +357,16 @@ fn ports_that_are_full_of_idle_connections_still_answer_and_keep_subscriptions()
         let connect = |port| (0..100).map(move |_| TcpStream::connect(port).unwrap());
         let ports = [cluster.grpc_address(0), cluster.http_address(0), cluster.addresses()[0]];
         let mut idle: Vec<TcpStream> = ports.into_iter().flat_map(connect).collect();
-        // Half a request is no use of a connection.
+        // A connection that has sent half a request still counts as idle.
         idle[199].write_all(b"GET /health HTTP/1.1\r\n").unwrap();
 
         for path in ["/readyz", "/health", "/health/ready"] {
             assert!(get(cluster.http_address(0), path).starts_with("HTTP/1.1 200"), "{path}");
         }
-        assert!(client::status(cluster.addresses()[0], PATIENCE).unwrap().ready);
-        let events = Events::connect([server], PATIENCE).await.unwrap();
+        assert!(client::status(cluster.addresses()[0], TIMEOUT).unwrap().ready);
+        let events = Events::connect([server], TIMEOUT).await.unwrap();
         events.publish(NewEvent::new("t", "x").named("after")).await.unwrap();
-        let delivery = timeout(PATIENCE, deliveries.message()).await.unwrap().unwrap().unwrap();
+        let delivery = timeout(TIMEOUT, deliveries.message()).await.unwrap().unwrap().unwrap();
         assert_eq!(delivery.event.unwrap().message_id, "after");
     });
 }

@@ -1,4 +1,5 @@
-//! Letters are posted by three processes that are killed and paused, to a receiver that drops answers: each takes effect once.
+//! Webhook side effects take effect exactly once, while three nodes are killed and paused and the
+//! receiver drops responses. A letter is one webhook of the post demo.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -14,7 +15,7 @@ use chronon_core::kernel::{Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
 use crate::folder::Folder;
-use crate::support::nemesis::{Deeds, torment};
+use crate::support::nemesis::{FaultCounts, inject_faults};
 use crate::support::{assert_delivered, assert_replicas_converge, cluster_of_three};
 
 const POST: GroupId = GroupId::new(2);
@@ -33,9 +34,14 @@ fn every_letter_takes_effect_once_while_nodes_are_killed_and_paused() {
         .collect();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let enough = |deeds: &Deeds| deeds.kills > 2 && receiver.seen.lock().unwrap().effects.len() >= 100;
-    let deeds =
-        torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + Duration::from_secs(12), enough);
+    let enough =
+        |faults: &FaultCounts| faults.kills > 2 && receiver.seen.lock().unwrap().effects.len() >= 100;
+    let faults = inject_faults(
+        &mut cluster,
+        &mut Prng::from_key(seed),
+        Instant::now() + Duration::from_secs(12),
+        enough,
+    );
     stop.store(true, Ordering::Relaxed);
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     let letters: BTreeMap<SideEffectId, Vec<u8>> =
@@ -46,15 +52,15 @@ fn every_letter_takes_effect_once_while_nodes_are_killed_and_paused() {
     for (letter, body) in &letters {
         assert_eq!(seen.effects.get(&letter.to_string()), Some(body), "letter {letter}");
     }
-    // Whatever was posted and not acknowledged took effect once as well, or not at all.
+    // A letter whose submission was not acknowledged also took effect at most once.
     let bodies: BTreeSet<&Vec<u8>> = seen.effects.values().collect();
     assert_eq!(bodies.len(), seen.effects.len(), "a letter was delivered under two keys");
-    println!("{} letters, {seen:?}, {deeds:?}", letters.len(), seen = seen.counts());
+    println!("{} letters, {seen:?}, {faults:?}", letters.len(), seen = seen.counts());
     assert!(letters.len() >= 50, "only {} letters were accepted", letters.len());
-    assert!(seen.repeated > 0 && deeds.kills > 2, "nothing was tried again: {deeds:?}");
+    assert!(seen.repeated > 0 && faults.kills > 2, "nothing was tried again: {faults:?}");
 }
 
-/// Posts letters, each of its own wording, until it is told to stop; those that were accepted.
+/// Submits letters with unique bodies until `stop` is set. Returns those that were accepted.
 fn post_letters(
     client: usize,
     addresses: &[SocketAddr],
@@ -75,7 +81,7 @@ fn post_letters(
         let command = PostCommand::Send { target: url.to_owned(), body: Blob::from(body.clone()), retry };
         match own.post(POST, &command) {
             Ok(PostAnswer::Sent { letter }) => accepted.push((letter, body)),
-            // Its fate is open: it is not asked for again.
+            // The outcome is unknown, so the letter is not submitted again.
             Err(ClientError::TimedOut { .. } | ClientError::Evicted) => {}
             Err(error) => panic!("{error}"),
         }
@@ -84,7 +90,8 @@ fn post_letters(
     accepted
 }
 
-/// Does what it is told once a key, refuses who comes with a lower token than it has seen, and often says nothing.
+/// A webhook receiver. It applies each idempotency key once, rejects stale fencing tokens, and
+/// often does not respond.
 struct Receiver {
     url: String,
     seen: Arc<Mutex<Seen>>,
@@ -118,7 +125,7 @@ impl Receiver {
         thread::spawn(move || {
             for stream in listener.incoming() {
                 let (stream, shared) = (stream.unwrap(), Arc::clone(&shared));
-                // A node that dies in the middle of a request is none of its business.
+                // Errors are ignored, because a node may be killed in the middle of a request.
                 thread::spawn(move || serve(stream, &shared));
             }
         });
@@ -146,7 +153,7 @@ fn serve(mut stream: TcpStream, seen: &Mutex<Seen>) -> Option<()> {
     write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").ok()
 }
 
-/// What it answers, if it does.
+/// Applies a request. Returns the response status, or `None` to send no response.
 fn take(seen: &mut Seen, key: &str, token: u64, body: Vec<u8>) -> Option<&'static str> {
     if token < seen.token {
         seen.fenced += 1;

@@ -1,4 +1,5 @@
-//! Workers pull side effects from three processes that are killed and paused; some workers dawdle, and some forget what they have.
+//! Workers pull side effects from three nodes that are killed and paused. Some attempts outlast
+//! their lease, and some are never reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,12 +15,13 @@ use chronon_core::kernel::{Attempt, Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId, Nanos, Prng};
 
 use crate::folder::{CHRONON, Folder};
-use crate::support::nemesis::{Deeds, torment};
+use crate::support::nemesis::{FaultCounts, inject_faults};
 use crate::support::{assert_delivered, assert_replicas_converge, cluster_of_three};
 
 const POST: GroupId = GroupId::new(2);
 
-/// Where workers have what they do take effect: once a key, and never under a lower token than before.
+/// The target of the workers' side effects. It applies each key once and rejects stale fencing
+/// tokens.
 #[derive(Debug, Default)]
 struct Sink {
     effects: BTreeMap<SideEffectId, Vec<u8>>,
@@ -31,7 +33,7 @@ struct Sink {
 }
 
 impl Sink {
-    /// Whether it takes effect, or did before.
+    /// Applies an attempt. Returns true if it takes effect now or did so before.
     fn take(&mut self, attempt: &Attempt) -> bool {
         if attempt.token.0 < self.token {
             self.fenced += 1;
@@ -45,7 +47,7 @@ impl Sink {
 }
 
 #[test]
-fn every_job_is_executed_once_while_nodes_are_killed_and_workers_forget() {
+fn every_job_takes_effect_once_while_nodes_are_killed_and_leases_expire() {
     let folder = Folder::new("workers");
     let mut cluster = cluster_of_three(&folder);
     let (sink, stop) = (Arc::new(Mutex::new(Sink::default())), Arc::new(AtomicBool::new(false)));
@@ -62,9 +64,13 @@ fn every_job_is_executed_once_while_nodes_are_killed_and_workers_forget() {
     };
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let enough = |_: &Deeds| sink.lock().unwrap().recorded >= 40;
-    let deeds =
-        torment(&mut cluster, &mut Prng::from_key(seed), Instant::now() + Duration::from_secs(8), enough);
+    let enough = |_: &FaultCounts| sink.lock().unwrap().recorded >= 40;
+    let faults = inject_faults(
+        &mut cluster,
+        &mut Prng::from_key(seed),
+        Instant::now() + Duration::from_secs(8),
+        enough,
+    );
     done.store(true, Ordering::Relaxed);
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     let jobs = posting.join().unwrap();
@@ -81,13 +87,14 @@ fn every_job_is_executed_once_while_nodes_are_killed_and_workers_forget() {
     let Sink { repeated, fenced, stale, recorded, .. } = *sink;
     let accepted = jobs.len();
     println!(
-        "{accepted} jobs, {repeated} repeated, {fenced} fenced, {stale} stale, {recorded} recorded, {deeds:?}"
+        "{accepted} jobs, {repeated} repeated, {fenced} fenced, {stale} stale, {recorded} recorded, {faults:?}"
     );
     assert!(accepted >= 30 && recorded >= 30, "only {accepted} jobs were accepted, {recorded} recorded");
     assert!(repeated > 0 && stale > 0, "nothing was granted again");
 }
 
-/// Executes what it is granted; forgets every seventh, and dawdles over every fifth.
+/// Claims and executes jobs. Never reports every seventh, and reports every fifth after its lease
+/// expired.
 fn work(worker: u64, addresses: &[SocketAddr], sink: &Mutex<Sink>, stop: &AtomicBool) {
     let config =
         ClientConfig { request_timeout: Duration::from_secs(2), ..ClientConfig::new(addresses.to_vec()) };
@@ -112,13 +119,13 @@ fn work(worker: u64, addresses: &[SocketAddr], sink: &Mutex<Sink>, stop: &Atomic
             if count.is_multiple_of(5) {
                 thread::sleep(lease * 2);
             }
-            let told = if took_effect {
+            let reported = if took_effect {
                 own.complete(&attempt, b"done".to_vec())
             } else {
                 own.fail(&attempt, b"fenced".to_vec(), Duration::ZERO)
             };
             let mut sink = sink.lock().unwrap();
-            match told {
+            match reported {
                 Ok(()) => sink.recorded += 1,
                 Err(ClientError::Stale { .. }) => sink.stale += 1,
                 Err(ClientError::TimedOut { .. }) => {}
@@ -128,7 +135,7 @@ fn work(worker: u64, addresses: &[SocketAddr], sink: &Mutex<Sink>, stop: &Atomic
     }
 }
 
-/// Posts jobs, each of its own wording, until it is told to stop; those that were accepted.
+/// Submits jobs with unique bodies until `done` is set. Returns those that were accepted.
 fn post_jobs(addresses: &[SocketAddr], done: &AtomicBool) -> BTreeMap<SideEffectId, Vec<u8>> {
     let config =
         ClientConfig { request_timeout: Duration::from_secs(5), ..ClientConfig::new(addresses.to_vec()) };
@@ -155,7 +162,7 @@ fn post_jobs(addresses: &[SocketAddr], done: &AtomicBool) -> BTreeMap<SideEffect
 }
 
 #[test]
-fn the_verb_runs_a_command_for_each_job_and_tells_how_it_ended() {
+fn effect_work_runs_a_command_for_each_job_and_reports_the_outcome() {
     let folder = Folder::new("work");
     let cluster = cluster_of_three(&folder);
     let nodes: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();

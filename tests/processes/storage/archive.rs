@@ -1,5 +1,5 @@
-//! Archives on real disks: entries are found by op and time on every node, and a chunk that rots is named offline and comes back
-//! from a peer.
+//! Archives on real disks. Every node finds entries by op and by time. A corrupt chunk is reported
+//! offline and repaired from a peer.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -17,11 +17,11 @@ use crate::support::load;
 
 fn chronon(arguments: &[&str]) -> (Output, Value) {
     let output = Command::new(CHRONON).args(["-o", "json"]).args(arguments).output().unwrap();
-    let said = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-    (output, said)
+    let report = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
+    (output, report)
 }
 
-/// Three nodes that archive in short chunks.
+/// Starts three nodes that use small archive chunks.
 fn archiving_cluster(folder: &Folder) -> LocalCluster {
     let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 3).unwrap();
     for index in 0..3 {
@@ -47,7 +47,7 @@ fn archiving_cluster(folder: &Folder) -> LocalCluster {
     cluster
 }
 
-/// Entries of register commands, each in an entry of its own.
+/// Writes `count` register commands, each in its own log entry.
 fn write(addresses: Vec<SocketAddr>, count: u64) {
     let mut client = load::client(addresses);
     for number in 0..count {
@@ -57,16 +57,16 @@ fn write(addresses: Vec<SocketAddr>, count: u64) {
     }
 }
 
-/// Asks one node, until it answers.
+/// Looks up a log entry on one node, retrying until it succeeds.
 fn entry(address: SocketAddr, at: &[&str]) -> Value {
     let (address, start) = (address.to_string(), Instant::now());
     loop {
         let group = load::REGISTERS.get().to_string();
         let mut words = vec!["log", "entry", "--nodes", &address, "--group", &group];
         words.extend(at);
-        let (output, said) = chronon(&words);
+        let (output, report) = chronon(&words);
         if output.status.success() {
-            return said;
+            return report;
         }
         assert!(start.elapsed() < Duration::from_secs(20), "{output:?}");
         std::thread::sleep(Duration::from_millis(100));
@@ -81,7 +81,7 @@ fn chunks(data_dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn archived_entries_are_found_everywhere_and_come_back_when_they_rot() {
+fn archived_entries_are_found_on_every_node_and_repaired_when_corrupt() {
     let folder = Folder::new("archive");
     let mut cluster = archiving_cluster(&folder);
     let addresses = cluster.addresses();
@@ -98,8 +98,8 @@ fn archived_entries_are_found_everywhere_and_come_back_when_they_rot() {
 
     cluster.kill(2);
     let path = cluster.data_dir(2);
-    let (output, said) = chronon(&["log", "verify", path.to_str().unwrap()]);
-    assert!(output.status.success() && said["sound"] == true, "{said}");
+    let (output, report) = chronon(&["log", "verify", path.to_str().unwrap()]);
+    assert!(output.status.success() && report["sound"] == true, "{report}");
     let files = chunks(&path);
     assert!(files.len() > 8, "{} chunks", files.len());
     assert_eq!(fs::read(&files[3]).unwrap(), fs::read(&chunks(&cluster.data_dir(0))[3]).unwrap());
@@ -107,8 +107,8 @@ fn archived_entries_are_found_everywhere_and_come_back_when_they_rot() {
     let (_, dumped) = chronon(&["log", "dump", path.to_str().unwrap()]);
     let chunk =
         dumped["chunks"].as_array().unwrap().iter().find(|chunk| chunk["chunk"] == 4).unwrap().clone();
-    let whole = fs::read(&files[3]).unwrap();
-    let mut bytes = whole.clone();
+    let intact = fs::read(&files[3]).unwrap();
+    let mut bytes = intact.clone();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&files[3], bytes).unwrap();
@@ -118,10 +118,10 @@ fn archived_entries_are_found_everywhere_and_come_back_when_they_rot() {
 
     cluster.start(2).unwrap();
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
-    // Whoever looks there finds what rotted, and then what came in its place.
+    // A lookup detects the corruption, and succeeds once the chunk has been repaired.
     for op in chunk["first"].as_u64().unwrap()..=chunk["last"].as_u64().unwrap() {
         let op = op.to_string();
         assert_eq!(entry(addresses[2], &["--op", &op]), entry(addresses[0], &["--op", &op]));
     }
-    assert_eq!(fs::read(&files[3]).unwrap(), whole);
+    assert_eq!(fs::read(&files[3]).unwrap(), intact);
 }

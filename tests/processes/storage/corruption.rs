@@ -1,5 +1,5 @@
-//! An entry rots on one disk of three: it is named offline, repaired from a peer at the next start, and changed in
-//! nothing by whoever looks at it.
+//! A log entry is corrupted on one of three disks. `chronon log verify` reports it without changing
+//! any file, and the node repairs it from a peer after a restart.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,11 +14,11 @@ use crate::support::cluster_of_three;
 /// Runs `chronon log verify` on a data directory.
 fn verify(path: &Path) -> (Output, Value) {
     let output = Command::new(CHRONON).args(["-o", "json", "log", "verify"]).arg(path).output().unwrap();
-    let said = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-    (output, said)
+    let report = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
+    (output, report)
 }
 
-/// Every file of a data directory, and what is in it.
+/// Reads every file of a data directory.
 fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(path).unwrap() {
@@ -26,15 +26,15 @@ fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         if path.is_dir() {
             files.append(&mut contents(&path));
         } else if let Ok(bytes) = std::fs::read(&path) {
-            // A node at work gives a file its name only once it is whole.
+            // A running node renames a file once it is complete, so a listed file may be gone.
             files.insert(path, bytes);
         }
     }
     files
 }
 
-/// Flips a bit of each place where `text` stands in the journal at `path`.
-fn rot(path: &Path, text: &[u8]) -> usize {
+/// Flips a bit in each occurrence of `text` in the journal under `path`. Returns their number.
+fn corrupt(path: &Path, text: &[u8]) -> usize {
     let mut places = 0;
     for (file, mut bytes) in contents(&path.join("journal")) {
         let found: Vec<usize> =
@@ -51,7 +51,7 @@ fn rot(path: &Path, text: &[u8]) -> usize {
 }
 
 #[test]
-fn an_entry_that_rots_on_one_disk_is_named_and_repaired_from_a_peer() {
+fn a_corrupt_entry_is_reported_and_repaired_from_a_peer() {
     let folder = Folder::new("rot");
     let mut cluster = cluster_of_three(&folder);
     let nodes = cluster.addresses().iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -59,7 +59,7 @@ fn an_entry_that_rots_on_one_disk_is_named_and_repaired_from_a_peer() {
         let set = Command::new(CHRONON).args(["kv", "set", "k", value, "--nodes", &nodes]).output().unwrap();
         assert!(set.status.success(), "{set:?}");
     }
-    // The entry is on this disk, and so is a flush behind it.
+    // Wait until this disk has the entry and a later flush.
     let path = cluster.data_dir(2);
     let start = Instant::now();
     let holds = |text: &str| {
@@ -73,17 +73,17 @@ fn an_entry_that_rots_on_one_disk_is_named_and_repaired_from_a_peer() {
     let (output, _) = verify(&path);
     assert!(String::from_utf8_lossy(&output.stderr).contains("another process is using it"), "{output:?}");
     cluster.kill(2);
-    assert_eq!(rot(&path, b"a-rotten-apple"), 1);
+    assert_eq!(corrupt(&path, b"a-rotten-apple"), 1);
 
     let before = contents(&path);
-    let (output, said) = verify(&path);
-    assert!(!output.status.success() && said["sound"] == false, "{said}");
+    let (output, report) = verify(&path);
+    assert!(!output.status.success() && report["sound"] == false, "{report}");
     let faulty: Vec<&Value> =
-        said["groups"].as_array().unwrap().iter().map(|group| &group["faulty"]).collect();
-    assert_eq!(faulty.iter().filter_map(|ops| ops.as_array()).map(Vec::len).sum::<usize>(), 1, "{said}");
+        report["groups"].as_array().unwrap().iter().map(|group| &group["faulty"]).collect();
+    assert_eq!(faulty.iter().filter_map(|ops| ops.as_array()).map(Vec::len).sum::<usize>(), 1, "{report}");
     assert!(
-        said["findings"][0].as_str().unwrap().contains("is rotten in its body; lost: group 1 op"),
-        "{said}"
+        report["findings"][0].as_str().unwrap().contains("is rotten in its body; lost: group 1 op"),
+        "{report}"
     );
     assert!(contents(&path) == before, "looking at it changed it");
 
@@ -96,6 +96,6 @@ fn an_entry_that_rots_on_one_disk_is_named_and_repaired_from_a_peer() {
     }
     std::thread::sleep(Duration::from_millis(200));
     cluster.kill(2);
-    let (output, said) = verify(&path);
-    assert!(output.status.success() && said["sound"] == true, "{said}");
+    let (output, report) = verify(&path);
+    assert!(output.status.success() && report["sound"] == true, "{report}");
 }

@@ -1,5 +1,5 @@
-//! `chronon crash-test`, the test that a user can run: nothing acknowledged is lost on either disk, damage is told, and
-//! nothing but a test's directory is ever removed.
+//! Tests of `chronon crash-test`. No acknowledged write is lost on either disk backend, damage is
+//! reported, and the command removes only its own directories.
 
 use std::process::{Command, Output};
 
@@ -10,17 +10,17 @@ use crate::folder::{CHRONON, Folder};
 
 fn crash_test(arguments: &[&str]) -> (Output, Value) {
     let output = Command::new(CHRONON).args(["-o", "json", "crash-test"]).args(arguments).output().unwrap();
-    let said = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-    (output, said)
+    let report = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
+    (output, report)
 }
 
 #[test]
-fn what_was_acknowledged_survives_kills_on_either_disk() {
+fn acknowledged_writes_survive_kills_on_either_disk() {
     let folder = Folder::new("crash-test");
     let dir = folder.path().to_str().unwrap();
-    let (output, said) = crash_test(&["test", "--dir", dir, "--rounds", "3"]);
+    let (output, report) = crash_test(&["test", "--dir", dir, "--rounds", "3"]);
     assert!(output.status.success(), "{output:?}");
-    let disks = said["disks"].as_array().unwrap();
+    let disks = report["disks"].as_array().unwrap();
     let tested: Vec<Backend> =
         disks.iter().map(|disk| disk["disk"].as_str().unwrap().parse().unwrap()).collect();
     assert_eq!(tested, Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap());
@@ -33,33 +33,34 @@ fn what_was_acknowledged_survives_kills_on_either_disk() {
 }
 
 #[test]
-fn a_flipped_bit_is_told_or_made_up_for() {
+fn a_flipped_bit_is_reported_or_repaired() {
     let folder = Folder::new("crash-test-flip");
     let dir = folder.path().to_str().unwrap();
-    // What a bit hits depends on how much was written until the kill.
-    let is_told = |seed: u64| {
+    // The data that a flipped bit hits depends on how much was written before the kill.
+    let is_reported = |seed: u64| {
         let how = ["--rounds", "4", "--disk", "sync", "--fault", "flip-bit", "--seed", &seed.to_string()];
         let output =
             Command::new(CHRONON).args(["crash-test", "test", "--dir", dir]).args(how).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        let said = String::from_utf8(output.stdout).unwrap();
-        let is_told = said.contains("said so and was formatted anew");
-        assert_ne!(said.contains("none lost"), is_told, "{said}");
-        is_told
+        let report = String::from_utf8(output.stdout).unwrap();
+        let is_reported = report.contains("said so and was formatted anew");
+        assert_ne!(report.contains("none lost"), is_reported, "{report}");
+        is_reported
     };
-    assert!((1..=5).any(is_told), "no damage was told in twenty rounds");
+    assert!((1..=5).any(is_reported), "no damage was told in twenty rounds");
 }
 
 #[test]
-fn what_is_gone_is_lost_and_what_is_no_tests_is_left_alone() {
+fn lost_writes_are_reported_and_other_directories_are_left_alone() {
     let folder = Folder::new("crash-test-lost");
     let dir = folder.path().join("test");
     let dir = dir.to_str().unwrap();
     assert!(crash_test(&["clean", dir]).0.status.success());
-    let (output, said) = crash_test(&["write", dir]);
-    assert!(output.status.success() && said["acknowledged"].as_u64().unwrap() > 0, "{output:?}");
+    let (output, report) = crash_test(&["write", dir]);
+    assert!(output.status.success() && report["acknowledged"].as_u64().unwrap() > 0, "{output:?}");
     assert!(crash_test(&["recover", dir]).0.status.success());
-    // Other data in its place: all that was acknowledged is gone, and the node cannot know.
+    // Put the old notes beside fresh data. Every acknowledged write is then gone, and the node
+    // cannot detect it.
     let notes = std::fs::read(folder.path().join("test/crash-test.json")).unwrap();
     assert!(crash_test(&["clean", dir]).0.status.success());
     std::fs::write(folder.path().join("test/crash-test.json"), notes).unwrap();
@@ -80,7 +81,7 @@ fn what_is_gone_is_lost_and_what_is_no_tests_is_left_alone() {
 }
 
 #[test]
-fn what_a_power_cut_takes_is_named_where_it_is_lacking() {
+fn missing_tools_for_a_power_cut_are_named() {
     let folder = Folder::new("no-power-cut");
     let output = Command::new(CHRONON)
         .args(["crash-test", "test", "--power-cut", "--dir"])

@@ -9,14 +9,14 @@ use chronon::client::events::{Due, NewEvent};
 use crate::folder::{CHRONON, Folder};
 use crate::space_load::{BATCH_EVENTS, BATCH_MIB, assert_shrinks, mib_in, publish, settle, start, topic};
 
-fn lone(folder: &Folder) -> LocalCluster {
+fn single_node(folder: &Folder) -> LocalCluster {
     LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events()
 }
 
 #[tokio::test]
 async fn an_idle_node_returns_the_space_of_a_deleted_topic_after_a_restart() {
     let folder = Folder::new("space-deleted");
-    let mut cluster = lone(&folder);
+    let mut cluster = single_node(&folder);
     let events = start(&mut cluster).await;
     topic(&cluster, &["create", "t", "--partitions", "1"]);
     for _ in 0..80 / BATCH_MIB {
@@ -27,7 +27,7 @@ async fn an_idle_node_returns_the_space_of_a_deleted_topic_after_a_restart() {
     topic(&cluster, &["delete", "t", "--confirm", "t"]);
     cluster.kill(0);
     cluster.start(0).unwrap();
-    // The newest chunk stays, and so do the open segment and the spare one.
+    // The newest chunk, the open segment and the spare segment remain.
     assert_shrinks(&archive, 8).await;
     assert_shrinks(&journal, 64).await;
 }
@@ -35,7 +35,7 @@ async fn an_idle_node_returns_the_space_of_a_deleted_topic_after_a_restart() {
 #[tokio::test]
 async fn an_event_for_next_year_does_not_pin_the_settled_events_behind_it() {
     let folder = Folder::new("space-pinned");
-    let mut cluster = lone(&folder).with_archive("1048576:1000");
+    let mut cluster = single_node(&folder).with_archive("1048576:1000");
     let events = start(&mut cluster).await;
     topic(&cluster, &["create", "t", "--partitions", "1"]);
     topic(&cluster, &["alter", "t", "--kept", "1", "--retain-age", "1s"]);

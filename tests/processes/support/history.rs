@@ -1,11 +1,11 @@
-//! What clients asked and heard, in real-time order, in the JSON Lines that the checker reads.
+//! Records client operations in real-time order, as JSON Lines for the linearizability checker.
 
 use std::sync::Mutex;
 
 use serde_json::{Value, json};
 
-/// Collects events. The order in which it takes them is real time: an invocation is recorded before anything is sent,
-/// an answer after it was received.
+/// A history of operations. Its order is real time, because clients record an invocation before
+/// sending and a response after receiving it.
 #[derive(Debug, Default)]
 pub struct Recorder(Mutex<Recorded>);
 
@@ -29,7 +29,7 @@ impl Recorder {
         recorded.answered += 1;
     }
 
-    /// A compare-and-set that found another value.
+    /// Records a compare-and-set that found a different value.
     pub fn mismatch(&self, process: usize, key: &str, value: &Value) {
         let event = json!({ "process": process, "type": "fail", "f": "cas", "key": key, "value": value, "error": "mismatch" });
         let mut recorded = self.0.lock().unwrap();
@@ -37,7 +37,7 @@ impl Recorder {
         recorded.answered += 1;
     }
 
-    /// Nobody knows what became of it.
+    /// Records an operation whose outcome is unknown.
     pub fn unknown(&self, process: usize, f: &str, key: &str, why: &str) {
         let event = json!({ "process": process, "type": "info", "f": f, "key": key, "error": why });
         let mut recorded = self.0.lock().unwrap();
@@ -45,17 +45,17 @@ impl Recorder {
         recorded.unknown += 1;
     }
 
-    /// Operations that were answered.
+    /// Returns the number of operations that got a response.
     pub fn answered(&self) -> usize {
         self.0.lock().unwrap().answered
     }
 
-    /// Operations that nobody heard of again.
+    /// Returns the number of operations whose outcome is unknown.
     pub fn without_answer(&self) -> usize {
         self.0.lock().unwrap().unknown
     }
 
-    /// All events, one a line.
+    /// Returns all events, one per line.
     pub fn text(&self) -> String {
         self.0.lock().unwrap().lines.join("\n")
     }

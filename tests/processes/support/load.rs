@@ -1,4 +1,4 @@
-//! Clients: they read, write, compare-and-set and move money until they are told to stop.
+//! Client workloads. They read, write, compare-and-set and transfer money until they are stopped.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,31 +18,31 @@ use crate::support::history::Recorder;
 pub const BANK: GroupId = GroupId::new(0);
 pub const REGISTERS: GroupId = GroupId::new(1);
 
-/// Accounts of the bank, and what is paid into each.
+/// The number of bank accounts, and the opening balance of each.
 pub const ACCOUNTS: u64 = 8;
 pub const PAID_IN: u64 = 1000;
 
-/// Keys that clients fight over.
+/// The number of keys that clients contend for.
 const KEYS: u64 = 8;
-/// Between two operations of a client: more would make the history long and not more telling.
+/// The pause between a client's operations. A higher rate would only make the history longer.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// What all clients share.
+/// The state shared by all clients.
 #[derive(Debug, Default)]
 pub struct Load {
     pub stop: AtomicBool,
     pub history: Recorder,
-    /// Transfers that took place.
+    /// The number of successful transfers.
     pub transfers: AtomicUsize,
-    /// Audits that were answered.
+    /// The number of successful audits.
     pub audits: AtomicUsize,
 }
 
 pub fn client(addresses: Vec<SocketAddr>) -> Client {
-    Client::new(patience(addresses))
+    Client::new(client_config(addresses))
 }
 
-fn patience(addresses: Vec<SocketAddr>) -> ClientConfig {
+fn client_config(addresses: Vec<SocketAddr>) -> ClientConfig {
     ClientConfig {
         attempt_timeout: Duration::from_millis(500),
         request_timeout: Duration::from_secs(5),
@@ -50,37 +50,37 @@ fn patience(addresses: Vec<SocketAddr>) -> ClientConfig {
     }
 }
 
-/// A client of registers. It writes values that nobody else writes.
+/// Runs a register client. Every value that it writes is unique.
 pub fn use_registers(load: &Load, process: usize, addresses: Vec<SocketAddr>) {
     let mut client = client(addresses.clone());
     let mut random = Prng::from_key([u8::try_from(process).unwrap(); 32]);
-    let mut anybody = patience(addresses);
-    let mut believed: BTreeMap<u64, Option<Blob>> = BTreeMap::new();
+    let mut query_config = client_config(addresses);
+    let mut last_seen: BTreeMap<u64, Option<Blob>> = BTreeMap::new();
     let mut written = 0_u64;
     while !load.stop.load(Ordering::Relaxed) {
         let number = random.below(KEYS);
         let key = format!("key-{number}");
-        let belief = believed.get(&number).cloned().flatten();
+        let expected = last_seen.get(&number).cloned().flatten();
         written += 1;
         let new = Blob::from(format!("{process}-{written}").into_bytes());
         let found = match random.below(4) {
             0 if random.below(2) == 0 => read(load, &mut client, process, &key),
             0 => {
-                let count = u64::try_from(anybody.addresses.len()).unwrap();
-                anybody.addresses.rotate_left(usize::try_from(random.below(count)).unwrap());
-                read_beside_the_log(load, &anybody, process, &key)
+                let count = u64::try_from(query_config.addresses.len()).unwrap();
+                query_config.addresses.rotate_left(usize::try_from(random.below(count)).unwrap());
+                read_by_query(load, &query_config, process, &key)
             }
             1 => write(load, &mut client, process, &key, new),
-            _ => compare_and_set(load, &mut client, process, &key, belief, new),
+            _ => compare_and_set(load, &mut client, process, &key, expected, new),
         };
         if let Some(found) = found {
-            believed.insert(number, found);
+            last_seen.insert(number, found);
         }
         std::thread::sleep(PAUSE);
     }
 }
 
-/// What the key holds now, as far as this client knows; `None` when it knows nothing.
+/// A key's value as last seen by this client, or `None` if the operation's outcome is unknown.
 type Found = Option<Option<Blob>>;
 
 fn read(load: &Load, client: &mut Client, process: usize, key: &str) -> Found {
@@ -94,11 +94,12 @@ fn read(load: &Load, client: &mut Client, process: usize, key: &str) -> Found {
     }
 }
 
-/// Asks whichever node comes first.
-fn read_beside_the_log(load: &Load, anybody: &ClientConfig, process: usize, key: &str) -> Found {
+/// Reads with a linearizable query, which writes no log entry, starting at the first node of
+/// `query_config`.
+fn read_by_query(load: &Load, query_config: &ClientConfig, process: usize, key: &str) -> Found {
     load.history.invoke(process, "read", key, &Value::Null);
     let question = BuiltinQuery::Value { key: blob(key) };
-    match client::query(anybody, REGISTERS, &question, Freshness::Linearizable) {
+    match client::query(query_config, REGISTERS, &question, Freshness::Linearizable) {
         Ok((_, BuiltinView::Value(found))) => {
             load.history.ok(process, "read", key, &text(found.as_ref()));
             Some(found)
@@ -144,7 +145,7 @@ fn compare_and_set(
     }
 }
 
-/// Only an outcome that nobody can know is allowed beside an answer of the right kind.
+/// Records an unknown outcome. Panics on any result other than a timeout or an evicted session.
 fn unknown(
     load: &Load,
     process: usize,
@@ -159,7 +160,7 @@ fn unknown(
     None
 }
 
-/// Pays money in, so that there is something to move.
+/// Opens the accounts with their initial balances.
 pub fn open_accounts(client: &mut Client) {
     for account in 0..ACCOUNTS {
         let opened = client.bank(BANK, &BankCommand::Open { account, balance: PAID_IN }).unwrap();
@@ -167,7 +168,7 @@ pub fn open_accounts(client: &mut Client) {
     }
 }
 
-/// A client of the bank. Every audit must find what was paid in.
+/// Runs a bank client. Every audit must find the initial total.
 pub fn use_bank(load: &Load, process: usize, addresses: Vec<SocketAddr>) {
     let mut client = client(addresses);
     let mut random = Prng::from_key([u8::try_from(process).unwrap(); 32]);

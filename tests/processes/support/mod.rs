@@ -1,4 +1,4 @@
-//! What these tests share.
+//! Helpers shared by the process tests.
 
 pub(super) mod history;
 pub(super) mod load;
@@ -23,7 +23,7 @@ use chronon_core::types::GroupId;
 use crate::folder::{CHRONON, Folder, log_of};
 use crate::support::nemesis::assert_runs;
 
-/// A cluster of three that is ready.
+/// Starts three nodes and waits until they are ready.
 pub fn cluster_of_three(folder: &Folder) -> LocalCluster {
     let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
     cluster.start_all().unwrap();
@@ -31,16 +31,17 @@ pub fn cluster_of_three(folder: &Folder) -> LocalCluster {
     cluster
 }
 
-/// Without load, all replicas of a group end up with the same log applied to the same effect.
+/// Waits until all replicas of each group have the same applied op and digest. The load must have
+/// stopped.
 pub fn assert_replicas_converge(cluster: &mut LocalCluster) {
     let start = Instant::now();
     loop {
         for index in 0..cluster.size() {
             assert_runs(cluster, index);
         }
-        let patience = Duration::from_secs(5);
+        let timeout = Duration::from_secs(5);
         let reports: Vec<StatusReport> =
-            cluster.addresses().iter().map(|address| client::status(*address, patience).unwrap()).collect();
+            cluster.addresses().iter().map(|address| client::status(*address, timeout).unwrap()).collect();
         let applied = |report: &StatusReport| -> Vec<(u32, u64, String)> {
             let groups = report.groups.iter();
             groups.map(|group| (group.group, group.applied, group.digest.clone())).collect()
@@ -55,7 +56,7 @@ pub fn assert_replicas_converge(cluster: &mut LocalCluster) {
     }
 }
 
-/// A letter of the post office is delivered within a minute.
+/// Checks that a letter of the post demo is delivered within a minute.
 pub fn assert_delivered(addresses: &[SocketAddr], letter: SideEffectId) {
     let config = ClientConfig::new(addresses.to_vec());
     let start = Instant::now();
@@ -71,7 +72,7 @@ pub fn assert_delivered(addresses: &[SocketAddr], letter: SideEffectId) {
     }
 }
 
-/// The program, started by a shell that has executed `line` before.
+/// Writes a script that runs the shell command `line` and then `chronon`. Returns its path.
 pub fn program_after(folder: &Folder, line: &str) -> PathBuf {
     let program = folder.path().join("program");
     fs::write(&program, format!("#!/bin/sh\n{line}\nexec '{CHRONON}' \"$@\"\n")).unwrap();
@@ -79,16 +80,16 @@ pub fn program_after(folder: &Folder, line: &str) -> PathBuf {
     program
 }
 
-/// Fails unless it comes to be so.
-pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+/// Waits until the condition is true. Fails after 30 seconds.
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(start.elapsed() < Duration::from_secs(30), "not within half a minute: {what}");
         thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// A line is logged now and then, when something has changed.
+/// Waits until a node has logged `line`. Nodes log state changes periodically, not at once.
 pub fn assert_logged(cluster: &LocalCluster, index: usize, line: &str) {
     let start = Instant::now();
     while !log_of(cluster, index).contains(line) {
@@ -97,7 +98,8 @@ pub fn assert_logged(cluster: &LocalCluster, index: usize, line: &str) {
     }
 }
 
-/// Flips a bit of every snapshot where it lies, so that a second time undoes it; how many there are.
+/// Flips one bit of every snapshot in place, so that a second call undoes it. Returns the number of
+/// snapshots.
 pub fn flip_snapshots(data_dir: &Path) -> usize {
     const AT: u64 = 200;
     let mut flipped = 0;
