@@ -1,0 +1,163 @@
+//! The allowed dependencies between Chronon's crates, and from the core to other packages.
+//!
+//! The core must stay deterministic and free of I/O. Review a package before adding it to its list.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use crate::sources::{crate_folders, root};
+
+/// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
+const CRATES: [(&str, &[&str]); 11] = [
+    ("core", &[]),
+    ("text", &[]),
+    ("sim", &["core", "text"]),
+    ("wire", &["core", "text"]),
+    ("client", &["core", "text", "wire"]),
+    ("server", &["core", "text", "wire"]),
+    ("gateway", &["core", "text", "wire", "server"]),
+    ("frontend", &["core", "text", "wire", "server", "gateway"]),
+    ("lab", &["core", "text", "wire", "client", "server"]),
+    ("cli", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab"]),
+    ("chronon", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab", "cli"]),
+];
+
+/// The packages that the core may link, directly or indirectly, grouped by the package that needs
+/// them.
+const CORE_MAY_LINK: [&str; 22] = [
+    // Direct dependencies.
+    "bincode",
+    "blake3",
+    "bytes",
+    "crc32c",
+    "rand_chacha",
+    "rand_core",
+    "thiserror",
+    // For bincode.
+    "bincode_derive",
+    "unty",
+    "virtue",
+    // For blake3.
+    "arrayvec",
+    "cfg-if",
+    "constant_time_eq",
+    "cpufeatures",
+    // For rand_chacha.
+    "ppv-lite86",
+    "zerocopy",
+    // For thiserror and other derive macros.
+    "proc-macro2",
+    "quote",
+    "syn",
+    "thiserror-impl",
+    "unicode-ident",
+    // The core.
+    "chronon-core",
+];
+
+/// The further packages that the core's build may run.
+const CORE_MAY_BUILD_WITH: [&str; 5] = ["cc", "find-msvc-tools", "shlex", "rustc_version", "semver"];
+
+/// Packages with their own runtime, sockets, threads or clock. The simulator may use none of them.
+const RUNTIMES: [&str; 3] = ["tokio", "axum", "mio"];
+
+#[test]
+fn every_crate_depends_only_on_those_in_its_row() {
+    for (name, allowed) in CRATES {
+        // The root package's tests use the simulator.
+        let edges = if name == "chronon" { "normal,build" } else { "normal,build,dev" };
+        let direct = own_crates(&cargo_tree(&package(name), &["--edges", edges, "--depth", "1"]));
+        let allowed = allowed.iter().copied().chain([name]).collect();
+        assert_eq!(beyond(&direct, &allowed), Vec::<String>::new(), "`{name}` may not depend on these");
+    }
+}
+
+#[test]
+fn the_table_lists_exactly_the_crates_that_exist() {
+    let folders = crate_folders();
+    let names = folders
+        .iter()
+        .map(|folder| if folder == "src" { "chronon" } else { folder.trim_start_matches("src/") });
+    assert_eq!(names.collect::<BTreeSet<_>>(), CRATES.iter().map(|(name, _)| *name).collect());
+}
+
+#[test]
+fn the_client_does_not_link_the_server_even_indirectly() {
+    let linked = own_crates(&tree("chronon-client", "normal,build,dev"));
+    assert!(linked.contains("wire") && !linked.contains("server"), "{linked:?}");
+}
+
+#[test]
+fn the_core_links_only_listed_packages() {
+    let allowed = BTreeSet::from(CORE_MAY_LINK);
+    assert_eq!(beyond(&tree("chronon-core", "normal"), &allowed), Vec::<String>::new());
+}
+
+#[test]
+fn the_core_links_every_listed_package() {
+    let linked = tree("chronon-core", "normal");
+    let stale: Vec<&str> = CORE_MAY_LINK.into_iter().filter(|name| !linked.contains(*name)).collect();
+    assert_eq!(stale, Vec::<&str>::new(), "take these off the list");
+}
+
+#[test]
+fn the_core_is_built_only_with_listed_packages() {
+    let allowed = CORE_MAY_LINK.into_iter().chain(CORE_MAY_BUILD_WITH).collect();
+    assert_eq!(beyond(&tree("chronon-core", "normal,build"), &allowed), Vec::<String>::new());
+}
+
+#[test]
+fn the_simulator_needs_neither_the_product_nor_a_runtime() {
+    let linked = tree("chronon-sim", "normal,build,dev");
+    assert_eq!(Vec::from_iter(own_crates(&linked)), ["core", "sim", "text"]);
+    let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
+    assert_eq!(found, Vec::<&str>::new());
+}
+
+#[test]
+fn a_planted_dependency_is_caught() {
+    let planted =
+        names("chronon-core v0.1.0 (/x)\nbytes v1.12.1\ntokio v1.54.1\nserde_derive v1.0.0 (proc-macro)\n");
+    let allowed = BTreeSet::from(CORE_MAY_LINK);
+    assert_eq!(beyond(&planted, &allowed), ["serde_derive", "tokio"]);
+}
+
+fn package(name: &str) -> String {
+    if name == "chronon" { name.to_owned() } else { format!("chronon-{name}") }
+}
+
+/// Returns Chronon's crates among `packages`, under their names in [`CRATES`].
+fn own_crates(packages: &BTreeSet<String>) -> BTreeSet<String> {
+    let own = packages.iter().filter(|package| package.starts_with("chronon"));
+    own.map(|package| package.trim_start_matches("chronon-").to_owned()).collect()
+}
+
+/// Returns the names in `linked` that are not in `allowed`.
+fn beyond(linked: &BTreeSet<String>, allowed: &BTreeSet<&str>) -> Vec<String> {
+    linked.iter().filter(|name| !allowed.contains(name.as_str())).cloned().collect()
+}
+
+/// Returns every package in the dependency tree of `package`, itself included.
+fn tree(package: &str, edges: &str) -> BTreeSet<String> {
+    cargo_tree(package, &["--edges", edges])
+}
+
+fn cargo_tree(package: &str, options: &[&str]) -> BTreeSet<String> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let output = Command::new(cargo)
+        .current_dir(root())
+        .args(["tree", "--locked", "--all-features", "--prefix", "none", "-p", package])
+        .args(options)
+        .output()
+        .expect("cargo can be started");
+    let text = String::from_utf8(output.stdout).expect("cargo writes UTF-8");
+    assert!(output.status.success(), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    let names = names(&text);
+    assert!(names.contains(package), "cargo tree did not name {package}: {text}");
+    names
+}
+
+/// Returns the first word of every line.
+fn names(text: &str) -> BTreeSet<String> {
+    text.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
+}

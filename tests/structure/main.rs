@@ -1,0 +1,13 @@
+//! Rules for the structure of the repository: layers, dependencies, folder sizes and comment style.
+//!
+//! These tests read source files and Cargo's dependency tree. They share one binary, which saves
+//! link time.
+
+mod cycles;
+mod dependencies;
+mod layers;
+mod marks;
+mod module;
+mod mutants;
+mod sources;
+mod style;
