@@ -1,7 +1,8 @@
 //! Checks commands, flags, their possible values, and environment variables.
 //!
-//! Help pages are read only to record a release. The tests check that a spelling is accepted, so a
-//! hidden alias passes. No probe gets as far as starting a node or opening a connection.
+//! Help pages are read only to record a release. The tests of a release check that a spelling is
+//! accepted, so a hidden alias passes. No probe gets as far as starting a node or opening a
+//! connection.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -13,6 +14,23 @@ use crate::programs::Programs;
 
 /// The short help page of each command.
 type Helps = BTreeMap<String, String>;
+
+pub const TESTS: [(&str, fn()); 1] = [("help_pages_can_be_recorded", help_pages_can_be_recorded)];
+
+/// Checks the help parser against this build, so that it works when this build is released.
+fn help_pages_can_be_recorded() {
+    let helps = helps(&Programs::current());
+    for command in
+        ["chronon publish", "chronon kv set", "chronon schedule pause", "chronon-sim bench checker"]
+    {
+        assert!(helps.contains_key(command), "`{command}` is not among {:?}", helps.keys());
+    }
+    let publish = &helps["chronon publish"];
+    assert!(arguments(publish)[0].starts_with("<TOPIC>"), "{publish}");
+    for flag in ["--cron ", "--server "] {
+        assert!(options(publish).iter().any(|entry| entry.contains(flag)), "no {flag}in {publish}");
+    }
+}
 
 /// Returns the lines, each `COMMAND` or `COMMAND --FLAG[=VALUE]`, that the parser accepts.
 pub fn accepted(programs: &Programs, lines: &Lines) -> Lines {
@@ -67,7 +85,7 @@ pub fn helps(programs: &Programs) -> Helps {
         let output = programs.command(&format!("{command} -h")).output().unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
         let help = String::from_utf8(output.stdout).unwrap();
-        for entry in section(&help, "Commands:").iter().filter(|entry| !entry.starts_with("help ")) {
+        for entry in subcommands(&help).iter().filter(|entry| !entry.starts_with("help ")) {
             let aliases = bracketed(entry, "aliases").into_iter().chain(bracketed(entry, "alias"));
             let names = entry.split(' ').take(1).chain(aliases);
             commands.extend(names.map(|name| format!("{command} {name}")));
@@ -82,12 +100,12 @@ pub fn list(programs: &Programs, helps: &Helps) -> Lines {
     let mut lines = Lines::new();
     for (command, help) in helps {
         lines.insert(command.clone());
-        for entry in section(help, "Arguments:") {
+        for entry in arguments(help) {
             lines.extend(
                 bracketed(&entry, "possible values").iter().map(|value| format!("{command} {value}")),
             );
         }
-        for entry in section(help, "Options:").iter().filter(|entry| !entry.starts_with("-h,")) {
+        for entry in options(help).iter().filter(|entry| !entry.starts_with("-h,")) {
             let flags: Vec<&str> = entry.split(' ').take_while(|word| word.starts_with('-')).collect();
             let takes_value = entry.split(' ').nth(flags.len()).is_some_and(|word| word.starts_with('<'));
             let values = bracketed(entry, "possible values");
@@ -112,7 +130,7 @@ pub fn list(programs: &Programs, helps: &Helps) -> Lines {
 
 pub fn list_variables(programs: &Programs, helps: &Helps) -> Lines {
     let named = |help: &str| -> Vec<String> {
-        let entries = [section(help, "Arguments:"), section(help, "Options:")].concat();
+        let entries = [arguments(help), options(help)].concat();
         let names = entries.iter().flat_map(|entry| bracketed(entry, "env"));
         names.map(|name| name.trim_end_matches('=').to_owned()).collect()
     };
@@ -130,11 +148,33 @@ pub fn list_variables(programs: &Programs, helps: &Helps) -> Lines {
     lines
 }
 
-/// Returns the entries under a heading of a help page, each joined into one line.
-pub fn section(help: &str, heading: &str) -> Vec<String> {
-    let lines = help.lines().skip_while(|line| *line != heading).skip(1);
+/// Returns the subcommands of a help page. They may be grouped under any headings.
+fn subcommands(help: &str) -> Vec<String> {
+    let from_usage = help.lines().skip_while(|line| !line.starts_with("Usage:"));
+    let after_usage = from_usage.skip_while(|line| !line.is_empty());
+    entries(after_usage.take_while(|line| !["Arguments:", "Options:"].contains(line)))
+}
+
+fn arguments(help: &str) -> Vec<String> {
+    section(help, "arguments:")
+}
+
+/// Returns the options of a help page, also those under headings such as `Connection options:`.
+pub fn options(help: &str) -> Vec<String> {
+    section(help, "options:")
+}
+
+/// Returns the entries under every heading that ends with `suffix`, in any case.
+fn section(help: &str, suffix: &str) -> Vec<String> {
+    let sections = help.split("\n\n").filter_map(|paragraph| paragraph.split_once('\n'));
+    let wanted = sections.filter(|(heading, _)| heading.to_lowercase().ends_with(suffix));
+    entries(wanted.flat_map(|(_, body)| body.lines()))
+}
+
+/// Returns the indented entries among `lines`. An entry that wraps is joined into one line.
+fn entries<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
-    for line in lines.take_while(|line| line.starts_with(' ')) {
+    for line in lines.filter(|line| line.starts_with("  ")) {
         let words = line.split_whitespace().collect::<Vec<_>>().join(" ");
         match entries.last_mut() {
             Some(entry) if line.starts_with("       ") => *entry += &format!(" {words}"),

@@ -8,7 +8,7 @@ use std::fs;
 use chronon_core::builtin::KINDS;
 use chronon_sim::scenario::Scenario;
 
-use crate::commands::section;
+use crate::commands::options;
 use crate::folder::Folder;
 use crate::interfaces::Lines;
 use crate::programs::{Programs, json_lines, stderr, text};
@@ -51,7 +51,7 @@ fn known(keys: &Lines, error_for: impl Fn(&str) -> String) -> Lines {
 /// Lists the flags of `serve` that are also configuration keys.
 pub fn list_config(programs: &Programs, serve_help: &str) -> Lines {
     let key = |entry: &String| Some(entry.strip_prefix("--")?.split(' ').next()?.replace('-', "_"));
-    config_accepted(programs, &section(serve_help, "Options:").iter().filter_map(key).collect())
+    config_accepted(programs, &options(serve_help).iter().filter_map(key).collect())
 }
 
 pub fn list_scenario(programs: &Programs) -> Lines {

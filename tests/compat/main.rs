@@ -46,6 +46,9 @@ fn main() -> ExitCode {
     for (name, test) in encoding::TESTS {
         trials.push(trial(format!("encoding::{name}"), test));
     }
+    for (name, test) in commands::TESTS {
+        trials.push(trial(format!("commands::{name}"), test));
+    }
     let is_full = env::var_os("CHRONON_FULL").is_some_and(|value| value == "1");
     for revision in RELEASES {
         let tests = stored::TESTS.into_iter().chain(simulator_files::TESTS).chain(interfaces::TESTS);
