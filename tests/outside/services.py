@@ -64,7 +64,7 @@ def partitions(client):
     assert not compacted.success and "by itself" in compacted.error, compacted
     split = pb.SplitPartitionRequest(source_partition_id=used.partition_id, new_partition_id=7)
     answer = asked.SplitPartition(split, timeout=WAIT_S)
-    assert not answer.success and "2 partitions, for good" in answer.error, answer
+    assert not answer.success and "2 partitions, and that number cannot be changed" in answer.error, answer
     unknown = lambda: asked.GetWALStatus(pb.GetWALStatusRequest(partition_id=-5), timeout=WAIT_S)
     assert "-5" in refused_with(grpc.StatusCode.NOT_FOUND, unknown)
 
@@ -132,7 +132,7 @@ def altered_topic(client):
     assert (answer.success, answer.error) == (False, "payload exceeds 100 bytes"), answer
     zero = ext.AlterTopicRequest(topic="altered", payload_bytes_max=0)
     why = refused_with(grpc.StatusCode.INVALID_ARGUMENT, lambda: topics.AlterTopic(zero, timeout=WAIT_S))
-    assert "payload_bytes_max is 0: it is 1 to" in why, why
+    assert "payload_bytes_max is 0: it must be 1 to" in why, why
     none = ext.AlterTopicRequest(topic="none", pending_max=1)
     refused_with(grpc.StatusCode.NOT_FOUND, lambda: topics.AlterTopic(none, timeout=WAIT_S))
 

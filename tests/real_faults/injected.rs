@@ -102,7 +102,7 @@ fn without_io_uring_a_node_falls_back_and_no_tool_reports_it_as_tested() {
         assert!(!output.status.success() && reports_refusal(&output), "{words}: {output:?}");
     }
     let log = fs::read_to_string(folder.path().join("test/node-1.log")).unwrap();
-    assert!(log.contains("SyncDisk is used"), "{log}");
+    assert!(log.contains("falling back to blocking I/O (SyncDisk)"), "{log}");
 }
 
 #[test]
@@ -122,7 +122,9 @@ fn a_failed_flush_at_boot_is_reported() {
     wait_until("the start has failed", || node.ended(0).is_some());
     let words = log_of(&node, 0);
     assert!(
-        words.trim().ends_with("cannot flush what was written before: Input/output error (os error 5)"),
+        words
+            .trim()
+            .ends_with("cannot flush the writes of the previous process: Input/output error (os error 5)"),
         "{words}"
     );
     drop(node);

@@ -37,7 +37,7 @@ fn malformed_frames_are_logged_and_harm_no_node() {
         ("text", b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), "not a chronon frame"),
         ("a flipped bit", flipped, "frame body checksum is wrong"),
         ("another version", other_version, "frame of protocol version 9; this build speaks 1 to 4"),
-        ("a kind without meaning", frame(77, b""), "a frame of kind 77, which has no place here"),
+        ("a kind without meaning", frame(77, b""), "unexpected frame of kind 77"),
         ("a body of nonsense", frame(4, &[0xff; 64]), "malformed body"),
     ];
     for (name, bytes, words) in &cases {
@@ -66,7 +66,7 @@ fn an_unknown_peer_is_refused_with_the_reason() {
     let other = ClusterId::new(0xbad);
     let cases = [
         (hello(other, 2, 1), "it belongs to cluster 00000000000000000000000000000bad, this node to"),
-        (hello(own, 2, 3), "it looks for node 3; this is node 1"),
+        (hello(own, 2, 3), "it expected node 3 at this address, but this is node 1"),
         (hello(own, 4, 1), "node 4 is not among the peers of this node's configuration"),
     ];
     for (hello, words) in cases {

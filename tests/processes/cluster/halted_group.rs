@@ -197,13 +197,13 @@ fn a_program_serves_no_groups_of_another_application() {
 }
 
 #[test]
-fn a_panic_halts_a_group_until_its_event_is_skipped() {
+fn a_group_stands_still_over_a_panic_until_its_event_is_skipped() {
     let folder = Folder::new("standstill");
     let mut cluster = running(&folder);
     divide(&cluster, GROUP, 10, 30).unwrap();
 
     let refused = divide(&cluster, GROUP, 0, 3).unwrap_err();
-    assert!(refused.contains("stands still"), "{refused}");
+    assert!(refused.contains("is halted"), "{refused}");
     let (op, event) = wait_for_halt(&cluster);
     assert!(refused.contains(&format!("op {op}, event {event}")), "{refused}");
     divide(&cluster, ANOTHER, 2, 30).unwrap();
@@ -216,7 +216,7 @@ fn a_panic_halts_a_group_until_its_event_is_skipped() {
     cluster.start_all().unwrap();
     assert_eq!(wait_for_halt(&cluster), (op, event));
     let refused = divide(&cluster, GROUP, 5, 3).unwrap_err();
-    assert!(refused.contains("stands still"), "{refused}");
+    assert!(refused.contains("is halted"), "{refused}");
 
     let skipped = skip(&cluster, (op, event));
     assert!(skipped.status.success(), "{skipped:?}");
@@ -242,7 +242,7 @@ fn a_halted_group_reports_its_lost_snapshot_and_resumes_from_a_peer() {
     }
     let skipped = skip(&cluster, place);
     for index in 0..3 {
-        assert_logged(&cluster, index, "the group's snapshot is lost here, and is fetched from a peer");
+        assert_logged(&cluster, index, "the group's local snapshot is lost; fetching one from a peer");
     }
     for node in status(&cluster) {
         let waiting = json!([{ "group": 0, "at_least": node["groups"][0]["saved"] }]);

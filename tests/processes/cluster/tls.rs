@@ -178,8 +178,8 @@ fn an_unusable_certificate_is_reported_before_serving() {
     let missing = text(folder.path().join("missing.pem"));
     let cases = [
         (&missing, &key, "missing.pem: No such file"),
-        (&key, &key, "node.key: there is no CERTIFICATE in PEM in it"),
-        (&certificate, &certificate, "node.pem: there is no PRIVATE KEY in PEM in it"),
+        (&key, &key, "node.key: the file contains no CERTIFICATE in PEM format"),
+        (&certificate, &certificate, "node.pem: the file contains no PRIVATE KEY in PEM format"),
         (&certificate, &other_key, "node.pem with the key"),
     ];
     for (certificate, key, why) in cases {
@@ -217,7 +217,7 @@ fn a_rejected_client_gets_the_reason_and_does_not_retry() {
     }
     let log = node.log();
     assert!(log.contains("peer=127.0.0.1:") && log.contains("peer sent no certificates"), "{log}");
-    assert!(log.matches("no connection over TLS").count() < 6, "it is not said each time: {log}");
+    assert!(log.matches("a TLS handshake failed").count() < 6, "it is not said each time: {log}");
     for (reason, least, most) in
         [("no_certificate", 2.0, 20.0), ("bad_certificate", 4.0, 40.0), ("other", 0.0, 0.0)]
     {
@@ -277,7 +277,7 @@ fn replaced_certificates_are_reloaded_without_dropping_connections() {
 
     let [other, other_key] = after.sign("other");
     fs::rename(other_key, &key).unwrap();
-    wait_until("it says that they do not fit", || node.log().contains("those before stay in force"));
+    wait_until("it says that they do not fit", || node.log().contains("the previous ones stay in use"));
     assert_answered(&ask(&node, &["--tls-ca", &before.file()]));
     assert!(is_delivered());
     fs::rename(other, &certificate).unwrap();

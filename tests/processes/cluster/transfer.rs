@@ -27,7 +27,11 @@ fn a_node_catches_up_by_snapshot_transfer() {
     cluster.kill(2);
     write_more_than_a_journal_holds(&cluster.addresses()[..2]);
     assert_catches_up(&mut cluster);
-    assert_logged(&cluster, 0, "the journal was too long to wait for this voter");
+    assert_logged(
+        &cluster,
+        0,
+        "the journal reached its size limit and dropped entries that this voter lacks",
+    );
 
     cluster.kill(2);
     let corrupted = flip_snapshots(&cluster.data_dir(2));
@@ -35,7 +39,7 @@ fn a_node_catches_up_by_snapshot_transfer() {
     // Pause the peers, because the node does not log a state that lasts only a moment.
     (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::STOP));
     cluster.start(2).unwrap();
-    assert_logged(&cluster, 2, "the group's snapshot is lost here, and is fetched from a peer");
+    assert_logged(&cluster, 2, "the group's local snapshot is lost; fetching one from a peer");
     (0..2).for_each(|peer| signal(&mut cluster, peer, Signal::CONT));
     assert_catches_up(&mut cluster);
     assert_logged(&cluster, 2, "the group has a snapshot again");

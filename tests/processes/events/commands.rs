@@ -38,7 +38,7 @@ fn an_event_is_scheduled_at_one_node_and_consumed_at_another_after_a_third_was_k
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
 
     let missing = run(&cluster, 0, &["publish", "orders", "one"]).unwrap_err();
-    assert!(missing.contains("no such topic: orders; `chronon topic create` makes one"), "{missing}");
+    assert!(missing.contains("no such topic: orders; create it with `chronon topic create`"), "{missing}");
     run(&cluster, 0, &["topic", "create", "orders"]).unwrap();
     let asked = now_ms();
     let published = run(&cluster, 0, &["publish", "orders", "one", "--id", "a", "--in", "30m"]).unwrap();
@@ -179,16 +179,16 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
     bytes[whole.len() / 2] ^= 1;
     std::fs::write(&damaged, &bytes).unwrap();
     let refused = run(&to, 0, &["cluster", "restore", damaged.to_str().unwrap()]).unwrap_err();
-    assert!(refused.contains("it is not as it was written"), "{refused}");
+    assert!(refused.contains("the file is corrupt"), "{refused}");
     std::fs::write(&damaged, &whole[..whole.len() - 40]).unwrap();
     let refused = run(&to, 0, &["cluster", "restore", damaged.to_str().unwrap()]).unwrap_err();
-    assert!(refused.contains("it is cut short"), "{refused}");
+    assert!(refused.contains("the file is truncated"), "{refused}");
     assert_eq!(run(&to, 0, &["topic", "list"]).unwrap()[0].as_array().unwrap().len(), 0);
 
     let restored = run(&to, 0, &["cluster", "restore", path, "--paused"]).unwrap();
     assert_eq!((&restored[0]["topics"], &restored[0]["events"]), (&1.into(), &5.into()), "{restored:?}");
     let again = run(&to, 0, &["cluster", "restore", path]).unwrap_err();
-    assert!(again.contains("topic jobs is there already"), "{again}");
+    assert!(again.contains("topic jobs already exists"), "{again}");
     let fate = |id: &str| run(&to, 0, &["event", "show", "jobs", id]).unwrap()[0]["state"].clone();
     assert_eq!((fate("done"), fate("later")), ("PROCESSED".into(), "SCHEDULED".into()));
     assert_eq!((&restored[0]["names"], fate("taken back")), (&1.into(), "CANCELLED".into()));
@@ -310,7 +310,7 @@ fn dead_letters_are_listed_discarded_and_redriven() {
     assert_eq!(run(&cluster, 0, &["dlq", "show", "jobs", "w", &letter]).unwrap(), listed("1"));
     run(&cluster, 0, &["dlq", "discard", "jobs", "w", &letter]).unwrap();
     let fate = run(&cluster, 0, &["event", "show", "jobs", &id]).unwrap();
-    assert_eq!(fate[0]["deliveries"][0]["why"], "it was given up, and its dead letter was discarded");
+    assert_eq!(fate[0]["deliveries"][0]["why"], "it was dead-lettered, and its dead letter was discarded");
     let redrive = |more: &[&str]| run(&cluster, 0, &[&["dlq", "redrive", "jobs", "w"], more].concat());
     assert!(redrive(&[&letter]).unwrap_err().contains("0 were dead letters"));
     let (past, future) = ("2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z");

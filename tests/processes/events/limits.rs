@@ -243,7 +243,9 @@ fn a_stream_answers_what_came_before_a_bad_message_and_ends_with_the_error() {
         let acks = [5 * MIB, 17 * MIB]
             .map(|bytes| pb::AckRequest { delivery_id: "x".repeat(bytes), ..Default::default() });
         let mut answers = EventServiceClient::new(channel).ack(iter(acks)).await.unwrap().into_inner();
-        assert!(answers.message().await.unwrap().unwrap().error.contains("names no delivery"));
+        assert!(
+            answers.message().await.unwrap().unwrap().error.contains("is malformed; pass the delivery_id")
+        );
         assert_eq!(answers.message().await.unwrap_err().code(), Code::OutOfRange);
     });
 }
@@ -329,7 +331,7 @@ fn health_follows_readiness_and_open_streams_end_as_unavailable() {
             answers.get_mut().next().await.unwrap().unwrap_err(),
         ] {
             assert_eq!(error.code(), Code::Unavailable, "{error}");
-            assert!(error.message().contains("go on at another one"), "{error}");
+            assert!(error.message().contains("retry on another node"), "{error}");
         }
     });
 }

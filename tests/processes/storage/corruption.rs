@@ -82,7 +82,7 @@ fn a_corrupt_entry_is_reported_and_repaired_from_a_peer() {
         report["groups"].as_array().unwrap().iter().map(|group| &group["faulty"]).collect();
     assert_eq!(faulty.iter().filter_map(|ops| ops.as_array()).map(Vec::len).sum::<usize>(), 1, "{report}");
     assert!(
-        report["findings"][0].as_str().unwrap().contains("is rotten in its body; lost: group 1 op"),
+        report["findings"][0].as_str().unwrap().contains("has a corrupt body; lost: group 1 op"),
         "{report}"
     );
     assert!(contents(&path) == before, "looking at it changed it");

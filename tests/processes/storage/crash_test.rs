@@ -43,7 +43,7 @@ fn a_flipped_bit_is_reported_or_repaired() {
             Command::new(CHRONON).args(["crash-test", "test", "--dir", dir]).args(how).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let report = String::from_utf8(output.stdout).unwrap();
-        let is_reported = report.contains("said so and was formatted anew");
+        let is_reported = report.contains("reported the loss of damaged data and was reformatted");
         assert_ne!(report.contains("none lost"), is_reported, "{report}");
         is_reported
     };
@@ -72,7 +72,7 @@ fn lost_writes_are_reported_and_other_directories_are_left_alone() {
     let (output, _) = crash_test(&["clean", folder.path().to_str().unwrap()]);
     let words = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        !output.status.success() && words.contains("is not empty, and no crash test's directory"),
+        !output.status.success() && words.contains("is neither empty nor a crash test directory"),
         "{words}"
     );
     assert!(folder.path().join("mine").is_file());
