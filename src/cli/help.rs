@@ -31,7 +31,8 @@ pub(crate) fn lay_out(mut command: Command) -> Command {
 /// Returns the example lines of a command that [`lay_out`] has not formatted.
 pub(crate) fn examples(command: &Command) -> Vec<String> {
     let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    text.lines().map(str::to_owned).collect()
+    // A line that continues a command is indented.
+    text.replace("\\\n", "\\\n  ").lines().map(str::to_owned).collect()
 }
 
 /// Renders the named subcommands as clap would, aligned with those of the other sections.

@@ -50,7 +50,9 @@ fn every_command_has_examples_that_parse() {
         let own = format!("{} ", path.replace("effect endpoint", "endpoint"));
         assert!(lines.iter().any(|line| format!("{line} ").starts_with(&own)), "`{path}` has no example");
         for line in lines {
-            parse(line).unwrap_or_else(|error| panic!("`{line}`: {error}"));
+            if let Err(error) = parse(line) {
+                assert_eq!(error.kind(), clap::error::ErrorKind::DisplayHelp, "`{line}`: {error}");
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::output::Answer;
 use crate::output::counted;
 use chronon_client::{self, Client};
 
-/// A replicated bank with accounts and atomic transfers.
+/// Open accounts and transfer money in a replicated bank.
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon bank open 1 100\n\

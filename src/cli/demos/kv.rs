@@ -11,7 +11,7 @@ use crate::args::{FreshnessArgs, NodesArgs, parse_group};
 use crate::output::{Answer, show};
 use chronon_client::{self, Client};
 
-/// A linearizable key-value store.
+/// Read and write a linearizable key-value store.
 #[derive(Args, Debug)]
 #[command(after_help = "\
     chronon kv set greeting hello\n\

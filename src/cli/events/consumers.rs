@@ -92,6 +92,7 @@ enum ConsumersVerb {
         partition: Option<i32>,
     },
     /// Change a consumer group's retry settings; omitted settings keep their values.
+    #[command(override_usage = "chronon consumers alter <OPTIONS> <TOPIC> <GROUP>")]
     #[command(group = ArgGroup::new("change").required(true).multiple(true))]
     #[command(after_help = "chronon consumers alter orders billing --backoff 5s --backoff-max 10m")]
     Alter {

@@ -78,6 +78,7 @@ enum TopicVerb {
         topic: String,
     },
     /// Change a topic's limits; omitted settings keep their values.
+    #[command(override_usage = "chronon topic alter <OPTIONS> <TOPIC>")]
     #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
     #[command(after_help = "chronon topic alter orders --dedup-window 1d --retained 10000")]
     Alter {

@@ -20,7 +20,7 @@ use crate::output::Answer;
 #[derive(Args, Debug)]
 #[command(
     verbatim_doc_comment,
-    about = "Check the cluster's health in one line, with an exit status for scripts",
+    about = "Check the cluster's health; exits with 0 (healthy), 3 (degraded) or 4 (unavailable)",
     after_help = "\
         chronon health\n\
         chronon health --nodes 10.0.0.1:9100,10.0.0.2:9100 --timeout 5s --json"

@@ -102,7 +102,7 @@ fn a_half_deleted_directory_is_served_only_if_nothing_is_lost() {
     drop(dev);
     let aside = folder.path().join("aside");
     for (gone, why) in
-        [("manifest", "its file `manifest` is gone"), ("journal", "journal segment 0: missing")]
+        [("manifest", "its `manifest` file is missing"), ("journal", "journal segment 0: missing")]
     {
         std::fs::rename(path.join(gone), &aside).unwrap();
         let words = error(&serve(&path, &cluster, "1"));
@@ -120,7 +120,7 @@ fn a_directory_is_formatted_once() {
     let again = ["format", "--data-dir", path, "--cluster", "c1", "--node", "1", "--voters", "1,2,3"];
     let words = error(&again);
     assert!(
-        words.contains("n1: it is not empty") && words.contains("only an empty one is formatted"),
+        words.contains("n1: it is not empty") && words.contains("only an empty directory can be formatted"),
         "{words}"
     );
 }
