@@ -14,6 +14,7 @@ pub mod members;
 pub mod metrics;
 pub mod net;
 pub mod open_files;
+mod platform;
 pub mod poster;
 pub mod runtime;
 pub mod status_cell;

@@ -17,14 +17,13 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Raises the process's soft limit on open files to the hard limit, and divides it.
+    /// Raises the process's soft limit on open files as far as the system allows, and divides it.
     pub fn claim() -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        let raised = Rlimit { current: maximum, maximum };
-        let limit = match setrlimit(Resource::Nofile, raised) {
-            Ok(()) => maximum,
-            Err(_) => current,
-        };
+        let wanted = crate::platform::open_files_max(maximum);
+        let is_raised = wanted.unwrap_or(u64::MAX) > current.unwrap_or(u64::MAX)
+            && setrlimit(Resource::Nofile, Rlimit { current: wanted, maximum }).is_ok();
+        let limit = if is_raised { wanted } else { current };
         let room = Self::within(limit.unwrap_or(u64::MAX));
         if room.grpc < GRPC_FEW {
             tracing::warn!(

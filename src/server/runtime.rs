@@ -24,7 +24,7 @@ use chronon_core::types::{GroupId, Monotonic, NodeId, Now, Wall};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 
 use super::disk::DataDirectory;
 use super::guard::{self, GUARD};
@@ -39,6 +39,7 @@ use crate::net::clients::{ClientRequest, Clients};
 use crate::net::connection::SCRATCH_BYTES;
 use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
+use crate::platform::BOOT_CLOCK;
 use crate::status_cell::StatusCell;
 use chronon_wire::protocol::{Greeting, LookUp, Worked};
 use chronon_wire::status::StatusReport;
@@ -135,6 +136,7 @@ pub struct Runtime<A: ChrApplication> {
     /// Outstanding barriers and their submission times.
     barriers: BTreeMap<DiskOpId, Instant>,
     stop: Stop,
+    wake: Wake,
     /// Time of the next leadership-transfer attempt, once a graceful shutdown has begun.
     next_transfer: Option<Instant>,
 }
@@ -165,7 +167,7 @@ impl<A: ChrApplication> Runtime<A> {
     ) -> Result<Self, RuntimeError> {
         let io = |what| move |cause| RuntimeError::Io { what, cause };
         let poll = Poll::new().map_err(io("create an event queue"))?;
-        let wake = Wake::new().map_err(io("create an eventfd"))?;
+        let wake = Wake::new().map_err(io("create a wake-up signal"))?;
         let stop = Stop::new(wake.clone());
         let counter = wake.as_raw_fd();
         poll.registry()
@@ -174,7 +176,7 @@ impl<A: ChrApplication> Runtime<A> {
         let timeout = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
         let webhooks = Webhooks::new(config.node.cluster, config.webhooks, timeout, wake.clone())
             .map_err(io("start webhooks"))?;
-        let disk = config.disk.start_with_fallback(directory, wake).map_err(io("start the disk"))?;
+        let disk = config.disk.start_with_fallback(directory, wake.clone()).map_err(io("start the disk"))?;
         let requests = listeners.requests.local_addr().map_err(io("read the listen address"))?;
         let peer_listener = listen(listeners.peers, PEER_LISTENER, &poll)?;
         let request_listener = listen(listeners.requests, REQUEST_LISTENER, &poll)?;
@@ -208,6 +210,7 @@ impl<A: ChrApplication> Runtime<A> {
             metrics,
             barriers: BTreeMap::new(),
             stop,
+            wake,
             next_transfer: None,
         })
     }
@@ -290,7 +293,10 @@ impl<A: ChrApplication> Runtime<A> {
         }
         for event in &events {
             match event.token() {
-                DISK => {}
+                DISK => self
+                    .wake
+                    .rearm()
+                    .map_err(|cause| RuntimeError::Io { what: "read a wake-up signal", cause })?,
                 PEER_LISTENER | REQUEST_LISTENER => self.accept(event.token()),
                 _ => {
                     if !self.peers.ready(event) {
@@ -458,10 +464,10 @@ impl Clock {
     }
 }
 
-/// Reads `CLOCK_BOOTTIME`. Like the wall clock it advances during suspend, so a resume does not
+/// Reads the monotonic clock. Like the wall clock it advances during suspend, so a resume does not
 /// look like a clock jump.
 fn since_boot() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = clock_gettime(BOOT_CLOCK);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 

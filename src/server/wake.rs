@@ -1,15 +1,17 @@
-//! Wakes the node's thread from other threads, through an eventfd that its event loop watches.
+//! Wakes the node's thread from other threads, through a descriptor that its event loop watches.
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::sync::Arc;
 
-use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd, poll};
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
+
+use crate::platform::Signal;
 
 /// A wake-up signal. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Wake(Arc<OwnedFd>);
+pub struct Wake(Arc<Signal>);
 
 impl Wake {
     /// Creates a signal.
@@ -18,14 +20,18 @@ impl Wake {
     ///
     /// Fails if the process has run out of file descriptors.
     pub fn new() -> io::Result<Self> {
-        let counter = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        Ok(Self(Arc::new(counter)))
+        Ok(Self(Arc::new(Signal::new()?)))
     }
 
     /// Wakes the waiting thread. If none is waiting, the next wait returns immediately.
     pub(super) fn wake(&self) {
-        // The write fails only if the 64-bit counter overflows.
-        let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
+        self.0.raise();
+    }
+
+    /// Prepares for the next wake-up. An event loop calls this after each event, before it looks
+    /// for work.
+    pub(super) fn rearm(&self) -> io::Result<()> {
+        self.0.rearm()
     }
 
     /// Blocks until a wake-up has been signalled since the last wait. For threads without an event
@@ -43,8 +49,7 @@ impl Wake {
                 Err(error) => return Err(error.into()),
             }
         }
-        rustix::io::read(&self.0, &mut [0; 8])?;
-        Ok(())
+        self.0.clear()
     }
 }
 
@@ -56,6 +61,6 @@ impl AsFd for Wake {
 
 impl AsRawFd for Wake {
     fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.as_fd().as_raw_fd()
     }
 }

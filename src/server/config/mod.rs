@@ -16,7 +16,7 @@ use chronon_core::types::{ClusterId, Hash, Nanos, NodeId};
 use toml::Spanned;
 
 use super::allowed::Allowed;
-use crate::disk::backend::Backend;
+use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
 
 /// The validated configuration of a node.
@@ -71,7 +71,7 @@ pub struct TlsFiles {
 /// from the keys.
 pub const KEYS: [(&str, &str); 17] = [
     ("data_dir", "the path of a formatted data directory"),
-    ("disk", "io_uring or sync"),
+    ("disk", DISKS),
     (
         "cluster",
         "a cluster name such as prod (a letter, then up to 62 letters, digits, `-`, `_` or `.`), or an id of up to 32 hex digits",
@@ -251,7 +251,9 @@ impl ServeConfig {
         }
         Ok(Self {
             data_dir: get(&settings, "data_dir", parse_path)?,
-            disk: get(&settings, "disk", |text| text.parse().ok())?,
+            disk: get(&settings, "disk", |text| {
+                text.parse().ok().filter(|disk| HAS_IO_URING || *disk == Backend::Sync)
+            })?,
             engine: EngineConfig {
                 flushes_in_flight_max: get(&settings, "flushes_in_flight", |text| {
                     text.parse().ok().filter(|flushes| (1..=16).contains(flushes))
@@ -398,8 +400,15 @@ fn position(text: &str, offset: usize) -> (usize, usize) {
     (line, column)
 }
 
+/// The description of the values of `disk`.
+const DISKS: &str = if HAS_IO_URING {
+    "io_uring or sync"
+} else {
+    "sync, because this build has no io_uring (that needs Linux and the cargo feature `io_uring`)"
+};
+
 const DEFAULTS: [(&str, &str); 10] = [
-    ("disk", "io_uring"),
+    ("disk", if HAS_IO_URING { "io_uring" } else { "sync" }),
     ("requests", "127.0.0.1:9100"),
     ("peers_listen", "127.0.0.1:9200"),
     ("http", "127.0.0.1:8080"),

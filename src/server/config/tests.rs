@@ -4,6 +4,7 @@ use chronon_core::engine::EngineConfig;
 use chronon_core::types::Nanos;
 
 use super::{ConfigError, Given, KEYS, ServeConfig, Settings, Source, TlsFiles, parse_cluster, read_file};
+use crate::disk::backend::{Backend, HAS_IO_URING};
 
 const WHOLE: &str = r#"
 data_dir = "/var/lib/chronon"
@@ -35,6 +36,17 @@ fn a_file_says_all_and_defaults_fill_in() {
     assert_eq!(config.requests.to_string(), "127.0.0.1:9100");
     let peers: Vec<String> = config.peers.iter().map(|(node, address)| format!("{node}={address}")).collect();
     assert_eq!(peers, ["1=10.0.0.1:9200", "3=10.0.0.3:9200"]);
+}
+
+#[test]
+fn io_uring_is_the_default_if_built_and_an_error_if_not() {
+    let disk = |line: &str| resolve(Settings::new(), &format!("{WHOLE}{line}")).map(|config| config.disk);
+    assert_eq!(disk(""), Ok(Backend::default()));
+    assert_eq!(disk("disk = 'sync'"), Ok(Backend::Sync));
+    match disk("disk = 'io_uring'") {
+        Ok(disk) => assert!(HAS_IO_URING && disk == Backend::IoUring && disk == Backend::default()),
+        Err(error) => assert!(!HAS_IO_URING && error.contains("this build has no io_uring"), "{error}"),
+    }
 }
 
 #[test]

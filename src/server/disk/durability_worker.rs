@@ -1,7 +1,8 @@
 //! A thread that performs blocking disk operations in order and reports each completion.
 //!
-//! Files are opened with `O_DSYNC`, so a completed write is durable and a barrier only has to
-//! complete in order. A barrier reports `Failed` if any write since the previous barrier failed.
+//! A write is durable when it completes: files are opened with `O_DSYNC`, and on macOS each run of
+//! writes ends with `F_FULLFSYNC`. A barrier therefore only has to complete in order. It reports
+//! `Failed` if any write since the previous barrier failed.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -18,8 +19,9 @@ use chronon_core::types::Blob;
 use rustix::io::Errno;
 
 use super::aligned::{AlignedBuffer, align_pieces, is_aligned};
-use super::ring::Room;
+use super::read_buffer::Room;
 use super::{DataDirectory, Pace, Unfinished};
+use crate::platform::flush_dsync_writes;
 use crate::wake::Wake;
 
 /// Open file handles. The workers of a disk share them, so that an allocation can close the file
@@ -193,7 +195,10 @@ impl DurabilityWorker {
             None => DiskOutcome::Done,
             Some(file) => {
                 let result = self.files.for_writes(&self.directory, file);
-                let result = result.and_then(|open| write(&open, &self.run, &mut self.buffer));
+                let result = result.and_then(|open| {
+                    write(&open, &self.run, &mut self.buffer)?;
+                    flush_dsync_writes(&open)
+                });
                 outcome(&self.directory, "write", file, result.map(|()| DiskOutcome::Done))
             }
         };

@@ -29,7 +29,8 @@ use super::aligned::{align_pieces, is_aligned};
 use super::durability_worker::{
     DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, outcome, yield_to_reader,
 };
-use super::ring::{self, FileSlot, Finished, HUGE_PAGE_BYTES, Memory, Ring, Room, Transfer};
+use super::read_buffer::{HUGE_PAGE_BYTES, Room, lay_together};
+use super::ring::{FileSlot, Finished, Memory, Ring, Transfer};
 use crate::wake::Wake;
 
 /// A node's disk on io_uring. Only the thread that first polls it may use it.
@@ -408,7 +409,7 @@ impl Buffers {
     fn lay_together(&mut self, data: &Bytes) {
         let start = data.as_ptr().addr();
         if data.len() >= HUGE_PAGE_BYTES && !self.collapsed.contains(&start) {
-            ring::lay_together(data);
+            lay_together(data);
             self.collapsed.truncate(BUFFERS - 1);
             self.collapsed.push_front(start);
         }

@@ -12,16 +12,19 @@
 pub mod aligned;
 pub mod backend;
 pub(super) mod durability_worker;
+#[cfg(all(feature = "io_uring", target_os = "linux"))]
 pub mod io_uring_disk;
 mod new_files;
-pub mod ring;
+pub mod read_buffer;
+#[cfg(all(feature = "io_uring", target_os = "linux"))]
+mod ring;
 pub mod sync_disk;
 pub mod usage;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
@@ -33,6 +36,7 @@ pub(super) use new_files::{Pace, Unfinished};
 use rustix::fs::{Access, OFlags};
 
 use crate::disk::aligned::AlignedBuffer;
+use crate::platform::open_direct;
 
 /// An error in creating or opening a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -256,7 +260,8 @@ impl DataDirectory {
         }
     }
 
-    /// Opens a file for writes that bypass the page cache and are durable on completion.
+    /// Opens a file for writes that bypass the page cache. They are durable on completion on Linux,
+    /// and after `platform::flush_dsync_writes` everywhere.
     pub(super) fn open_for_writes(&self, file: FileId) -> io::Result<File> {
         open_direct(OpenOptions::new().write(true), OFlags::DSYNC, &self.path_of(file))
     }
@@ -331,17 +336,6 @@ fn read_to(file: &File, room: &mut [u8], at: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Opens with `O_DIRECT`, or without it if the file system does not support it.
-fn open_direct(options: &mut OpenOptions, others: OFlags, path: &Path) -> io::Result<File> {
-    match options.custom_flags(flags(others | OFlags::DIRECT)).open(path) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-            tracing::warn!(file = %path.display(), "the filesystem refuses O_DIRECT: falling back to the page cache");
-            options.custom_flags(flags(others)).open(path)
-        }
-        other => other,
-    }
-}
-
 /// Lists a directory without the `lost+found` folder that a file system keeps at its root, so
 /// that a freshly made volume counts as empty.
 pub fn contents(path: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
@@ -385,11 +379,6 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Converts flags to the type that the standard library takes.
-fn flags(flags: OFlags) -> i32 {
-    flags.bits().cast_signed()
-}
-
 /// Time to wait for an exiting process to release the lock.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
 const LOCK_RETRY_EVERY: Duration = Duration::from_millis(20);
@@ -404,7 +393,6 @@ const READ_BYTES: usize = 1 << 20;
 #[cfg(test)]
 mod tests {
     use chronon_core::engine::FileId;
-    use rustix::fs::OFlags;
 
     use super::{DataDirectory, DirectoryError, Pace};
 
@@ -429,7 +417,10 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn a_completed_write_is_durable_and_past_the_page_cache() {
+        use rustix::fs::OFlags;
+
         let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let folder = tempfile::tempdir_in(beside).unwrap();
         let directory = DataDirectory::create(&folder.path().join("node")).unwrap();

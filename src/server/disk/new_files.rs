@@ -12,8 +12,9 @@ use chronon_core::engine::FileId;
 use chronon_core::types::GroupId;
 use rustix::fs::OFlags;
 
-use super::{ARCHIVE, DataDirectory, UNFINISHED, open_direct, sync_directory};
+use super::{ARCHIVE, DataDirectory, UNFINISHED, sync_directory};
 use crate::disk::aligned::{AlignedBuffer, is_aligned};
+use crate::platform::open_direct;
 
 /// A file that has been written but not yet synced or renamed.
 #[derive(Debug)]

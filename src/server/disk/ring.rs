@@ -1,24 +1,23 @@
 //! A safe wrapper around io_uring for transfers between files and aligned memory.
 //!
-//! Apart from `main.rs`, this is the project's only unsafe code. Its invariant: the ring owns all
-//! memory that the kernel reads or writes until the transfer has completed.
+//! Its unsafe code rests on one invariant: the ring owns all memory that the kernel reads or writes
+//! until the transfer has completed.
 
 #![expect(unsafe_code, reason = "the kernel is given addresses")]
 
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::mem::{MaybeUninit, offset_of};
+use std::mem::offset_of;
 use std::os::fd::{AsRawFd, RawFd};
-use std::slice;
 
 use bytes::Bytes;
-use chronon_core::engine::{BLOCK_BYTES, Gather};
+use chronon_core::engine::Gather;
 use io_uring::types::Fixed;
 use io_uring::{IoUring, Probe, opcode, squeue};
-use rustix::io::Errno;
 
 use super::aligned::AlignedBuffer;
+use super::read_buffer::Room;
 use crate::wake::Wake;
 
 /// An index into the ring's table of registered files.
@@ -52,17 +51,6 @@ const _: () = assert!(
     size_of::<Area>() == size_of::<libc::iovec>()
         && offset_of!(Area, bytes) == offset_of!(libc::iovec, iov_len)
 );
-
-/// An aligned, uninitialized buffer for the kernel to read into.
-#[derive(Debug)]
-pub struct Room {
-    /// An empty vector whose spare capacity holds the buffer.
-    memory: Vec<u8>,
-    start: usize,
-    bytes: usize,
-    /// The number of initialized bytes.
-    filled: usize,
-}
 
 /// A read or write request.
 #[derive(Debug)]
@@ -252,7 +240,8 @@ impl Ring {
                 Ok(moved) => {
                     flight.moved += moved;
                     if let Memory::Room(room) = &mut flight.transfer.memory {
-                        room.filled = flight.moved;
+                        // SAFETY: the kernel has read this many bytes into the buffer.
+                        unsafe { room.set_filled(flight.moved) };
                     }
                     Ok(())
                 }
@@ -271,25 +260,6 @@ impl Ring {
         }
         None
     }
-}
-
-/// Asks the kernel to back `bytes` with huge pages, so that the device needs fewer segments to
-/// write them. Their address does not change.
-pub fn lay_together(bytes: &[u8]) {
-    let start = bytes.as_ptr().map_addr(|address| address - address % HUGE_PAGE_BYTES).cast_mut();
-    let length = (bytes.as_ptr_range().end.addr() - start.addr()).next_multiple_of(HUGE_PAGE_BYTES);
-    // SAFETY: `MADV_COLLAPSE` changes neither addresses nor contents, including those of
-    // neighbouring memory. A failure has no effect.
-    unsafe { libc::madvise(start.cast(), length, libc::MADV_COLLAPSE) };
-}
-
-/// Requests huge pages for untouched memory. That means fewer page faults, and fewer segments for
-/// the device.
-fn make_huge(room: &mut [MaybeUninit<u8>]) {
-    let length = room.len() - room.len() % HUGE_PAGE_BYTES;
-    // SAFETY: the buffer starts at a huge page, and the call changes neither addresses nor
-    // contents. A failure has no effect.
-    unsafe { libc::madvise(room.as_mut_ptr().cast(), length, libc::MADV_HUGEPAGE) };
 }
 
 impl Drop for Ring {
@@ -347,56 +317,6 @@ fn areas_behind(data: &Gather, mut skipped: usize) -> impl Iterator<Item = Area>
     })
 }
 
-impl Room {
-    /// Allocates an uninitialized buffer of `bytes` bytes.
-    pub fn new(bytes: usize) -> Self {
-        let is_long = bytes >= HUGE_PAGE_BYTES;
-        let align = if is_long { HUGE_PAGE_BYTES } else { BLOCK_BYTES };
-        let memory: Vec<u8> = Vec::with_capacity(bytes + align);
-        let start = memory.as_ptr().align_offset(align);
-        let mut room = Self { memory, start, bytes, filled: 0 };
-        if is_long {
-            make_huge(room.spare());
-        }
-        room
-    }
-
-    fn spare(&mut self) -> &mut [MaybeUninit<u8>] {
-        &mut self.memory.spare_capacity_mut()[self.start..self.start + self.bytes]
-    }
-
-    /// Fills the buffer from `file`, starting at `offset`.
-    ///
-    /// # Errors
-    ///
-    /// Fails on an I/O error, or if the file ends early.
-    pub fn fill(&mut self, file: &File, offset: u64) -> io::Result<()> {
-        while self.filled < self.bytes {
-            let (from, left) = (offset + self.filled as u64, self.filled..self.bytes);
-            match rustix::io::pread(file, &mut self.spare()[left], from) {
-                Ok(([], _)) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok((read, _)) => self.filled += read.len(),
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the bytes read, without copying them.
-    pub fn into_bytes(self) -> Bytes {
-        Bytes::from_owner(self)
-    }
-}
-
-impl AsRef<[u8]> for Room {
-    fn as_ref(&self) -> &[u8] {
-        // SAFETY: the kernel has initialized the first `filled` bytes, and nothing writes to them
-        // any more.
-        unsafe { slice::from_raw_parts(self.memory.as_ptr().add(self.start), self.filled) }
-    }
-}
-
 impl Memory {
     /// Wraps block-aligned pieces for a vectored write.
     pub(crate) fn gathered(data: Gather) -> Self {
@@ -417,7 +337,7 @@ impl Memory {
             Self::Registered(buffer, _) | Self::Own(buffer) => buffer.as_slice().len(),
             Self::Shared(bytes) => bytes.len(),
             Self::Gathered(data, _) => data.bytes(),
-            Self::Room(room) => room.bytes,
+            Self::Room(room) => room.capacity(),
         }
     }
 }
@@ -427,7 +347,5 @@ fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::EBUSY))
 }
 
-/// The size of a huge page.
-pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Maximum number of transfers in flight.
 const TRANSFERS_MAX: u32 = 64;

@@ -167,14 +167,13 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// Capacity that an empty output buffer retains.
 const OUTGOING_BYTES_KEPT: usize = 1 << 20;
 
-/// Sets `TCP_USER_TIMEOUT`, so that the connection fails if sent data stays unacknowledged.
+/// Makes the connection fail if sent data stays unacknowledged (`TCP_USER_TIMEOUT`, Linux only).
 ///
 /// By default the kernel retransmits for 15 minutes with exponential backoff, so a healed partition
 /// would stay unusable for about as long as it had lasted. The timeout also fires if the other side
 /// stops reading, so do not use it on connections to clients.
 pub(crate) fn set_user_timeout(stream: &impl AsFd) -> io::Result<()> {
-    let timeout = u32::try_from(USER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, timeout)?)
+    crate::platform::set_unacknowledged_timeout(stream, USER_TIMEOUT)
 }
 
 /// Many times the heartbeat interval.

@@ -9,31 +9,40 @@ use std::sync::Arc;
 use chronon_core::engine::VirtualDisk;
 
 use super::DataDirectory;
+#[cfg(all(feature = "io_uring", target_os = "linux"))]
 use super::io_uring_disk::IoUringDisk;
 use super::sync_disk::SyncDisk;
 use crate::wake::Wake;
 
 /// A disk backend.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Backend {
-    /// [`IoUringDisk`].
-    #[default]
+    /// `IoUringDisk`, the default. It needs Linux and the cargo feature `io_uring`.
     IoUring,
-    /// [`SyncDisk`].
+    /// [`SyncDisk`], the default in a build without io_uring.
     Sync,
 }
 
-/// The error that io_uring is unavailable: the kernel is too old or forbids it, as most containers
-/// do.
+/// The error that io_uring is unavailable: this build lacks it, or the kernel is too old or forbids
+/// it, as most containers do.
 #[derive(Debug, thiserror::Error)]
-#[error("the kernel refuses io_uring: {0}")]
+#[error("{reason}: {0}", reason = if HAS_IO_URING { "the kernel refuses io_uring" } else { "this build has no io_uring" })]
 pub struct Refused(io::Error);
+
+/// True if this build includes the io_uring backend.
+pub const HAS_IO_URING: bool = cfg!(all(feature = "io_uring", target_os = "linux"));
+
+impl Default for Backend {
+    fn default() -> Self {
+        if HAS_IO_URING { Self::IoUring } else { Self::Sync }
+    }
+}
 
 impl Backend {
     /// Every backend with its name.
     pub const WORDS: [(Self, &'static str); 2] = [(Self::IoUring, "io_uring"), (Self::Sync, "sync")];
 
-    /// Returns the backends among `asked` that the kernel allows, and logs the others.
+    /// Returns the backends among `asked` that this build and the kernel allow, and logs the others.
     ///
     /// # Errors
     ///
@@ -41,7 +50,7 @@ impl Backend {
     pub fn granted(asked: &[Self]) -> Result<Vec<Self>, Refused> {
         let mut granted = asked.to_vec();
         if asked.contains(&Self::IoUring)
-            && let Err(refused) = IoUringDisk::probe().map_err(Refused)
+            && let Err(refused) = probe_io_uring().map_err(Refused)
         {
             granted.retain(|backend| *backend != Self::IoUring);
             if granted.is_empty() {
@@ -57,19 +66,22 @@ impl Backend {
     ///
     /// # Errors
     ///
-    /// Fails if the kernel refuses io_uring, a thread cannot be started, or the disk cannot flush.
+    /// Fails if io_uring is unavailable, a thread cannot be started, or the disk cannot flush.
     pub fn start(self, directory: DataDirectory, wake: Wake) -> io::Result<Box<dyn VirtualDisk>> {
         self.start_or(directory, wake, |refused| Err(io::Error::other(refused)))
     }
 
     /// Like [`Backend::start`], but logs a warning and falls back to [`SyncDisk`] if the kernel
-    /// refuses io_uring.
+    /// refuses io_uring. Asking for io_uring in a build without it remains an error.
     pub(crate) fn start_with_fallback(
         self,
         directory: DataDirectory,
         wake: Wake,
     ) -> io::Result<Box<dyn VirtualDisk>> {
         self.start_or(directory, wake, |refused| {
+            if !HAS_IO_URING {
+                return Err(io::Error::other(refused));
+            }
             tracing::warn!("{refused}; falling back to blocking I/O (SyncDisk)");
             Ok(())
         })
@@ -88,17 +100,17 @@ impl Backend {
         directory.flush_device().map_err(cannot("flush the writes of the previous process"))?;
         directory.remove_unfinished().map_err(cannot("remove unfinished files"))?;
         if self == Self::IoUring {
-            match IoUringDisk::start(Arc::clone(&directory), wake.clone()) {
+            match start_io_uring(Arc::clone(&directory), wake.clone()) {
                 Ok(disk) => return Ok(self.started(disk)),
                 Err(error) => fall_back(Refused(error))?,
             }
         }
-        Ok(Self::Sync.started(SyncDisk::start(directory, wake)?))
+        Ok(Self::Sync.started(Box::new(SyncDisk::start(directory, wake)?)))
     }
 
-    fn started(self, disk: impl VirtualDisk + 'static) -> Box<dyn VirtualDisk> {
+    fn started(self, disk: Box<dyn VirtualDisk>) -> Box<dyn VirtualDisk> {
         tracing::info!(disk = %self, "the data directory is open");
-        Box::new(disk)
+        disk
     }
 }
 
@@ -116,6 +128,32 @@ impl FromStr for Backend {
         known
             .map(|(backend, _)| backend)
             .ok_or_else(|| format!("unknown disk backend `{text}`; use io_uring or sync"))
+    }
+}
+
+cfg_select! {
+    all(feature = "io_uring", target_os = "linux") => {
+        fn probe_io_uring() -> io::Result<()> {
+            IoUringDisk::probe()
+        }
+
+        fn start_io_uring(directory: Arc<DataDirectory>, wake: Wake) -> io::Result<Box<dyn VirtualDisk>> {
+            Ok(Box::new(IoUringDisk::start(directory, wake)?))
+        }
+    }
+    _ => {
+        fn probe_io_uring() -> io::Result<()> {
+            Err(not_built())
+        }
+
+        fn start_io_uring(_: Arc<DataDirectory>, _: Wake) -> io::Result<Box<dyn VirtualDisk>> {
+            Err(not_built())
+        }
+
+        fn not_built() -> io::Error {
+            let remedy = "it needs Linux and the cargo feature `io_uring`; use `--disk sync`";
+            io::Error::new(io::ErrorKind::Unsupported, remedy)
+        }
     }
 }
 

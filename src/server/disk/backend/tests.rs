@@ -12,10 +12,15 @@ use super::Backend;
 use crate::disk::DataDirectory;
 use crate::disk::aligned::AlignedBuffer;
 use crate::disk::durability_worker::{HANDLES_MAX, OPERATIONS_IN_FLIGHT_MAX};
+#[cfg(all(feature = "io_uring", target_os = "linux"))]
 use crate::disk::io_uring_disk::{FILES_MAX, LONG_READ_BYTES};
 use crate::wake::Wake;
 
 const SEGMENT: FileId = FileId::Segment(3);
+#[cfg(not(all(feature = "io_uring", target_os = "linux")))]
+const FILES_MAX: u32 = HANDLES_MAX as u32;
+#[cfg(all(not(feature = "io_uring"), target_os = "linux"))]
+const LONG_READ_BYTES: usize = 2 << 20;
 
 /// A disk in a new directory.
 struct Bench {
@@ -67,6 +72,16 @@ fn on_both(test: impl Fn(&mut Bench)) {
 
 fn granted() -> Vec<Backend> {
     Backend::granted(&[Backend::IoUring, Backend::Sync]).unwrap()
+}
+
+#[test]
+#[cfg(not(all(feature = "io_uring", target_os = "linux")))]
+fn a_build_without_io_uring_defaults_to_sync_and_does_not_fall_back() {
+    assert_eq!((Backend::default(), granted()), (Backend::Sync, vec![Backend::Sync]));
+    let folder = tempfile::tempdir().unwrap();
+    let data = DataDirectory::create(folder.path()).unwrap();
+    let error = Backend::IoUring.start_with_fallback(data, Wake::new().unwrap()).err().unwrap();
+    assert!(error.to_string().starts_with("this build has no io_uring: it needs Linux"), "{error}");
 }
 
 fn allocate(id: u64, blocks: u64) -> DiskOp {
@@ -194,6 +209,7 @@ fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn however_many_chunks_are_read_few_stay_open() {
     on_both(|disk| {
         let path = disk.folder.path().canonicalize().unwrap().join("node");
