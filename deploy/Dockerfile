@@ -1,8 +1,12 @@
-# The node and the simulator: `docker build -f deploy/Dockerfile -t chronon:local .`
+# An image with the node and the simulator. Build it from the root of the repository:
+#
+#   docker build -f deploy/Dockerfile --build-arg CHRONON_COMMIT=$(git rev-parse --short=12 HEAD) -t chronon:local .
 FROM rust:1.95-bookworm AS build
 WORKDIR /chronon
 COPY . .
-RUN cargo build --release --locked --workspace --bins
+# The build context has no git history. Without this argument, `--version` says "unknown".
+ARG CHRONON_COMMIT
+RUN cargo build --release --locked -p chronon -p chronon-sim --bins
 
 FROM debian:bookworm-slim
 COPY --from=build /chronon/target/release/chronon /chronon/target/release/chronon-sim /usr/local/bin/

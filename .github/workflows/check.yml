@@ -1,4 +1,4 @@
-# Every change: format, Clippy, tests, scenarios, the corpus of failures once found, and a smoke swarm. See ./check.
+# Runs ./check on every change, and type-checks the configurations that ./check does not build.
 name: check
 
 on:
@@ -19,11 +19,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - name: Rust, as Cargo.toml names it
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --component rustfmt --component clippy
-          rustup default "$version"
+      - uses: ./.github/actions/rust
       - uses: actions/cache@v4
         with:
           path: |
@@ -33,5 +29,22 @@ jobs:
           key: check-${{ runner.os }}-${{ hashFiles('Cargo.toml', 'Cargo.lock') }}
       - run: ./check
         env:
-          # Jobs do not run as root, and real faults need it.
+          # The fault-injection tests need root, so they run through sudo.
           CHRONON_SUDO: "1"
+
+  types:
+    name: ${{ matrix.name }}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: macOS, runner: macos-latest, flags: --workspace }
+          - { name: no default features, runner: ubuntu-latest, flags: -p chronon --no-default-features }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/rust
+      - run: cargo check --locked --lib --bins ${{ matrix.flags }}
+      - name: Test the server without io_uring
+        run: cargo test --locked -p chronon-server --no-default-features --lib

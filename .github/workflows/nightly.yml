@@ -1,5 +1,5 @@
-# Every night: seeds that nobody has run before, on eight machines, put together on the page of the run; every planted bug;
-# and the long checks.
+# Runs every night: ./check --full, a swarm of new seeds on eight machines with one merged report,
+# exhaustive crash searches, and mutation tests of the simulator.
 name: nightly
 
 on:
@@ -8,7 +8,7 @@ on:
   workflow_dispatch:
     inputs:
       span:
-        description: How long each machine runs seeds
+        description: Duration of the swarm on each machine
         default: 2h
 
 permissions:
@@ -24,14 +24,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The last release is built from the history.
+          # The compatibility tests build the last release from the git history.
           fetch-depth: 0
-      - name: Rust, as Cargo.toml names it
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --component rustfmt --component clippy
-          rustup default "$version"
-      - name: Tools that ./check installs
+      - uses: ./.github/actions/rust
+      - name: Cache the tools that ./check installs
         uses: actions/cache@v4
         with:
           path: |
@@ -40,10 +36,10 @@ jobs:
           key: full-check-${{ runner.os }}-${{ hashFiles('Cargo.toml', 'check') }}
       - run: ./check --full
         env:
-          # Jobs do not run as root, and real faults need it.
+          # The fault-injection tests need root, so they run through sudo.
           CHRONON_SUDO: "1"
 
-  # Results of one build alone can be put together, so it is built once.
+  # Only results from the same binary can be merged, so all shards share one build.
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 30
@@ -51,17 +47,13 @@ jobs:
       start: ${{ steps.seeds.outputs.start }}
     steps:
       - uses: actions/checkout@v4
-      - name: Rust, as Cargo.toml names it
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          rustup default "$version"
+      - uses: ./.github/actions/rust
       - run: cargo build --release --locked -p chronon-sim
       - uses: actions/upload-artifact@v4
         with:
           name: chronon-sim
           path: target/release/chronon-sim
-      - name: The first seed, another one each night
+      - name: Derive the first seed from the date
         id: seeds
         run: echo "start=$(date -u +%Y%m%d)000000" >> "$GITHUB_OUTPUT"
 
@@ -77,8 +69,8 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: chronon-sim
-      - name: Seeds
-        # Verdicts (10 to 15) are judged once all shards are together. Any other failure, such as a kill, is no result.
+      - name: Run one shard of the swarm
+        # Exit statuses 10 to 15 are verdicts, which the merge job judges. Any other failure fails the shard.
         run: |
           chmod +x chronon-sim
           status=0
@@ -98,7 +90,7 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: chronon-sim
-      - name: Every crash there can be on a small cluster
+      - name: Try every crash point on small clusters
         run: |
           chmod +x chronon-sim
           ./chronon-sim exhaust
@@ -113,12 +105,12 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: chronon-sim
-      - name: More rot than the design survives
+      - name: Inject more corruption than the design tolerates
         run: |
           chmod +x chronon-sim
           ./chronon-sim swarm --beyond-budget --start "${{ needs.build.outputs.start }}" --seeds 5000
 
-  together:
+  merge:
     needs: swarm
     runs-on: ubuntu-latest
     timeout-minutes: 60
@@ -127,36 +119,32 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           path: downloaded
-      - name: Known failures do not count, and every mark must have been reached
+      - name: Merge the shards, failing on new failures or unreached coverage marks
         run: |
           chmod +x downloaded/chronon-sim/chronon-sim
           downloaded/chronon-sim/chronon-sim merge downloaded/results-* --known sim/known.toml --markdown "$GITHUB_STEP_SUMMARY"
-      - name: A picture of the first seed of each new failure
+      - name: Write an HTML report for the first seed of each new failure
         if: failure()
         run: |
-          mkdir pictures
+          mkdir reports
           downloaded/chronon-sim/chronon-sim --json merge downloaded/results-* --known sim/known.toml \
             | jq -r 'select(.type == "news") | .new[].first_seeds[0]' | head -n 5 \
             | while read -r seed; do
-                downloaded/chronon-sim/chronon-sim replay "$seed" --html "pictures/$seed.html" || true
+                downloaded/chronon-sim/chronon-sim replay "$seed" --html "reports/$seed.html" || true
               done
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: pictures
-          path: pictures
+          name: reports
+          path: reports
 
   mutants:
     runs-on: ubuntu-latest
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v4
-      - name: Rust, as Cargo.toml names it
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          rustup default "$version"
-      - name: Does the simulator find every planted bug?
+      - uses: ./.github/actions/rust
+      - name: Check that the simulator finds every mutant
         run: cargo run --release --locked -p chronon-sim -- mutants
 
   exhausted-mutants:
@@ -164,10 +152,6 @@ jobs:
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v4
-      - name: Rust, as Cargo.toml names it
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          rustup default "$version"
-      - name: Does exhaust find those that name it?
+      - uses: ./.github/actions/rust
+      - name: Check that exhaust finds the mutants that name it
         run: cargo run --release --locked -p chronon-sim -- mutants --exhaust
