@@ -47,7 +47,9 @@ pub mod server {
     pub use chronon_frontend::http;
     #[cfg(feature = "lab")]
     pub use chronon_lab::lone_engine;
-    pub use chronon_server::disk::{backend, io_uring_disk, sync_disk, usage as disk_usage};
+    #[cfg(all(feature = "io_uring", target_os = "linux"))]
+    pub use chronon_server::disk::io_uring_disk;
+    pub use chronon_server::disk::{backend, sync_disk, usage as disk_usage};
     pub use chronon_server::net::{address_book, peer_resolver};
     pub use chronon_server::{
         allowed, bootstrap, config, disk, metrics, open_files, poster, runtime, stop, wake,

@@ -139,7 +139,13 @@ pub fn main() -> ExitCode {
 
 /// Runs `chronon-sim` with these arguments, of which the first is the program's name.
 pub fn main_with(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let (Cli { command }, json) = parse(PROGRAM, arguments.into_iter().collect());
+    main_with_version(env!("CARGO_PKG_VERSION"), arguments)
+}
+
+/// Like [`main_with`], with the text that `--version` prints after the program's name.
+pub fn main_with_version(version: &str, arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let versioned = definition::<Cli>(PROGRAM).version(version.to_owned());
+    let (Cli { command }, json) = parse(versioned, arguments.into_iter().collect());
     let simulation = standard::simulation();
     end(match command {
         Command::SharedCommand(runs) => run_one(&simulation, runs, json),
@@ -167,7 +173,7 @@ where
 {
     record::PROGRAM.get_or_init(|| program);
     let arguments = std::iter::once(program.into()).chain(arguments);
-    let (CustomCli { command }, json) = parse(program, arguments.collect());
+    let (CustomCli { command }, json) = parse(definition::<CustomCli>(program), arguments.collect());
     end(run_one(&Simulation::new(application, workload), command, json))
 }
 
@@ -177,12 +183,14 @@ fn definition<C: CommandFactory>(program: &str) -> clap::Command {
 }
 
 /// Parses `arguments`, or exits with a usage error. The flag is true for JSON output.
-fn parse<C: Parser>(program: &str, arguments: Vec<OsString>) -> (C, bool) {
-    try_parse(program, arguments).unwrap_or_else(|error| error.exit())
+fn parse<C: Parser>(command: clap::Command, arguments: Vec<OsString>) -> (C, bool) {
+    try_parse(command, arguments).unwrap_or_else(|error| error.exit())
 }
 
-fn try_parse<C: Parser>(program: &str, arguments: Vec<OsString>) -> Result<(C, bool), clap::Error> {
-    let mut command = definition::<C>(program);
+fn try_parse<C: Parser>(
+    mut command: clap::Command,
+    arguments: Vec<OsString>,
+) -> Result<(C, bool), clap::Error> {
     let matches = command.try_get_matches_from_mut(arguments)?;
     let json = format::is_json(&matches)
         .map_err(|message| command.error(clap::error::ErrorKind::ArgumentConflict, message))?;

@@ -83,7 +83,7 @@ fn replay_takes_a_seed_or_a_file_and_says_what_it_could_not_read() {
 /// Parses a command line that starts with the program's name.
 fn parsed<C: Parser>(line: &str) -> Result<(C, bool), clap::Error> {
     let words = shlex::split(line).expect("shell words");
-    try_parse(PROGRAM, words.into_iter().map(OsString::from).collect())
+    try_parse(definition::<C>(PROGRAM), words.into_iter().map(OsString::from).collect())
 }
 
 /// Returns `prefix` and the command line of every command below it.

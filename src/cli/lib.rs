@@ -119,8 +119,16 @@ enum Verb {
 /// # Errors
 /// The reason why the command failed, worded for [`print_error`].
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
+    run_with_version(env!("CARGO_PKG_VERSION"), arguments)
+}
+
+/// Like [`run`], with the text that `--version` prints after the program's name.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_with_version(version: &str, arguments: impl IntoIterator<Item = OsString>) -> anyhow::Result<()> {
     let Some(arguments) = chronosdb::serve_if_meant(arguments)? else { return Ok(()) };
-    let matches = help::lay_out(Cli::command())
+    let matches = help::lay_out(Cli::command().version(version.to_owned()))
         .try_get_matches_from(&arguments)
         .unwrap_or_else(|error| exit_with_usage(help::with_tip(error, &Cli::command(), &arguments)));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

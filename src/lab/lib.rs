@@ -5,4 +5,5 @@ pub mod crash_test;
 pub mod local_cluster;
 pub mod lone_engine;
 pub mod loop_disk;
+mod platform;
 pub mod report;

@@ -152,6 +152,9 @@ impl Drop for LoopDisk {
 
 /// Returns the missing prerequisites.
 fn lacking() -> Vec<String> {
+    if !crate::platform::HAS_LOOP_DEVICES {
+        return vec!["Linux".to_owned()];
+    }
     let not_root = (!rustix::process::geteuid().is_root()).then(|| "root privileges".to_owned());
     let is_missing = |program: &str| {
         let tried = Command::new(program).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status();

@@ -1,4 +1,5 @@
-//! Parsing and formatting of times, spans and time zones, and escaping of text for terminals.
+//! Parsing and formatting of times, spans and time zones, escaping of text for terminals, and the
+//! text of `--version`.
 //!
 //! Every flag, variable and key of `chronon` and `chronon-sim` that takes a time or a span is read
 //! here. No function reads a clock. `docs/times.md` lists the accepted forms.
@@ -8,6 +9,7 @@ mod span;
 #[cfg(test)]
 mod tests;
 mod time;
+mod version;
 mod zone;
 
 use std::fmt;
@@ -16,6 +18,7 @@ pub use escape::{escape_block, escape_line};
 pub use jiff::tz::TimeZone;
 pub use span::{Span, format_span, format_span_ms, parse_seconds, parse_span, parse_span_or_number};
 pub use time::{Time, format_time_ms, format_time_seconds};
+pub use version::{has_overflow_checks, version_text};
 pub use zone::{ZoneTable, zone};
 
 /// A refused time, span or zone. The message gives the value, the cause and the remedy.

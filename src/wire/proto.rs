@@ -2,7 +2,6 @@
 
 /// Package `cronos_db`.
 pub mod cronos_db {
-    #![expect(missing_docs, reason = "generated from proto/cronos_db.proto")]
     tonic::include_proto!("cronos_db");
     /// Package `cronos_db.ext`.
     pub mod ext {

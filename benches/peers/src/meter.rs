@@ -44,12 +44,16 @@ unsafe impl GlobalAlloc for Counted {
     }
 }
 
-/// Sets the same purge delay as `src/main.rs`, so that a truncated log regrows into memory that is
-/// still mapped.
+/// Sets the same allocator options as `src/main.rs`, so that a truncated log regrows into memory
+/// that is still mapped.
 pub fn keep_memory() {
     const PURGE_DELAY: i32 = 15;
-    // SAFETY: no other thread runs yet, and the call takes no pointers.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 10_000) }
+    const ALLOW_THP: i32 = 43;
+    // SAFETY: no other thread runs yet, and the calls take no pointers.
+    unsafe {
+        libmimalloc_sys::mi_option_set(PURGE_DELAY, 10_000);
+        libmimalloc_sys::mi_option_set_default(ALLOW_THP, 2);
+    }
 }
 
 /// Returns the number and total bytes of allocations so far.

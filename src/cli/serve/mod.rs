@@ -78,7 +78,7 @@ pub(super) struct ServeArgs {
     #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR")]
     data_dir: Option<String>,
     /// The disk backend: io_uring or sync. io_uring falls back to sync if the kernel refuses it
-    /// [default: io_uring].
+    /// [default: io_uring, or sync in a build without it].
     #[arg(long, env = "CHRONON_DISK", value_name = "BACKEND")]
     disk: Option<String>,
     /// The cluster's name or hex id, as given to `chronon format`.

@@ -101,6 +101,7 @@ pub enum DirectoryError {
 pub struct DataDirectory {
     path: PathBuf,
     /// Holds the lock, which the kernel releases however the process ends.
+    #[cfg_attr(not(all(feature = "io_uring", target_os = "linux")), expect(dead_code, reason = "only held"))]
     lock: File,
     /// For each group, the chunk number up to which this process has removed all chunks.
     removed: Mutex<BTreeMap<GroupId, u64>>,
@@ -192,6 +193,7 @@ impl DataDirectory {
     }
 
     /// Returns the file that holds the lock.
+    #[cfg(all(feature = "io_uring", target_os = "linux"))]
     pub(super) fn lock(&self) -> &File {
         &self.lock
     }

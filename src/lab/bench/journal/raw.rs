@@ -13,7 +13,9 @@ use anyhow::Context as _;
 use rustix::fs::OFlags;
 
 use chronon_server::disk::aligned::AlignedBuffer;
-use chronon_server::disk::ring::{Room, lay_together};
+use chronon_server::disk::read_buffer::{Room, lay_together};
+
+use crate::platform::direct_io;
 
 /// A preallocated file that is overwritten sequentially in 1 MiB pieces.
 pub(super) struct RawWrites {
@@ -28,19 +30,19 @@ impl RawWrites {
     /// writer that does not need each piece to be durable. Without the syncs, a lower cache could
     /// absorb repeated writes to the same pieces.
     pub(super) fn sequential(folder: &Path) -> anyhow::Result<Self> {
-        Self::create(folder, OFlags::DIRECT, 1)
+        Self::create(folder, OFlags::empty(), 1)
     }
 
     /// Writes `writers` pieces concurrently, each durable on return. This is the limit for a writer
     /// that acknowledges every piece.
     pub(super) fn durable(folder: &Path, writers: u32) -> anyhow::Result<Self> {
-        Self::create(folder, OFlags::DIRECT | OFlags::DSYNC, writers)
+        Self::create(folder, OFlags::DSYNC, writers)
     }
 
     /// Creates an unlinked file in `folder`, which disappears on drop.
     fn create(folder: &Path, flags: OFlags, writers: u32) -> anyhow::Result<Self> {
         let path = folder.join("raw-writes");
-        let new = open(OpenOptions::new().write(true).create(true).truncate(true), OFlags::DIRECT, &path)?;
+        let new = open(OpenOptions::new().write(true).create(true).truncate(true), OFlags::empty(), &path)?;
         let piece = piece();
         (0..PIECES).try_for_each(|index| new.write_all_at(piece.as_slice(), offset(index)))?;
         new.sync_all()?;
@@ -83,7 +85,7 @@ pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
     let (began, mut kept) = (Instant::now(), Vec::new());
     for (path, place) in places {
         let mut room = Room::new(usize::try_from(place.end - place.start)?);
-        room.fill(&open(OpenOptions::new().read(true), OFlags::DIRECT, path)?, place.start)?;
+        room.fill(&open(OpenOptions::new().read(true), OFlags::empty(), path)?, place.start)?;
         kept.push(room.into_bytes());
     }
     Ok(kept.iter().map(|read| read.len()).sum::<usize>() as f64 / began.elapsed().as_secs_f64())
@@ -95,7 +97,7 @@ pub(super) fn sequential_reads(places: &[Place]) -> anyhow::Result<f64> {
     let mut piece = piece();
     let (began, mut bytes) = (Instant::now(), 0);
     for (path, place) in places {
-        let file = open(OpenOptions::new().read(true), OFlags::DIRECT, path)?;
+        let file = open(OpenOptions::new().read(true), OFlags::empty(), path)?;
         for at in place.clone().step_by(PIECE_BYTES) {
             let length = PIECE_BYTES.min(usize::try_from(place.end - at)?);
             file.read_exact_at(&mut piece.as_mut_slice()[..length], at)?;
@@ -114,8 +116,9 @@ fn piece() -> AlignedBuffer {
     piece
 }
 
+/// Opens a file for direct I/O, with `flags` in addition.
 fn open(options: &mut OpenOptions, flags: OFlags, path: &Path) -> anyhow::Result<File> {
-    let file = options.custom_flags(flags.bits().cast_signed()).open(path);
+    let file = options.custom_flags((flags | direct_io()?).bits().cast_signed()).open(path);
     file.with_context(|| format!("cannot open {} for direct I/O", path.display()))
 }
 
