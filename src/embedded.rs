@@ -27,7 +27,6 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use chronon_core::builtin::Builtin;
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use tokio::sync::oneshot;
@@ -36,6 +35,7 @@ use chronon_client::events::{Events, EventsError};
 use chronon_frontend::grpc::{NodeHandle, Serving};
 use chronon_gateway::cluster::ClusterMap;
 use chronon_server::allowed::Allowed;
+use chronon_server::any_runtime::{RuntimeParts, start_builtin};
 use chronon_server::bootstrap::{FoundingError, lone_node};
 use chronon_server::disk::backend::Backend;
 use chronon_server::disk::usage::DiskUsage;
@@ -44,7 +44,7 @@ use chronon_server::metrics::Metrics;
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::open_files::ConnectionLimits;
 use chronon_server::poster::{Poster, Receivers};
-use chronon_server::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
+use chronon_server::runtime::{Listeners, RuntimeConfig, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_server::stop::Stop;
 
@@ -115,9 +115,10 @@ impl Embedded {
         let config = RuntimeConfig { node, disk, peers, nodes, webhooks, clients_max: room.requests };
         // The disk backend must be created on the thread that uses it.
         let (reply, started) = oneshot::channel();
-        let (seen, driver) = (status.clone(), metrics.driver);
+        let parts =
+            RuntimeParts { config, directory, listeners, status: status.clone(), metrics: metrics.driver };
         let thread = thread::Builder::new().name("chronon".to_owned()).spawn(move || {
-            let runtime = match Runtime::new(Builtin, config, directory, listeners, seen, driver) {
+            let runtime = match start_builtin(parts) {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(reply.send(Err(error))),
             };

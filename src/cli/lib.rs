@@ -142,7 +142,7 @@ fn dispatch(verb: Verb, matches: &ArgMatches, output: Format) -> anyhow::Result<
     let given = args::innermost(matches);
     let answer = match verb {
         Verb::Format(args) => format::run(&args)?,
-        Verb::Serve(args) => serve::run(serve::BUILTIN, &args, given, output)?,
+        Verb::Serve(args) => serve::run(serve::builtin(), &args, given, output)?,
         Verb::Publish(args) => events::publish(&args)?,
         Verb::Subscribe(args) => events::subscribe(&args, output)?,
         Verb::Replay(args) => events::replay(&args, output)?,
@@ -235,7 +235,8 @@ pub fn serve_own<A: ChrApplication>(
     let given = command.get_matches_from(std::iter::once(program.into()).chain(arguments));
     let args = serve::ServeArgs::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
     start_logs(LevelFilter::INFO)?;
-    let served = serve::Served { application, groups, banner: "" };
+    let start = Box::new(|parts| chronon_server::any_runtime::start(application, parts));
+    let served = serve::Served { start, groups, banner: "" };
     let answer = serve::run(served, &args, &given, Format::Text)?;
     print(Format::Text, &answer);
     Ok(())

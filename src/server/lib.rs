@@ -6,6 +6,7 @@
 //! `chronon::server`, which re-exports the supported API.
 
 pub mod allowed;
+pub mod any_runtime;
 pub mod bootstrap;
 pub mod config;
 pub mod disk;

@@ -74,7 +74,7 @@ fn serve(plan: Plan) -> anyhow::Result<Answer> {
         }
     }
     let launch = Launch { settings, dev: false, partitions: plan.partitions, topics: plan.topics };
-    serve::launch(serve::BUILTIN, launch, Format::Text)
+    serve::launch(serve::builtin(), launch, Format::Text)
 }
 
 /// Parses an address as Go does: the host may be a name, and no host means every interface.

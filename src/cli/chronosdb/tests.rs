@@ -6,7 +6,7 @@ use super::flags::{self, Kind, Treatment};
 use super::listen_address;
 use super::plan::{PARTITIONS_MAX, Plan, plan};
 use super::syntax::{Parsed, flag_of, integer, parse};
-use crate::serve::BUILTIN;
+use crate::serve::builtin;
 use crate::serve::chronosdb_layout::open_or_format;
 
 fn planned(line: &str, variables: &[(&str, &str)]) -> Result<Plan, String> {
@@ -162,9 +162,10 @@ fn an_address_may_lack_its_host() {
 #[test]
 fn the_most_partitions_fit_into_a_directory_and_chronosdbs_files_are_left_alone() {
     let folder = tempfile::tempdir().unwrap();
-    let identity = open_or_format(&folder.path().join("new"), BUILTIN.groups, Some(PARTITIONS_MAX)).unwrap();
+    let identity =
+        open_or_format(&folder.path().join("new"), builtin().groups, Some(PARTITIONS_MAX)).unwrap();
     assert_eq!(identity.groups.iter().filter(|init| init.kind == "events").count(), 56);
     std::fs::create_dir_all(folder.path().join("old/partitions")).unwrap();
-    let why = open_or_format(&folder.path().join("old"), BUILTIN.groups, None).unwrap_err().to_string();
+    let why = open_or_format(&folder.path().join("old"), builtin().groups, None).unwrap_err().to_string();
     assert!(why.contains("ChronosDB's files"), "{why}");
 }

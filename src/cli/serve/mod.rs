@@ -12,9 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use chronon_core::builtin::Builtin;
 use chronon_core::events::TopicConfig;
-use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use chronon_core::types::{GroupInit, NodeId};
 use clap::parser::ValueSource;
@@ -31,6 +29,7 @@ use chronon_frontend::http;
 use chronon_frontend::tls::ServerTls;
 use chronon_gateway::cluster::ClusterMap;
 use chronon_gateway::numbering::TopicPolicy;
+use chronon_server::any_runtime::{RuntimeParts, Started, start_builtin};
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node};
 use chronon_server::config::{
     Given, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
@@ -41,7 +40,7 @@ use chronon_server::metrics::Metrics;
 use chronon_server::net::address_book::AddressBook;
 use chronon_server::open_files::ConnectionLimits;
 use chronon_server::poster::{Poster, Receivers};
-use chronon_server::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
+use chronon_server::runtime::{Listeners, RuntimeConfig, RuntimeError};
 use chronon_server::status_cell::StatusCell;
 use chronon_wire::tls;
 use temporary::Temporary;
@@ -136,9 +135,9 @@ pub(super) struct ServeArgs {
 
 /// An application, and the settings that `serve` needs for it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Served<A> {
-    /// The application.
-    pub application: A,
+pub(super) struct Served<'a> {
+    /// Assembles the node for the application.
+    pub start: Box<dyn FnOnce(RuntimeParts) -> Started<'a> + 'a>,
     /// The groups of a `--dev` node, each with its kind. The application supports no other kinds.
     pub groups: Groups,
     /// The commands that `--dev` suggests, with the placeholders of [`Banner::commands`].
@@ -146,11 +145,13 @@ pub(super) struct Served<A> {
 }
 
 /// The built-in applications of the `chronon` binary.
-pub(super) const BUILTIN: Served<Builtin> = Served {
-    application: Builtin,
-    groups: &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events")],
-    banner: banner::COMMANDS,
-};
+pub(super) fn builtin() -> Served<'static> {
+    Served {
+        start: Box::new(start_builtin),
+        groups: &[(0, "bank"), (1, "register"), (2, "post"), (3, "catalog"), (4, "events"), (5, "events")],
+        banner: banner::COMMANDS,
+    }
+}
 
 /// The settings with which a node starts.
 #[derive(Debug, Default)]
@@ -165,8 +166,8 @@ pub(super) struct Launch {
 }
 
 /// Runs a node until it halts or receives a termination signal.
-pub(super) fn run<A: ChrApplication>(
-    served: Served<A>,
+pub(super) fn run(
+    served: Served<'_>,
     args: &ServeArgs,
     given: &ArgMatches,
     output: Format,
@@ -180,11 +181,7 @@ pub(super) fn run<A: ChrApplication>(
 }
 
 /// Like [`run`], after the command line has been read.
-pub(super) fn launch<A: ChrApplication>(
-    served: Served<A>,
-    mut launch: Launch,
-    output: Format,
-) -> anyhow::Result<Answer> {
+pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
@@ -249,10 +246,15 @@ pub(super) fn launch<A: ChrApplication>(
     let (peers, room) = (config.peers, ConnectionLimits::claim());
     let poster = Poster::new(config.cluster, webhooks.clone());
     let clients_max = room.requests;
-    let runtime = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
+    let runtime_config = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
     let metrics = Metrics::default();
-    let (application, counts) = (served.application, metrics.driver.clone());
-    let runtime = Runtime::new(application, runtime, directory, listeners, status.clone(), counts)?;
+    let runtime = (served.start)(RuntimeParts {
+        config: runtime_config,
+        directory,
+        listeners,
+        status: status.clone(),
+        metrics: metrics.driver.clone(),
+    })?;
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
     http::start(http_listener, status, metrics, room.http).context("cannot serve HTTP")?;

@@ -1,0 +1,75 @@
+//! A [`Runtime`] whose application type is erased.
+//!
+//! The node is generic over its application, so every crate that names `Runtime<Builtin>` compiles
+//! the whole node again. Callers of [`start_builtin`] share the one copy in this crate.
+
+use chronon_core::builtin::Builtin;
+use chronon_core::kernel::ChrApplication;
+
+use crate::disk::DataDirectory;
+use crate::metrics::DriverMetrics;
+use crate::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
+use crate::status_cell::StatusCell;
+use crate::stop::Stop;
+
+/// The arguments of [`Runtime::new`] other than the application.
+pub struct RuntimeParts {
+    /// The node's configuration.
+    pub config: RuntimeConfig,
+    /// Its data directory.
+    pub directory: DataDirectory,
+    /// Its listening sockets.
+    pub listeners: Listeners,
+    /// The cell in which it publishes its status.
+    pub status: StatusCell,
+    /// Its metrics.
+    pub metrics: DriverMetrics,
+}
+
+/// The methods of [`Runtime`] that do not depend on its application.
+pub trait AnyRuntime {
+    /// See [`Runtime::stop`].
+    fn stop(&self) -> Stop;
+    /// See [`Runtime::run`].
+    fn run(self: Box<Self>) -> RuntimeError;
+    /// See [`Runtime::run_within`].
+    fn run_within(self: Box<Self>) -> RuntimeError;
+}
+
+/// A runtime that is ready to run, or the error of [`Runtime::new`].
+pub type Started<'a> = Result<Box<dyn AnyRuntime + 'a>, RuntimeError>;
+
+/// Assembles a node for `application`.
+///
+/// # Errors
+///
+/// As [`Runtime::new`].
+pub fn start<'a, A: ChrApplication + 'a>(application: A, parts: RuntimeParts) -> Started<'a> {
+    let RuntimeParts { config, directory, listeners, status, metrics } = parts;
+    Ok(Box::new(Runtime::new(application, config, directory, listeners, status, metrics)?))
+}
+
+/// Assembles a node for the built-in applications.
+///
+/// # Errors
+///
+/// As [`Runtime::new`].
+// Inlining would move the instantiation into the caller's crate.
+#[inline(never)]
+pub fn start_builtin(parts: RuntimeParts) -> Started<'static> {
+    start(Builtin, parts)
+}
+
+impl<A: ChrApplication> AnyRuntime for Runtime<A> {
+    fn stop(&self) -> Stop {
+        Self::stop(self)
+    }
+
+    fn run(self: Box<Self>) -> RuntimeError {
+        Self::run(*self)
+    }
+
+    fn run_within(self: Box<Self>) -> RuntimeError {
+        Self::run_within(*self)
+    }
+}
