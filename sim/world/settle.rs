@@ -393,7 +393,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let Asks { client, group } = session.asks;
                 let _ = write!(
                     cause,
-                    "client {client} waits for request {number} in group {group} (attempt {attempts});"
+                    "client {client} waits for request {number} in group {group} (attempt {attempts}); "
                 );
             }
         }

@@ -5,7 +5,7 @@
 //! the production server and the simulator. To write an application, start at
 //! [`kernel::ChrApplication`].
 //!
-//! The modules form layers, and each imports only from lower layers. The test in `tests/layering/`
+//! The modules form layers, and each imports only from lower layers. The test in `tests/structure/`
 //! enforces this.
 //!
 //! ```text
