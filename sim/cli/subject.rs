@@ -10,6 +10,7 @@ use clap::Args;
 use crate::config::{Ahead, WorldConfig};
 use crate::run::{Future, Report, Simulation};
 use crate::scenario::Scenario;
+use crate::scenario::files::current_path;
 use crate::search::swarm::Record;
 use crate::units::{parse_seed, plural};
 use crate::workload::Workload;
@@ -51,8 +52,8 @@ impl SubjectArgs {
     /// # Errors
     /// A message that names the option with the clashing path.
     pub(super) fn check_distinct_files(&self, outputs: &[(&str, Option<&Path>)]) -> Result<(), String> {
-        let read = Some(Path::new(&self.what)).filter(|what| what.exists());
-        let read = read.map(|what| ("this is the input file".to_owned(), canonical_path(what)));
+        let read = Some(current_path(Path::new(&self.what))?).filter(|what| what.exists());
+        let read = read.map(|what| ("this is the input file".to_owned(), canonical_path(&what)));
         let mut taken = Vec::from_iter(read);
         for (option, path) in outputs.iter().filter_map(|(option, path)| Some((option, (*path)?))) {
             let place = canonical_path(path);

@@ -25,6 +25,7 @@ const STEPS: &[Step] = &[
     run("explain small.toml --jobs 1", "/story", "Heals").exits(11),
     run("exhaust --requests 1 --crashes 1 --jobs 1", "/states", "states"),
     run("check history.jsonl --model cas-register", "/verdict", "linearizable"),
+    run("man pages", "/files/0", "chronon-sim.1"),
 
     // `volume` is like the root of a fresh ext4 volume, and `merge volume/*` names its lost+found.
     refused("merge volume/lost+found", 2, "no results"),
