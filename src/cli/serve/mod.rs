@@ -134,7 +134,6 @@ pub(super) struct ServeArgs {
 }
 
 /// An application, and the settings that `serve` needs for it.
-#[derive(Clone, Copy, Debug)]
 pub(super) struct Served<'a> {
     /// Assembles the node for the application.
     pub start: Box<dyn FnOnce(RuntimeParts) -> Started<'a> + 'a>,
