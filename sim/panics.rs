@@ -59,7 +59,7 @@ mod tests {
     use super::catch;
 
     #[test]
-    fn a_panic_becomes_its_message_and_place() {
+    fn a_panic_becomes_its_message_and_location() {
         let error = catch(|| panic!("the {} broke", "lamp")).expect_err("it panics");
         assert!(error.message.contains("the lamp broke"), "{error:?}");
         assert!(error.site.contains("panics.rs:"), "{error:?}");

@@ -108,7 +108,7 @@ impl Draw {
     /// # Panics
     /// If `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "a number below zero does not exist");
+        assert!(bound > 0, "the bound of a random draw must be at least 1");
         ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
     }
 
@@ -200,7 +200,7 @@ mod tests {
     use super::{Purpose, Randomness};
 
     #[test]
-    fn a_seed_means_the_same_for_ever() {
+    fn the_stream_of_a_seed_never_changes() {
         let mut draw = Randomness::new(7, 0).draw(Purpose::Message, 3, &[1, 2, 3]);
         let drawn = [draw.word(), draw.below(1000), draw.between(10, 20), draw.tailed(100)];
         assert_eq!(drawn, GOLDEN);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn chances_come_out_as_asked() {
+    fn probabilities_match_the_requested_rates() {
         let randomness = Randomness::new(11, 0);
         let hits =
             (0..100_000).filter(|&i| randomness.draw(Purpose::Message, 0, &[i]).chance(10_000)).count();

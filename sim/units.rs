@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_is_told_with_its_epoch() {
+    fn a_view_is_printed_with_its_epoch() {
         assert_eq!(in_words(View::new(7)), "7");
         assert_eq!(in_words(View::new(3_298_534_883_331)), "3 of epoch 3");
         assert_eq!(

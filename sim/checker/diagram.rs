@@ -87,7 +87,7 @@ mod tests {
     use crate::checker::{History, Limits, Verdict, check};
 
     #[test]
-    fn a_stale_read_is_drawn_with_what_shows_it() {
+    fn a_stale_read_is_drawn_with_its_evidence() {
         let lines = r#"{"process":1,"type":"invoke","f":"write","value":7}
 {"process":1,"type":"ok","f":"write","value":7}
 {"process":3,"type":"invoke","f":"write","value":9}

@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_history_is_told_with_line_and_column() {
+    fn an_invalid_history_is_reported_with_line_and_column() {
         let cases = [
             ("{\"process\":1,\"type\":\"invoke\"}", "line 1, column 1: the member `f` is missing"),
             ("\n{\"process\":-1}", "line 2, column 12: `process` is -1; expected a non-negative integer"),

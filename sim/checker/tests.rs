@@ -132,7 +132,7 @@ fn efforts_agree<M: Model>(model: &M, operations: &[Timed<M::Op>], expected: boo
     ];
     for effort in others {
         let told = told(effort);
-        assert!(told.is_none_or(|told| told == expected), "{effort:?} said {told:?} of {operations:#?}");
+        assert!(told.is_none_or(|told| told == expected), "{effort:?} returned {told:?} for {operations:#?}");
     }
     let narrow = Limits { configurations_max: 64, steps_max: 1_000 };
     assert!(expected || !explains(&Timeline::new(model, operations), narrow), "{operations:#?}");
@@ -140,7 +140,7 @@ fn efforts_agree<M: Model>(model: &M, operations: &[Timed<M::Op>], expected: boo
 
 /// Checks that the witness is not linearizable on its own, and that it has no removable operation.
 fn is_proof<M: Model>(model: &M, operations: &[Timed<M::Op>], evidence: &Evidence) {
-    let end = operations[evidence.failed].returned.expect("what failed was answered");
+    let end = operations[evidence.failed].returned.expect("the failed operation has a response");
     let cut = |index: &usize| {
         let timed = operations[*index].clone();
         Timed { returned: timed.returned.filter(|at| *at <= end), ..timed }
@@ -230,7 +230,7 @@ fn banks_agree_with_the_exhaustive_search() {
 }
 
 #[test]
-fn founded_banks_agree_with_the_exhaustive_search() {
+fn initialized_banks_agree_with_the_exhaustive_search() {
     agrees(&Bank::founded(2), |prng, state| {
         let balances = match state {
             Books::Known(balances) => balances.iter().map(|balance| balance.unwrap_or(0) as u64).collect(),
@@ -281,7 +281,7 @@ fn queues_of_unique_values_agree_with_the_exhaustive_search() {
 
 /// Checks a quick conflict against the shared log, and any other witness against the plain log.
 fn log_is_proof(operations: &[Timed<LogOp>], evidence: &Evidence) {
-    let end = operations[evidence.failed].returned.expect("what failed was answered");
+    let end = operations[evidence.failed].returned.expect("the failed operation has a response");
     let cut = |index: &usize| {
         let timed = operations[*index].clone();
         Timed { returned: timed.returned.filter(|at| *at <= end), ..timed }
@@ -403,14 +403,14 @@ fn a_long_history_of_a_bank_with_lost_answers_is_judged_within_its_limits() {
             values,
             wrong: false,
         };
-        let history = generate::history(&recipe, 1).expect("a recipe that can be");
+        let history = generate::history(&recipe, 1).expect("the recipe is valid");
         let verdict = check("bank", &history, Limits::default()).expect("operations of a bank");
         assert!(matches!(verdict, Verdict::Linearizable { .. }), "{verdict:?}");
     }
 }
 
 #[test]
-fn one_stale_read_in_a_long_history_is_found_and_told_in_a_few_operations() {
+fn one_stale_read_in_a_long_history_is_found_with_minimal_evidence() {
     let mut history = long_register_history(3_000, 10, 100, None);
     let stale = history.iter().position(|timed| {
         timed.invoked > 200_000 && timed.returned.is_some() && matches!(timed.op, RegisterOp::Read(_))
@@ -429,7 +429,7 @@ fn one_stale_read_in_a_long_history_is_found_and_told_in_a_few_operations() {
 }
 
 #[test]
-fn limits_give_up_and_never_pass() {
+fn reaching_a_limit_never_counts_as_a_pass() {
     // Sixteen concurrent transfers with distinct subset sums, then a read that no subset explains.
     let mut history: Vec<Timed<BankOp>> = (0..16)
         .map(|index| Timed { op: BankOp::Transfer(0, 1, 2 << index), invoked: 2 + index, returned: None })
@@ -450,7 +450,7 @@ fn verdict(model: &str, lines: &str) -> Verdict {
 }
 
 #[test]
-fn a_mismatch_binds_and_another_failure_does_not() {
+fn a_mismatch_constrains_the_order_and_other_failures_do_not() {
     let lines = |error: &str| {
         format!(
             r#"{{"process":1,"type":"invoke","f":"write","key":"r","value":1}}
@@ -484,11 +484,11 @@ fn keys_are_independent_and_a_violation_names_its_key() {
 }
 
 #[test]
-fn every_model_is_known_by_its_name_and_tells_what_it_does_not_know() {
+fn models_are_found_by_name_and_reject_unknown_operations() {
     let lines = r#"{"process":1,"type":"invoke","f":"dance","key":"r","value":1}"#;
     let history = History::read(lines).expect("a history");
     for model in super::MODELS {
-        let error = check(model, &history, Limits::default()).expect_err("nobody dances");
+        let error = check(model, &history, Limits::default()).expect_err("the operation is unknown");
         assert!(error.to_string().starts_with("line 1, column 34: `dance` of process 1: "), "{error}");
     }
     let error = check("tree", &history, Limits::default()).expect_err("no such model");
@@ -524,7 +524,7 @@ fn histories_of_every_model_are_read() {
 }
 
 #[test]
-fn an_order_proves_only_what_it_explains() {
+fn only_a_valid_order_proves_linearizability() {
     let op = |op, invoked, returned| Timed { op, invoked, returned };
     let history = [
         op(RegisterOp::Write(1), 1, Some(5)),
@@ -533,8 +533,8 @@ fn an_order_proves_only_what_it_explains() {
         op(RegisterOp::Swap(7, 8), 6, None),
     ];
     assert!(proves(&Register, &history, &[0, 1, 2]));
-    assert!(proves(&Register, &history, &[0, 3, 1, 2]), "what was never answered may have been refused");
-    assert!(!proves(&Register, &history, &[0, 2]), "the read saw what was never answered");
+    assert!(proves(&Register, &history, &[0, 3, 1, 2]), "an unanswered operation may have been refused");
+    assert!(!proves(&Register, &history, &[0, 2]), "the read saw an unanswered write");
     assert!(!proves(&Register, &history, &[1, 2]), "the first write was answered");
     assert!(!proves(&Register, &history, &[0, 1, 1, 2]), "an operation takes effect once");
     assert!(!proves(&Register, &history, &[1, 2, 0]), "the first write was over when the read began");

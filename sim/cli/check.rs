@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn every_verdict_is_told() {
+    fn every_verdict_is_printed() {
         let held = r#"{"process":1,"type":"invoke","f":"acquire","key":"m"}
 {"process":1,"type":"ok","f":"acquire","key":"m"}
 "#;
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn states_are_told_by_the_values_of_the_history() {
+    fn states_are_printed_with_the_values_of_the_history() {
         let possible = |model, lines: &str| {
             let text = told(model, lines);
             let (_, states) = text.split_once("possible states just before that response: ").expect(&text);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_nobody_wants_is_left_out_of_what_shows_a_violation() {
+    fn an_irrelevant_write_is_left_out_of_the_evidence() {
         let lost =
             |process| format!("{{\"process\":{process},\"type\":\"invoke\",\"f\":\"write\",\"value\":3}}\n");
         let writes = calls(&[("write", "3"); 6]);

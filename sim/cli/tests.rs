@@ -45,7 +45,7 @@ fn a_swarm_needs_no_arguments() {
 }
 
 #[test]
-fn a_file_that_is_read_is_not_written_and_none_is_written_twice() {
+fn an_output_file_cannot_be_an_input_or_another_output() {
     let folder = tempfile::tempdir().expect("a folder");
     let [read, page] = ["a.toml", "a.html"].map(|name| folder.path().join(name));
     std::fs::write(&read, "").expect("a file");

@@ -650,7 +650,7 @@ mod tests {
     use super::{CLIENTS_MAX, GROUPS_MAX, NODES_MAX, WorldConfig};
 
     #[test]
-    fn seeds_differ_and_stay_within_what_is_promised() {
+    fn seed_configurations_differ_and_stay_within_bounds() {
         let configs: Vec<_> =
             (0..400).map(|seed| WorldConfig::of_seed(seed, &["bank", "register"])).collect();
         for config in &configs {

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stood_still_goes_on_from_what_it_showed() {
+    fn a_frozen_clock_resumes_from_its_last_reading() {
         let at = |seconds: u64| WorldTime::from_nanos(seconds * SECOND);
         let mut clock = SimClock::new(200, 9, 0);
         let wall = |clock: &SimClock, seconds| clock.now(at(seconds)).wall.as_nanos();
@@ -134,10 +134,10 @@ mod tests {
         clock.freeze(at(10), at(20));
         clock.freeze(at(12), at(14));
         clock.go_on(at(14));
-        assert_eq!(wall(&clock, 15), stood, "it was to stand still for longer");
-        assert_eq!(clock.now(at(15)).monotonic, monotonic, "the other clock goes on");
+        assert_eq!(wall(&clock, 15), stood, "the clock is still frozen");
+        assert_eq!(clock.now(at(15)).monotonic, monotonic, "the monotonic clock keeps running");
         clock.jump(SECOND as i64);
-        assert_eq!(wall(&clock, 19), stood + SECOND, "it was set, and stands still");
+        assert_eq!(wall(&clock, 19), stood + SECOND, "the clock jumped and is still frozen");
         clock.go_on(at(20));
         assert_eq!(wall(&clock, 20), stood + SECOND);
         assert_eq!(wall(&clock, 21) - wall(&clock, 20), SECOND + 200_000);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_set_right_is_right_whatever_it_was_before() {
+    fn a_corrected_clock_is_accurate_after_any_fault() {
         let at = WorldTime::from_nanos(1000 * SECOND);
         let mut clock = SimClock::new(500, 3, -(7 * SECOND as i64));
         clock.jump(3600 * SECOND as i64);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_repeats_what_it_carried_only_while_it_echoes() {
+    fn a_link_replays_messages_only_during_the_fault() {
         let mut echoes = echoes();
         let prepares = |echoes: &mut Echoes<u64>, messages: std::ops::Range<u64>| -> Vec<(u64, u64)> {
             let older = |m| carry(echoes, MessageKind::Prepare, m).map(|older| (m, older));
@@ -155,18 +155,18 @@ mod tests {
         echoes.begin(A, B);
         let came_again = prepares(&mut echoes, 200..1200);
         assert!((60..140).contains(&came_again.len()), "one of ten kinds, not {}", came_again.len());
-        assert!(came_again.iter().all(|(with, older)| older < with), "what comes again was sent before");
+        assert!(came_again.iter().all(|(with, older)| older < with), "a replayed message was sent earlier");
         let ages = |least: u64| came_again.iter().filter(|(with, older)| with - older >= least).count();
         assert!(ages(200) >= 5 && ages(200) < came_again.len(), "some are old, some are not");
         assert_eq!(echoes.count(), came_again.len() as u64);
         assert!(echoes.remembers(A, B));
         echoes.end(A, B);
         assert_eq!(prepares(&mut echoes, 1200..1400), []);
-        assert!(!echoes.remembers(A, B), "no fault makes it echo any more");
+        assert!(!echoes.remembers(A, B), "the replay fault has ended");
     }
 
     #[test]
-    fn what_is_said_seldom_is_not_crowded_out() {
+    fn rare_message_kinds_are_not_crowded_out() {
         let mut echoes = echoes();
         (0..20).for_each(|m| assert_eq!(carry(&mut echoes, MessageKind::DoViewChange, m), None));
         (100..10_000).for_each(|m| assert_eq!(carry(&mut echoes, MessageKind::Prepare, m), None));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn one_message_less_changes_few_echoes() {
+    fn removing_one_message_changes_few_replays() {
         let (mut all, mut fewer) = (echoes(), echoes());
         [&mut all, &mut fewer].into_iter().for_each(|echoes| echoes.begin(A, B));
         carry(&mut all, MessageKind::Prepare, 0);
@@ -187,7 +187,7 @@ mod tests {
             told += u32::from(one.is_some());
             differ += u32::from(one != other);
         }
-        assert!(told > 100 && differ < 10, "{differ} of {told} echoes differ");
+        assert!(told > 100 && differ < 10, "{differ} of {told} replays differ");
     }
 
     #[test]

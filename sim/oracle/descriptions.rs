@@ -192,7 +192,7 @@ mod tests {
     use super::promise_of;
 
     #[test]
-    fn every_invariant_of_an_oracle_has_a_promise() {
+    fn every_invariant_of_an_oracle_has_a_description() {
         for oracle in crate::oracle::all() {
             for name in oracle.invariants() {
                 assert!(promise_of(name).is_some(), "{name} has no description");

@@ -68,7 +68,7 @@ mod tests {
     use super::SmallMap;
 
     #[test]
-    fn a_key_has_the_value_that_it_was_given_last() {
+    fn a_key_holds_its_latest_value() {
         let mut map = SmallMap::default();
         *map.or_default(7) += 1;
         *map.or_default(7) += 1;

@@ -144,12 +144,12 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_has_the_number_of_its_place_in_the_list() {
+    fn a_mark_is_numbered_by_its_index() {
         assert!(Mark::ALL.iter().enumerate().all(|(index, mark)| *mark as usize == index));
     }
 
     #[test]
-    fn a_tally_counts_runs_and_tells_what_none_of_them_reached() {
+    fn a_tally_counts_runs_and_lists_unreached_marks() {
         let mut tally = MarkTally::default();
         tally.add(&passed(&[Mark::TailCut, Mark::TailCut, Mark::BeatLost]));
         tally.add(&passed(&[Mark::TailCut]));
@@ -162,17 +162,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn mark_counts_round_trip() {
         let run = passed(&[Mark::NackTruncation, Mark::NackTruncation]);
         let text = serde_json::to_string(&run).expect("plain data is always JSON");
         assert_eq!(text, r#"{"vsr: nack truncation":2}"#);
-        assert_eq!(serde_json::from_str::<MarkCounts>(&text).expect("it was written here"), run);
+        assert_eq!(serde_json::from_str::<MarkCounts>(&text).expect("serialized counts parse"), run);
     }
 
     #[test]
-    fn what_is_not_a_count_of_marks_is_refused_by_name() {
-        let refused =
-            |text: &str| serde_json::from_str::<MarkCounts>(text).expect_err("it is wrong").to_string();
+    fn invalid_mark_counts_are_refused_by_name() {
+        let refused = |text: &str| {
+            serde_json::from_str::<MarkCounts>(text).expect_err("the counts are invalid").to_string()
+        };
         assert!(refused(r#"{"vsr: nonsense":1}"#).contains("`vsr: nonsense` is not a mark"));
         assert!(refused(r#"{"vsr: nack truncation":-1}"#).contains("-1"));
         assert!(refused("[]").contains("not an object"));

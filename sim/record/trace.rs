@@ -478,7 +478,7 @@ mod tests {
     const BARRIER: Effect = Effect::Disk(DiskOp::Barrier { id: DiskOpId(7) });
 
     #[test]
-    fn whatever_differs_changes_the_hash() {
+    fn any_difference_changes_the_hash() {
         let of = |at, place, effects: &[Effect]| {
             let mut trace = Trace::new(&NODES, &[1], false);
             trace.input(WorldTime::from_nanos(at), place, &Input::Timeout);
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_to_one_leaves_the_others_as_they_were() {
+    fn events_of_one_entity_do_not_change_the_hashes_of_others() {
         let mut trace = Trace::new(&NODES, &[1], false);
         let before = trace.parts();
         trace.input(WorldTime::from_nanos(5), 1, &Input::Timeout);

@@ -39,7 +39,7 @@ fn failures_of_one_line_of_an_oracle_have_one_key() {
 }
 
 #[test]
-fn what_a_halt_says_counts_without_its_numbers() {
+fn halt_reasons_are_compared_without_their_numbers() {
     let halt = |reason: &str| {
         let node = chronon_core::types::NodeId::new(1);
         Cause::World(Failure::Halt { node, reason: reason.to_owned() }).key()
@@ -115,7 +115,7 @@ fn a_failure_that_does_not_repeat_is_reported_as_nondeterminism() {
 }
 
 #[test]
-fn a_run_that_is_given_up_is_over_at_once() {
+fn an_aborted_run_ends_at_once() {
     let simulation = Simulation::new(Clocked, Asks);
     let config = quiet_config(&nodes_up_to(3), &["clocked"]);
     let looks = std::cell::Cell::new(0);

@@ -160,7 +160,8 @@ fn a_mark_that_a_scenario_rules_out_fails_a_run() {
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(ruling_out("engine: no space is left"), None);
-    let reached = ruling_out("engine: idle journal notes its last barrier").expect("every run comes by it");
+    let reached =
+        ruling_out("engine: idle journal notes its last barrier").expect("every run reaches the mark");
     assert!(
         reached.contains("a node reached the mark `engine: idle journal notes its last barrier`"),
         "{reached}"

@@ -118,22 +118,24 @@ mod tests {
     use crate::standard;
 
     #[test]
-    fn a_future_runs_again_from_its_seed_step_and_branch() {
+    fn a_fork_is_reproduced_from_its_seed_step_and_branch() {
         let simulation = standard::simulation();
         let config = simulation.config_of_seed(5);
-        let all =
-            simulation.futures(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false).expect("a run that goes on");
+        let all = simulation
+            .futures(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)
+            .expect("the run reaches the fork step");
         let branches: Vec<_> =
             all.iter().filter_map(|report| report.future).map(|future| future.branch).collect();
         assert_eq!(branches, [1, 2, 3, 4]);
-        let future = all[2].future.expect("a future");
-        let again = simulation.config_of_future(config, future, Ahead::Drawn).expect("a run that goes on");
+        let future = all[2].future.expect("the run is a fork");
+        let again =
+            simulation.config_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
         let again = simulation.run(again, None);
         assert_eq!((again.hash, &again.cause), (all[2].hash, &None));
     }
 
     #[test]
-    fn a_run_that_is_over_before_has_no_futures() {
+    fn a_run_that_ends_before_the_fork_step_has_no_forks() {
         let (simulation, config) = failing();
         let end = simulation.run(config.clone(), None);
         let over = simulation

@@ -134,7 +134,7 @@ mod tests {
     use crate::time::WorldTime;
 
     #[test]
-    fn things_happen_by_time_and_then_in_the_order_in_which_they_were_put() {
+    fn events_run_by_time_then_insertion_order() {
         let mut agenda = Agenda::default();
         for (at, item) in [(5, "c"), (1, "a"), (5, "d"), (3, "b"), (5, "e")] {
             agenda.put(WorldTime::from_nanos(at), item);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_off_never_happens_and_the_rest_stays_in_order() {
+    fn removed_events_never_run_and_the_rest_keep_their_order() {
         let mut agenda = Agenda::default();
         for (at, item) in [(5, 1), (4, 2), (5, 3), (3, 4)] {
             agenda.put(WorldTime::from_nanos(at), item);

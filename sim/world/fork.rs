@@ -78,7 +78,7 @@ mod tests {
 
     fn world(config: WorldConfig) -> World<Standard, StandardWorkload> {
         World::new(config, Standard, StandardWorkload::default(), oracle::all(), false)
-            .expect("a cluster that can be")
+            .expect("the cluster configuration is valid")
     }
 
     /// Returns the world of a seed after 20 seconds.
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_future_is_the_run_of_its_configuration_from_the_beginning() {
+    fn a_fork_equals_a_full_run_of_its_configuration() {
         for (seed, ahead) in [(3, Ahead::Drawn), (4, Ahead::Planned), (5, Ahead::Nothing), (6, Ahead::Drawn)]
         {
             let moment = moment(seed);
@@ -118,7 +118,7 @@ mod tests {
             hashes.push(unforked.trace_hash());
             hashes.sort_unstable();
             hashes.dedup();
-            assert_eq!(hashes.len(), 3, "seed {seed}: each goes its own way");
+            assert_eq!(hashes.len(), 3, "seed {seed}: the forks must differ");
         }
     }
 

@@ -223,7 +223,7 @@ mod tests {
     fn a_custom_application_formats_only_groups_of_its_own_kinds() {
         assert_eq!(groups(&[]), Ok(vec![(0, "seats".to_owned()), (3, "halls".to_owned())]));
         assert_eq!(groups(&["--group", "7:halls"]), Ok(vec![(7, "halls".to_owned())]));
-        let refused = groups(&["--group", "0:bank"]).expect_err("a bank is not its own");
+        let refused = groups(&["--group", "0:bank"]).expect_err("the application has no bank kind");
         assert!(refused.contains("one of halls, seats, as in 0:seats"), "{refused}");
     }
 }

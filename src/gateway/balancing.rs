@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_two_more_than_another_hands_its_last_group_over() {
+    fn a_node_that_leads_two_more_groups_than_another_transfers_its_last() {
         assert_eq!(moved(&[7, 0, 0], &[]), Some((6, 2)));
         assert_eq!(moved(&[2, 4, 1], &[]), Some((5, 3)));
         assert_eq!(moved(&[3, 2, 2], &[]), None);

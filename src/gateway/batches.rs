@@ -65,7 +65,7 @@ mod tests {
     async fn a_batch_ends_before_it_is_too_long_and_nothing_is_left_behind() {
         let (queue, mut batches) = Batches::<usize>::new(|bytes| *bytes);
         for bytes in [BYTES_MAX + 1, 1, BYTES_MAX - 1, 2] {
-            queue.send(bytes).await.expect("somebody listens");
+            queue.send(bytes).await.expect("the receiver is open");
         }
         drop(queue);
         let mut taken = Vec::new();

@@ -426,7 +426,7 @@ mod tests {
     use super::{LastSource, NodeId};
 
     #[test]
-    fn who_helped_last_is_asked_right_after_the_own_node() {
+    fn the_last_successful_node_is_tried_right_after_the_local_one() {
         let nodes @ [first, local, third] = [1, 2, 3].map(NodeId::new);
         let mut source = LastSource::default();
         assert_eq!(source.in_turn(local, nodes.to_vec()), [local, first, third]);

@@ -138,7 +138,7 @@ mod tests {
     use super::{CutOff, DrainState, channel};
 
     #[tokio::test]
-    async fn streams_end_where_a_leader_is_out_of_reach_and_calls_where_a_majority_is() {
+    async fn streams_end_without_a_leader_and_calls_end_without_a_majority() {
         let (controller, draining) = channel();
         let refuses = |path| draining.rejection(path).is_some();
         let [publish, status] =

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_is_taken_over_in_those_partitions_alone_that_the_next_stream_is_for() {
+    async fn a_takeover_affects_only_the_partitions_of_the_new_stream() {
         let windows = Windows::default();
         let first = windows.open([member(1, 7), member(2, 7)], 1, u64::MAX);
         let _beside = windows.open([member(3, 7)], 1, u64::MAX);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_settled_by_way_of_others_makes_room_once_the_partition_says_so() {
+    async fn deliveries_settled_elsewhere_free_credits_once_the_partition_confirms() {
         let windows = Windows::default();
         let window = windows.open([member(1, 7)], 3, u64::MAX);
         let enter = |place| window.enter(place, Instant::now(), LEASE);
@@ -322,18 +322,24 @@ mod tests {
             window.has_waiters().await;
             assert!(
                 !window.recount(1, Op::new(1), &still(&[1], false)),
-                "the second was not granted by then"
+                "the second delivery was not granted by then"
             );
-            assert!(!window.recount(1, Op::new(2), &still(&[1], true)), "the second may be behind the first");
+            assert!(
+                !window.recount(1, Op::new(2), &still(&[1], true)),
+                "the second delivery may be past the end of the list"
+            );
             assert!(window.recount(1, Op::new(2), &still(&[1], false)));
         };
         assert_eq!(tokio::join!(enter(place(1, 3)), recounted).0, Entry::Open);
         assert!(timeout(SOON, window.has_waiters()).await.is_err(), "nobody waits any more");
-        assert!(timeout(SOON, enter(place(2, 2))).await.is_err(), "what partition 2 has is open");
+        assert!(
+            timeout(SOON, enter(place(2, 2))).await.is_err(),
+            "the deliveries of partition 2 are still open"
+        );
     }
 
     #[tokio::test]
-    async fn what_is_not_settled_in_time_makes_room_and_what_waits_longer_goes_back() {
+    async fn expired_leases_free_credits_and_overdue_waiters_are_released() {
         let windows = Windows::default();
         let window = windows.open([member(1, 7)], 1, u64::MAX);
         let short = Duration::from_millis(100);
@@ -341,12 +347,12 @@ mod tests {
         assert_eq!(window.enter(place(1, 1), begun, short).await, Entry::Open);
         windows.extended_leases(&member(1, 7), [place(1, 1)].into_iter());
         assert_eq!(window.enter(place(1, 2), Instant::now(), LEASE).await, Entry::Open);
-        assert!(begun.elapsed() >= short, "the first one went on for its lease");
+        assert!(begun.elapsed() >= short, "the first delivery held its credit for the full lease");
         assert_eq!(window.enter(place(1, 3), Instant::now(), short).await, Entry::Late);
     }
 
     #[tokio::test]
-    async fn a_stream_hears_that_another_one_goes_on_as_its_member() {
+    async fn a_stream_learns_that_another_took_over_its_member() {
         let windows = Windows::default();
         let [window, other] = [7, 8].map(|id| windows.open([member(1, id)], 1, 1));
         assert!(timeout(SOON, window.is_replaced()).await.is_err());
@@ -357,7 +363,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_has_had_what_it_is_for_takes_no_more() {
+    async fn a_stream_that_reached_its_limit_takes_no_more() {
         let windows = Windows::default();
         let window = windows.open([member(1, 7)], 10, 2);
         let enter = |place| window.enter(place, Instant::now(), LEASE);

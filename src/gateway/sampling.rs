@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_come_and_go_leave_no_series_and_stay_within_the_bound() {
+    fn transient_names_leave_no_series_and_stay_within_the_bound() {
         let metrics = Metrics::default();
         let many = |prefix: &str| sample((0..=SERIES_MAX).map(|number| format!("{prefix}{number}")), 0);
         let (old, new) = (many("old"), many("new"));

@@ -46,7 +46,7 @@ mod tests {
     use super::{headers, is_secret};
 
     #[test]
-    fn a_signature_is_the_one_of_the_specification() {
+    fn a_signature_matches_the_specification() {
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw".to_owned();
         assert!(is_secret(&secret));
         let body = br#"{"test": 2432232314}"#;
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_is_told_apart() {
+    fn invalid_secrets_are_rejected() {
         for nonsense in ["", "whsec_", "whsec_short", "not base64 at all, whatever one thinks of it"] {
             assert!(!is_secret(nonsense), "{nonsense}");
         }

@@ -50,7 +50,7 @@ mod tests {
     use super::Slots;
 
     #[test]
-    fn what_there_is_no_room_for_is_refused_by_name_until_there_is() {
+    fn requests_are_refused_with_a_reason_until_a_slot_is_free() {
         let slots = Slots::new("watchers", 3);
         let (first, _second) = (slots.slot().expect("room"), slots.slots(2).expect("room"));
         let refused = slots.slot().expect_err("no room").to_string();

@@ -174,11 +174,15 @@ mod tests {
     }
 
     #[test]
-    fn one_is_let_through_to_see_and_what_it_finds_counts() {
+    fn one_probe_is_admitted_and_its_result_decides_the_circuit() {
         let mut throttle = open();
         assert_eq!(throttle.credits(ms(1000), 8), (1, None));
         assert_eq!(throttle.enter(ms(1000), PROBE_TIMEOUT), PROBE);
-        assert_eq!(throttle.enter(ms(1001), PROBE_TIMEOUT), Entry::Wait(ms(9999)), "there is one already");
+        assert_eq!(
+            throttle.enter(ms(1001), PROBE_TIMEOUT),
+            Entry::Wait(ms(9999)),
+            "a probe is already in flight"
+        );
         throttle.failed(ms(1500), true);
         assert_eq!(throttle.circuit(), Circuit::Open { until: ms(3500) }, "twice as long");
         assert_eq!(throttle.enter(ms(3500), PROBE_TIMEOUT), PROBE);
@@ -190,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_on_its_way_says_nothing_new_unless_it_is_taken() {
+    fn an_earlier_in_flight_request_changes_the_circuit_only_on_success() {
         let mut throttle = open();
         let before = throttle.circuit();
         throttle.failed(ms(500), false);
@@ -203,19 +207,19 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_of_which_nothing_is_heard_is_followed_by_another() {
+    fn an_unanswered_probe_is_followed_by_another() {
         let mut throttle = open();
         assert_eq!(throttle.enter(ms(1000), PROBE_TIMEOUT), PROBE);
         assert_eq!(throttle.enter(ms(11_000), PROBE_TIMEOUT), PROBE);
     }
 
     #[test]
-    fn nobody_is_left_alone_for_longer_than_five_minutes_nor_at_all_when_no_number_is_said() {
+    fn backoff_is_at_most_five_minutes_and_zero_without_a_number() {
         let mut throttle = open();
         let mut now = ms(0);
         for _ in 0..20 {
             let (_, backoff) = throttle.credits(now, 8);
-            now += backoff.expect("it is open");
+            now += backoff.expect("the circuit is open");
             assert!(backoff <= Some(ms(300_000)), "{backoff:?}");
             assert_eq!(throttle.enter(now, PROBE_TIMEOUT), PROBE);
             throttle.failed(now, true);
@@ -226,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_kept_over_any_second_but_for_a_tenth_of_it() {
+    fn the_rate_holds_over_any_second_within_ten_percent() {
         let mut throttle = Throttle::new(0);
         throttle.set_rate(50, (1, 1));
         let mut posted = Vec::new();
@@ -244,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn who_posts_of_some_partitions_has_their_share_of_the_rate() {
+    fn a_node_gets_the_share_of_the_rate_for_its_partitions() {
         let mut throttle = Throttle::new(0);
         throttle.set_rate(30, (1, 3));
         let posted = (0..10_000).filter(|at| throttle.enter(ms(*at), PROBE_TIMEOUT) == GO).count();

@@ -79,7 +79,7 @@ mod tests {
     use super::sampled;
 
     #[test]
-    fn a_sampled_context_is_told_from_all_others() {
+    fn only_a_sampled_context_is_recognized_as_sampled() {
         let (trace, parent) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
         let with = |version: &str, rest: &str| format!("{version}-{trace}-{parent}-{rest}");
         for text in [with("00", "01"), with("00", "03"), with("01", "01"), with("cc", "01-what-comes-later")]

@@ -46,7 +46,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn what_a_panic_said_comes_back() {
+    fn a_panic_message_is_returned() {
         assert_eq!(run(&mut || ()), Ok(()));
         assert_eq!(run(&mut || panic!("seat {} is cursed", 7)), Err("seat 7 is cursed".to_owned()));
         assert_eq!(run(&mut || panic!("cursed")), Err("cursed".to_owned()));

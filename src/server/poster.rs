@@ -234,7 +234,7 @@ mod tests {
     use super::retry_after;
 
     #[test]
-    fn a_receiver_says_how_long_in_seconds_or_until_when() {
+    fn retry_after_is_seconds_or_a_date() {
         let now = httpdate::parse_http_date("Sun, 22 Nov 2026 20:00:00 GMT").unwrap();
         let rest = |text: &'static str| {
             let value = HeaderValue::from_static(text);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_is_told_key_and_token_and_its_answer_comes_back() {
+    fn a_receiver_gets_the_key_and_token_and_its_answer_is_returned() {
         let (result, told) = post_to(b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nyes");
         assert_eq!(result, AttemptResult::Done(Blob::from(b"yes".to_vec())));
         let told: Vec<String> = told.iter().map(|line| line.to_ascii_lowercase()).collect();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_work_later_fails_and_what_never_will_is_refused() {
+    fn transient_errors_fail_and_permanent_ones_are_refused() {
         let (result, _) = post_to(b"HTTP/1.1 503 Busy\r\nRetry-After: 7\r\nContent-Length: 0\r\n\r\n");
         assert!(
             matches!(result, AttemptResult::Failed { rest, .. } if rest == Nanos::from_secs(7)),
@@ -194,13 +194,13 @@ mod tests {
         assert_eq!(result, AttemptResult::Refused(Blob::from(b"422 Unprocessable Entity: no".to_vec())));
         let (result, _) =
             post_to(b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n");
-        assert!(matches!(result, AttemptResult::Refused(_)), "nobody is sent elsewhere: {result:?}");
+        assert!(matches!(result, AttemptResult::Refused(_)), "redirects are not followed: {result:?}");
         let (result, _) = post_to(b"no HTTP at all");
         assert!(matches!(result, AttemptResult::Failed { .. }), "{result:?}");
     }
 
     #[test]
-    fn a_target_that_is_not_allowed_is_left_alone_for_a_while() {
+    fn a_disallowed_target_is_not_contacted_and_backs_off() {
         let result = result_of("http://127.0.0.1:9/", Allowed::default());
         assert!(
             matches!(result, AttemptResult::Failed { rest, .. } if rest == Nanos::from_secs(30)),

@@ -176,7 +176,7 @@ mod tests {
     use crate::checker::{Account, Bank, BankOp, Books, Bounds, Model};
 
     #[test]
-    fn what_is_told_leads_there_and_whatever_leads_there_is_told() {
+    fn reported_transfer_sets_are_sound_and_complete() {
         let (bank, mut prng) = (Bank::founded(3), Prng::from_key([13; 32]));
         let balances = vec![Some(100_u128); 3];
         let mut reached = [0; 2];
@@ -195,7 +195,8 @@ mod tests {
             let apply = |set: &[usize]| {
                 let all: Vec<&BankOp> = open.iter().chain(&lost).collect();
                 let first = Books::Known(balances.clone());
-                set.iter().fold(first, |books, at| bank.step(&books, all[*at]).expect("there is enough"))
+                set.iter()
+                    .fold(first, |books, at| bank.step(&books, all[*at]).expect("the balance is sufficient"))
             };
             let read = BankOp::Read(seen.clone());
             let leads_there = |set: &[usize]| bank.step(&apply(set), &read).is_some();

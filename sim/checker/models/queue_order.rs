@@ -288,7 +288,7 @@ mod tests {
     use crate::checker::model::{Quick, Timed};
 
     #[test]
-    fn who_was_never_answered_is_no_part_of_a_conflict_between_values_whose_takers_are_known() {
+    fn unanswered_operations_are_left_out_of_conflicts_between_known_dequeues() {
         let timed = |op, invoked, returned| Timed { op, invoked, returned };
         let mut operations = vec![
             timed(QueueOp::Enqueue(1), 0, Some(1)),

@@ -75,7 +75,7 @@ impl<'a> ObservedText<'a> {
         match op {
             TextOp::Get(text) => match self.place(text) {
                 Some(place) => ObservedOp::Get(place),
-                None => unreachable!("what was seen begins one of the texts"),
+                None => unreachable!("the observed text is a prefix of one of the texts"),
             },
             TextOp::Put(text) => ObservedOp::Put(self.place(text)),
             TextOp::Append(word) => {

@@ -85,7 +85,7 @@ mod tests {
     use super::Bits;
 
     #[test]
-    fn members_come_and_go_on_both_sides_of_a_word() {
+    fn insert_and_remove_work_across_word_boundaries() {
         let mut bits = Bits::default();
         for slot in [0, 63, 64, 200] {
             assert!(!bits.has(slot));

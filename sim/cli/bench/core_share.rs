@@ -218,13 +218,13 @@ mod tests {
     use crate::time::SECOND;
 
     #[test]
-    fn nodes_alone_do_what_they_did_in_the_world_and_take_a_part_of_the_time() {
+    fn replayed_nodes_match_the_simulation_and_take_part_of_its_time() {
         let mut share = CoreShare::default();
         for in_bytes in [false, true] {
             let mut config = simulation().config_of_seed(1);
             config.bytes_on_the_wire = in_bytes;
             config.faults_ns = config.faults_ns.min(5 * SECOND);
-            share.add(&config, 2).expect("the nodes go the same way");
+            share.add(&config, 2).expect("the replay matches the recording");
             assert!(share.fraction() > 0.0, "{share:?}");
         }
     }
@@ -236,6 +236,6 @@ mod tests {
         config.faults_ns = 10 * SECOND;
         let report = simulation().run(config.clone(), None);
         assert!(report.marks.of(Mark::RefusedHalted) > 0, "the application never panicked");
-        replay(&config, record(&config).expect("a run")).expect("the nodes go the same way");
+        replay(&config, record(&config).expect("a run")).expect("the replay matches the recording");
     }
 }

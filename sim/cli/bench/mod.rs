@@ -156,7 +156,7 @@ fn forks_a_second(config: &WorldConfig) -> Result<f64, String> {
         fork.step();
         steps += fork.steps();
     }
-    assert!(steps >= world.steps(), "a fork goes on from where it was made");
+    assert!(steps >= world.steps(), "a fork continues from its fork step");
     Ok(f64::from(FORKS) / began.elapsed().as_secs_f64())
 }
 

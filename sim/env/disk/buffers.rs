@@ -83,7 +83,7 @@ mod tests {
     use super::{KEPT_BYTES_MIN, ReadBuffer};
 
     #[test]
-    fn a_buffer_that_is_used_again_holds_zeros() {
+    fn a_reused_buffer_is_zeroed() {
         for round in 0..3 {
             let mut buffer = ReadBuffer::zeroed(KEPT_BYTES_MIN);
             assert_eq!(buffer.as_ref(), [0; KEPT_BYTES_MIN], "round {round}");

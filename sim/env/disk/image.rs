@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_at_the_end_are_left_out_wherever_they_begin() {
+    fn trailing_zeros_are_trimmed_at_any_offset() {
         for length in [0, 1, 7, 8, 63, 65, 1023, 1025, 4095, 4096] {
             let mut bytes = vec![0; 4096];
             bytes[..length].fill(5);
@@ -305,6 +305,6 @@ mod tests {
         assert!(!image.put(FILE, 512, &block), "blocks lie on multiples of the block");
         assert!(!image.write_within_block(FILE, BLOCK_BYTES as u64 - 1, &[1; 2]));
         assert_eq!(image.read(FILE, BLOCK_BYTES as u64, 1), None);
-        assert!(!image.put(FILE, 0, &[1; 100]), "what is put is whole blocks");
+        assert!(!image.put(FILE, 0, &[1; 100]), "data must be a multiple of the block size");
     }
 }

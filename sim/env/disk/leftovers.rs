@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn each_block_is_as_it_was_or_as_any_one_write_left_it() {
+    fn each_block_holds_its_old_contents_or_those_of_one_write() {
         let left = disk(Randomness::new(1, 0)).leftovers();
         let disks: BTreeSet<Vec<u8>> = (0..left.count()).map(|number| fills(&left.disk(number))).collect();
         let expected = [[0, 0, 0], [0, 2, 0], [0, 3, 0], [1, 0, 0], [1, 2, 0], [1, 3, 0]];
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_crash_draws_is_among_them() {
+    fn every_random_crash_outcome_is_among_the_enumerated_ones() {
         let left = disk(Randomness::new(1, 0)).leftovers();
         let disks: BTreeSet<Vec<u8>> = (0..left.count()).map(|number| fills(&left.disk(number))).collect();
         let mut drawn = BTreeSet::new();

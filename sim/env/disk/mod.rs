@@ -66,7 +66,7 @@ impl Misread {
     /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(misread, _)| *misread == self);
-        known.expect("every one has a word").1
+        known.expect("every variant has a name").1
     }
 }
 

@@ -93,7 +93,7 @@ fn of_two_unbarriered_writes_the_later_may_survive_alone() {
 }
 
 #[test]
-fn an_allocation_cut_short_leaves_the_file_away_as_it_was_or_zeroed() {
+fn an_interrupted_allocation_leaves_the_file_missing_unchanged_or_zeroed() {
     let (mut away, mut old, mut zeroed) = (0, 0, 0);
     for seed in 0..100 {
         let mut disk = disk(seed, 512);
@@ -134,7 +134,7 @@ fn reads_see_what_completed_and_name_what_is_missing() {
 }
 
 #[test]
-fn a_file_is_put_there_whole_or_not_at_all() {
+fn put_replaces_a_file_atomically() {
     let put = |byte| DiskOp::Put { id: DiskOpId(9), file: FILE, data: Blob::from(vec![byte; 3 * BLOCK]) };
     let (mut before, mut after) = (0, 0);
     for seed in 0..50 {
@@ -147,11 +147,15 @@ fn a_file_is_put_there_whole_or_not_at_all() {
         match left.as_ref() {
             bytes if bytes == [1; 3 * BLOCK] => before += 1,
             bytes if bytes == [2; 3 * BLOCK] => after += 1,
-            _ => panic!("seed {seed}: a crash left some of both"),
+            _ => panic!("seed {seed}: a crash left a mix of old and new data"),
         }
     }
-    assert!(before > 10 && after > 10, "a crash leaves the one or the other: {before}, {after}");
+    assert!(before > 10 && after > 10, "a crash leaves the old or the new file: {before}, {after}");
     let mut full = disk(1, 512);
     full.fill(Some(2 * BLOCK as u64));
-    assert_eq!(run(&mut full, put(1)), DiskOutcome::Full, "the old one is there until the new one is");
+    assert_eq!(
+        run(&mut full, put(1)),
+        DiskOutcome::Full,
+        "the old file uses space until the new one replaces it"
+    );
 }

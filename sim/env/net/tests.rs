@@ -31,7 +31,7 @@ fn messages_arrive_later_and_overtake_each_other() {
 }
 
 #[test]
-fn the_model_loses_and_doubles_the_share_it_should() {
+fn loss_and_duplication_match_the_configured_rates() {
     let mut net = net(NetModel { loss_ppm: 100_000, duplicate_ppm: 50_000, ..PERFECT });
     let (mut lost, mut doubled) = (0, 0);
     for op in 0..20_000 {
@@ -47,7 +47,7 @@ fn the_model_loses_and_doubles_the_share_it_should() {
 }
 
 #[test]
-fn a_fate_does_not_depend_on_other_messages() {
+fn message_delivery_does_not_depend_on_other_messages() {
     let model = NetModel { loss_ppm: 300_000, duplicate_ppm: 300_000, ..PERFECT };
     let (mut alone, mut crowded) = (net(model), net(model));
     for op in 0..300 {
@@ -59,7 +59,7 @@ fn a_fate_does_not_depend_on_other_messages() {
 }
 
 #[test]
-fn the_same_message_sent_again_meets_another_fate() {
+fn a_resent_message_gets_an_independent_outcome() {
     let mut net = net(NetModel { loss_ppm: 500_000, ..PERFECT });
     let fates: Vec<_> = (0..64)
         .map(|_| net.fate(NOW, A, B, about(MessageKind::StartViewChange, 0)).arrivals[0].is_some())

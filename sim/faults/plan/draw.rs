@@ -561,7 +561,7 @@ mod tests {
         let alone = PlanShape { nodes: 1, ..SHAPE };
         plan.clear();
         draw_rotations(&Randomness::new(seed.unwrap_or_default(), 0), alone, &mut plan);
-        assert_eq!(plan, Vec::new(), "there is nobody to be cut off from");
+        assert_eq!(plan, Vec::new(), "a single node cannot be partitioned");
     }
 
     #[test]

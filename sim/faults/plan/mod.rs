@@ -261,7 +261,7 @@ impl Damage {
     /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(damage, _)| *damage == self);
-        known.expect("every one has a word").1
+        known.expect("every variant has a name").1
     }
 }
 
@@ -498,7 +498,7 @@ mod tests {
     use super::Aim;
 
     #[test]
-    fn an_aim_takes_the_operations_of_its_file() {
+    fn a_fault_target_matches_the_operations_on_its_file() {
         let id = DiskOpId(1);
         let chunk = FileId::Archive { group: GroupId::new(1), number: 3 };
         let ops = [FileId::Manifest, FileId::Snapshot(3), FileId::Segment(3), chunk].map(|file| {

@@ -44,7 +44,7 @@ mod tests {
     use super::Digests;
 
     #[test]
-    fn what_was_shown_first_stays_even_if_it_was_ahead_of_the_commit() {
+    fn the_first_digest_is_kept_even_if_ahead_of_the_commit() {
         let [one, other] = [1, 2].map(|byte| Hash::from_bytes([byte; 32]));
         let mut digests = Digests::default();
         assert_eq!(digests.first(3, one, 3), None);

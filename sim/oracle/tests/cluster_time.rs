@@ -86,7 +86,7 @@ impl Stage {
 }
 
 #[test]
-fn what_a_majority_bears_out_is_fine_and_is_counted() {
+fn a_time_backed_by_a_majority_of_clocks_passes_and_is_counted() {
     let mut stage = Stage::new([0, 100, -100]);
     assert_eq!(stage.stamp(0), None);
     assert_eq!(stage.stamp(1), None);
@@ -96,7 +96,7 @@ fn what_a_majority_bears_out_is_fine_and_is_counted() {
 }
 
 #[test]
-fn a_time_far_ahead_or_behind_breaks_the_bound_whatever_the_makers_own_clock_shows() {
+fn a_distant_timestamp_breaks_the_bound_regardless_of_the_primarys_clock() {
     assert_eq!(Stage::new([60_000, 0, 0]).stamp(60_000), Some("TimeBounded"));
     assert_eq!(Stage::new([-60_000, 0, 0]).stamp(-60_000), Some("TimeBounded"));
     assert_eq!(Stage::new([60_000, 0, 60_000]).stamp(60_000), None);
@@ -104,7 +104,7 @@ fn a_time_far_ahead_or_behind_breaks_the_bound_whatever_the_makers_own_clock_sho
 }
 
 #[test]
-fn an_entry_just_after_the_one_before_it_is_fine_although_the_clocks_went_back() {
+fn a_minimal_timestamp_increment_passes_when_clocks_go_back() {
     let mut stage = Stage::new([0, 0, 0]);
     assert_eq!(stage.stamp(0), None);
     let head = stage.head.timestamp().as_nanos();
@@ -119,13 +119,13 @@ fn an_entry_just_after_the_one_before_it_is_fine_although_the_clocks_went_back()
 }
 
 #[test]
-fn what_was_shown_a_while_ago_counts_for_others_and_not_for_ever() {
+fn old_readings_of_other_clocks_count_for_a_limited_time() {
     let mut stage = Stage::new([0, 0, 0]);
     stage.at = WorldTime::from_nanos(50 * SECOND);
     for node in [2, 3] {
         stage.show(node, -60_000);
     }
-    assert_eq!(stage.stamp(0), None, "the maker may not have heard of it");
+    assert_eq!(stage.stamp(0), None, "the primary may not have seen the jump yet");
     stage.at = WorldTime::from_nanos(100 * SECOND);
     for node in [1, 2, 3] {
         stage.show(node, if node == 1 { 0 } else { -60_000 });
@@ -134,7 +134,7 @@ fn what_was_shown_a_while_ago_counts_for_others_and_not_for_ever() {
 }
 
 #[test]
-fn a_leap_of_all_clocks_bears_nothing_out_until_it_has_lasted() {
+fn a_jump_of_all_clocks_counts_only_after_it_persists() {
     let leapt = |seconds: &[u64]| {
         let mut stage = Stage::with_clock_leap([0, 0, 0], Nanos::from_secs(30));
         for at in seconds {
@@ -149,7 +149,7 @@ fn a_leap_of_all_clocks_bears_nothing_out_until_it_has_lasted() {
 }
 
 #[test]
-fn time_that_stands_still_breaks_the_order() {
+fn a_repeated_timestamp_breaks_the_order() {
     let mut stage = Stage::new([0, 0, 0]);
     assert_eq!(stage.stamp(0), None);
     assert_eq!(stage.stamp(0), Some("TimeMonotone"));

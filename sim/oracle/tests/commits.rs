@@ -25,7 +25,7 @@ fn committed() -> (Group, Vec<Entry>) {
 }
 
 #[test]
-fn a_cut_that_takes_a_committed_copy_is_reported() {
+fn truncating_a_committed_copy_is_reported() {
     let (mut group, _) = committed();
     let [one, two, three] = [1, 2, 3].map(NodeId::new);
     assert_eq!(name(group.cut(one, 1)), "held", "op 2 is not committed");
@@ -34,7 +34,7 @@ fn a_cut_that_takes_a_committed_copy_is_reported() {
 }
 
 #[test]
-fn a_copy_that_is_cut_backs_no_commit_and_one_that_nobody_counted_may_be_cut() {
+fn a_truncated_copy_backs_no_commit_and_an_uncounted_one_may_be_truncated() {
     let (mut group, entries) = committed();
     let [one, two, three] = [1, 2, 3].map(NodeId::new);
     let hold = |group: &mut Group, node| group.hold(node, 2, entries[1].hash());
@@ -51,7 +51,7 @@ fn a_copy_that_is_cut_backs_no_commit_and_one_that_nobody_counted_may_be_cut() {
     // Node 3's copy is from an earlier view, and its truncation is in flight.
     hold(&mut group, three);
     assert_eq!(name(group.raise((1, 2), None, |_| None, |voter| voter != three, |_| ())), "held");
-    assert_eq!(name(group.cut(three, 1)), "held", "the commit does not rest on it");
+    assert_eq!(name(group.cut(three, 1)), "held", "the commit does not depend on this copy");
     assert_eq!(name(group.cut(two, 1)), "NoCommittedTruncate");
 }
 
@@ -77,7 +77,7 @@ fn a_commit_without_a_quorum_of_durable_copies_is_reported() {
 }
 
 #[test]
-fn what_is_committed_stays_and_is_in_the_log_of_every_later_view() {
+fn committed_entries_survive_in_every_later_view() {
     let (mut group, entries) = committed();
     let other = chain(&init(3), 2, 2);
     let headers =
@@ -86,16 +86,20 @@ fn what_is_committed_stays_and_is_in_the_log_of_every_later_view() {
     assert_eq!(name(group.lead(2, 1, other[0].hash())), "CommittedImmutable");
     assert_eq!(name(group.told(1, other[0].hash())), "CommittedImmutable");
     assert_eq!(name(group.told(1, entries[0].hash())), "held");
-    assert_eq!(name(group.clone().start(node, 2, &[init(3).genesis()])), "LeaderComplete", "it ends below");
+    assert_eq!(
+        name(group.clone().start(node, 2, &[init(3).genesis()])),
+        "LeaderComplete",
+        "the log ends below the commit"
+    );
     assert_eq!(
         name(group.clone().start(node, 2, &headers(&other))),
         "LeaderComplete",
-        "it goes through another entry"
+        "the log has a conflicting entry"
     );
     assert_eq!(
         name(group.clone().start(node, 2, &headers(&entries))),
         "Intersect",
-        "nobody left the views before"
+        "no replica left the earlier views"
     );
     group.leave(NodeId::new(3), 2);
     assert_eq!(name(group.start(node, 2, &headers(&entries))), "held");

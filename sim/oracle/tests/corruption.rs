@@ -95,21 +95,21 @@ fn idle() -> NodeStatus {
 }
 
 #[test]
-fn a_node_that_acknowledges_a_faulty_entry_is_reported() {
+fn acknowledging_a_corrupt_entry_is_reported() {
     let (mut oracle, writes) = written();
     let entry = rot(&mut oracle, &writes);
     let (view, op) = (View::new(VIEW), Op::new(2));
     let acknowledge = VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash };
-    assert_eq!(say(&mut oracle, acknowledge.clone()), [""; 0], "the process that runs has it in memory");
+    assert_eq!(say(&mut oracle, acknowledge.clone()), [""; 0], "the running process has the entry in memory");
     see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
     assert_eq!(say(&mut oracle, acknowledge.clone()), ["FaultySilent"]);
     let below = flush_of(1, &writes).2;
     let acknowledge = VsrMessage::PrepareOk { view, from: Op::new(1), to: Op::new(1), hash: below.hash };
-    assert_eq!(say(&mut oracle, acknowledge.clone()), [""; 0], "op 1 is whole");
+    assert_eq!(say(&mut oracle, acknowledge.clone()), [""; 0], "op 1 is intact");
 }
 
 #[test]
-fn a_node_that_calls_a_faulty_entry_present_or_nacks_it_is_reported() {
+fn reporting_a_corrupt_entry_as_present_or_nacking_it_is_a_violation() {
     let (mut oracle, writes) = written();
     rot(&mut oracle, &writes);
     let header: EntryHeader = header_of(2, &writes);
@@ -133,7 +133,7 @@ fn header_of(op: u64, writes: &[(u64, Bytes)]) -> EntryHeader {
 }
 
 #[test]
-fn a_stall_for_want_of_an_entry_that_somebody_has_is_reported() {
+fn a_stall_on_an_entry_that_some_node_holds_is_reported() {
     let (mut oracle, writes) = written();
     let stalled = |op, absent: &[NodeId], oracle: &mut Replication| {
         see(
@@ -144,15 +144,15 @@ fn a_stall_for_want_of_an_entry_that_somebody_has_is_reported() {
             },
         )
     };
-    assert_eq!(stalled(2, &[], &mut oracle), ["Heals"], "it is whole on a disk");
+    assert_eq!(stalled(2, &[], &mut oracle), ["Heals"], "a disk has an intact copy");
     rot(&mut oracle, &writes);
     see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
-    assert_eq!(stalled(2, &[], &mut oracle), [""; 0], "nobody has it any more");
-    assert_eq!(stalled(3, &[], &mut oracle), ["Heals"], "op 3 rotted nowhere");
+    assert_eq!(stalled(2, &[], &mut oracle), [""; 0], "no node has the entry any more");
+    assert_eq!(stalled(3, &[], &mut oracle), ["Heals"], "op 3 is not corrupt on any node");
 }
 
 #[test]
-fn a_snapshot_ends_a_stall_unless_an_archive_wants_the_entry_itself() {
+fn a_snapshot_ends_a_stall_unless_an_archive_needs_the_entry() {
     let (mut oracle, writes) = written();
     let stalled = |wants_payload, oracle: &mut Replication| {
         let stalls = &[Stall { group: GROUP, op: Op::new(2), wants_payload }];
@@ -160,7 +160,7 @@ fn a_snapshot_ends_a_stall_unless_an_archive_wants_the_entry_itself() {
     };
     let changed = [GroupStatus { saved: Op::new(2), ..primary(GROUP, Op::new(2)) }];
     let saves = Observed::Step { node: NODE, effects: &[], status: &idle(), changed: &changed };
-    assert_eq!(stalled(true, &mut oracle), ["Heals"], "it is whole on a disk");
+    assert_eq!(stalled(true, &mut oracle), ["Heals"], "a disk has an intact copy");
     rot(&mut oracle, &writes);
     see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
     see(&mut oracle, &saves);
@@ -169,7 +169,7 @@ fn a_snapshot_ends_a_stall_unless_an_archive_wants_the_entry_itself() {
 }
 
 #[test]
-fn a_node_that_reads_rot_twice_and_does_not_write_it_again_is_reported() {
+fn corruption_read_twice_and_not_repaired_is_reported() {
     let (_, writes) = written();
     let (offset, flush, entry) = flush_of(2, &writes);
     let told_with = |head: u64, outcomes: &[DiskOutcome], writes_again: bool, ends: u64| {
@@ -201,15 +201,27 @@ fn a_node_that_reads_rot_twice_and_does_not_write_it_again_is_reported() {
     let (read, failed) = (DiskOutcome::Read(Blob::default()), DiskOutcome::Failed);
     assert_eq!(told(&[read.clone(), read.clone()], false, 5_000_000_000), ["RotRepaired"]);
     assert_eq!(told(&[read.clone(), read.clone()], true, 5_000_000_000), [""; 0], "it was written again");
-    assert_eq!(told(&[read.clone(), read.clone()], false, 1_000_000_000), [""; 0], "it may still do so");
-    assert_eq!(told(std::slice::from_ref(&read), false, 5_000_000_000), [""; 0], "a read may lie");
+    assert_eq!(
+        told(&[read.clone(), read.clone()], false, 1_000_000_000),
+        [""; 0],
+        "the node still has time to repair it"
+    );
+    assert_eq!(
+        told(std::slice::from_ref(&read), false, 5_000_000_000),
+        [""; 0],
+        "a single bad read may be transient"
+    );
     let read_twice = [read.clone(), read.clone()];
     assert_eq!(told_with(1, &read_twice, false, 5_000_000_000), [""; 0], "the log ends before it");
-    assert_eq!(told(&[read, failed], false, 5_000_000_000), [""; 0], "nobody knows what could not be read");
+    assert_eq!(
+        told(&[read, failed], false, 5_000_000_000),
+        [""; 0],
+        "the contents of a failed read are unknown"
+    );
 }
 
 #[test]
-fn a_node_that_stops_for_want_of_space_is_reported() {
+fn halting_on_a_full_disk_is_reported() {
     let status = idle();
     let halts = [Effect::Halt(HaltReason::Storage { what: "no space is left".into() })];
     let after = |outcome| {
@@ -223,7 +235,7 @@ fn a_node_that_stops_for_want_of_space_is_reported() {
 }
 
 #[test]
-fn on_a_full_disk_a_node_may_stop_over_rot_alone() {
+fn a_node_with_a_full_disk_may_halt_only_on_corruption() {
     let told = |what: &str, has_rotted: bool| {
         let mut oracle = FailStop::default();
         if has_rotted {
@@ -256,7 +268,7 @@ fn a_node_that_goes_on_after_a_disk_operation_failed_is_reported() {
         let step = Observed::Step { node: NODE, effects, status: &status, changed: &[] };
         let told = see(&mut oracle, &step);
         see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
-        assert_eq!(see(&mut oracle, &step), [""; 0], "its next process knows nothing of it");
+        assert_eq!(see(&mut oracle, &step), [""; 0], "the failure does not carry over a restart");
         told
     };
     let id = DiskOpId(1);
@@ -266,5 +278,5 @@ fn a_node_that_goes_on_after_a_disk_operation_failed_is_reported() {
         [""; 0]
     );
     let read = DiskOp::Read { id, file: FileId::Segment(0), offset: 0, bytes: 4096 };
-    assert_eq!(after(&read, &go_on), [""; 0], "a read that fails is asked again");
+    assert_eq!(after(&read, &go_on), [""; 0], "a failed read is retried");
 }

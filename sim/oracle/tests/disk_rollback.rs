@@ -57,19 +57,19 @@ fn breaks(steps: &[(Effect, bool)]) -> bool {
 }
 
 #[test]
-fn a_lost_disk_may_ask_whether_it_is_known_and_say_no_more() {
+fn a_node_that_lost_its_disk_may_send_only_the_boot_handshake() {
     assert!(!breaks(&[(beat(Vec::new()), false), (beat(Vec::new()), false)]));
     assert!(breaks(&[(says_something(), false)]));
 }
 
 #[test]
-fn once_it_is_reported_it_says_nothing_at_all() {
-    assert!(!breaks(&[(beat(Vec::new()), true)]), "it learned in that very step");
+fn a_node_is_silent_once_its_rollback_is_detected() {
+    assert!(!breaks(&[(beat(Vec::new()), true)]), "the rollback was detected in the same step");
     assert!(breaks(&[(beat(Vec::new()), true), (beat(Vec::new()), true)]));
 }
 
 #[test]
-fn what_a_process_knew_from_its_disk_the_next_one_knows() {
+fn durable_knowledge_survives_a_restart() {
     let forgets = |knows: &[bool]| {
         let mut oracle = AmnesiacMute::default();
         let mut found = Vec::new();

@@ -71,14 +71,14 @@ fn a_flush_is_durable_once_a_barrier_submitted_after_it_completes() {
     let mut test = TestShadow::default();
     let early = test.barrier();
     test.write(writes[0].0, &writes[0].1);
-    assert_eq!(test.complete(early), 0, "it was submitted before");
+    assert_eq!(test.complete(early), 0, "the barrier was submitted before the write");
     let late = test.barrier();
     assert!(test.complete(late) > 0);
     assert_eq!(test.violations(), Vec::<&str>::new());
 }
 
 #[test]
-fn after_a_crash_only_what_survived_whole_and_in_order_is_durable() {
+fn after_a_crash_only_the_intact_prefix_is_durable() {
     let writes = real_writes();
     let survives = |kept: &[usize]| {
         let mut test = TestShadow::default();
@@ -103,12 +103,12 @@ fn after_a_crash_only_what_survived_whole_and_in_order_is_durable() {
     };
     let (first, second) = (survives(&[0]), survives(&[0, 1]));
     assert!(first > 0 && second >= first);
-    assert_eq!(survives(&[1, 2]), 0, "the first flush is gone, and all behind it with it");
+    assert_eq!(survives(&[1, 2]), 0, "losing the first flush loses all later ones");
     assert_eq!(survives(&[0, 2]), first);
 }
 
 #[test]
-fn a_promise_with_a_commit_above_a_missing_entry_is_reported() {
+fn a_hard_state_with_a_commit_above_a_missing_entry_is_reported() {
     let group = GroupId::new(0);
     let entry = |op| {
         let payload = Payload { is_commands: false, bytes: Bytes::new() };
@@ -123,17 +123,21 @@ fn a_promise_with_a_commit_above_a_missing_entry_is_reported() {
         test.violations()
     };
     assert_eq!(violations(vec![entry(1), entry(2), hard_state(2)]), Vec::<&str>::new());
-    assert_eq!(violations(vec![entry(1), hard_state(2), entry(2)]), ["NoGap"], "it comes later");
+    assert_eq!(
+        violations(vec![entry(1), hard_state(2), entry(2)]),
+        ["NoGap"],
+        "the entry follows the hard state"
+    );
     assert_eq!(violations(vec![entry(2), hard_state(2)]), ["NoGap"]);
     assert_eq!(
         violations(vec![entry(1), hard_state(1), RecordKind::Truncation(0), hard_state(1)]),
         ["NoGap"],
-        "it was cut"
+        "the entry was truncated"
     );
 }
 
 #[test]
-fn another_entry_below_a_snapshot_in_force_changes_nothing_and_above_it_counts() {
+fn a_conflicting_entry_counts_only_above_the_current_snapshot() {
     let group = GroupId::new(0);
     let hash = |op: u64, version: u8| Hash::of(&[version, op as u8]);
     let fold = |test: &mut TestShadow, op: u64, version: u8| {
@@ -165,7 +169,7 @@ fn a_flush_that_claims_too_much_or_leaves_one_out_is_reported() {
         };
         read(1).barrier == read(0).number
     });
-    let at = claims.expect("a node that waits for its barriers says so");
+    let at = claims.expect("a flush records the last completed barrier");
     let mut test = TestShadow::default();
     for (offset, data) in &writes[..at + 2] {
         test.write(*offset, data);

@@ -36,7 +36,7 @@ fn a_damaged_flush_is_reported() {
     // Read the intact flush first, to show that the cache does not hide damage.
     let mut verified = VerifiedEntries::default();
     assert!(journal::read(data, *offset, &mut verified).is_ok());
-    assert!(journal::read(data, offset + 4096, &mut verified).is_err(), "it lies elsewhere");
+    assert!(journal::read(data, offset + 4096, &mut verified).is_err(), "the offset is wrong");
     for place in (0..used).step_by(7) {
         let mut damaged = data.to_vec();
         damaged[place] ^= 0x10;
@@ -45,13 +45,13 @@ fn a_damaged_flush_is_reported() {
 }
 
 #[test]
-fn a_flush_is_there_whatever_became_of_the_bytes_between_its_copies() {
+fn a_flush_survives_damage_between_its_copies() {
     let read = |(offset, data): (u64, Bytes)| {
         let flush =
             journal::read(&data, offset, &mut VerifiedEntries::default()).expect("a node wrote it")?;
         (!flush.between.is_empty()).then_some((flush, data))
     };
-    let (flush, data) = real_writes().into_iter().find_map(read).expect("a promise was made");
+    let (flush, data) = real_writes().into_iter().find_map(read).expect("a hard state was written");
     for place in (0..data.len()).step_by(7) {
         let mut found = data.to_vec();
         found[place] ^= 0x10;

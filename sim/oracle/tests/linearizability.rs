@@ -45,7 +45,7 @@ fn a_stale_read_is_reported_whatever_the_log_says() {
 }
 
 #[test]
-fn a_read_beside_the_log_that_shows_too_little_is_reported() {
+fn a_stale_read_that_bypasses_the_log_is_reported() {
     let (key, value) = (Blob::from(b"r".to_vec()), Blob::from(b"v".to_vec()));
     let write = asked(1, 1, &RegisterCommand::Write { key: key.clone(), value: value.clone() });
     let question = Blob::from(codec::encode(&BuiltinQuery::Value { key: key.clone() }));
@@ -66,7 +66,7 @@ fn a_read_beside_the_log_that_shows_too_little_is_reported() {
 }
 
 #[test]
-fn a_read_that_shows_another_state_than_that_of_its_op_is_reported() {
+fn a_read_that_differs_from_the_state_at_its_op_is_reported() {
     let key = Blob::from(b"r".to_vec());
     let value = |text: &str| Blob::from(text.as_bytes().to_vec());
     let question = Blob::from(codec::encode(&BuiltinQuery::Value { key: key.clone() }));

@@ -27,7 +27,7 @@ fn a_message_that_claims_more_than_is_durable_is_reported() {
 }
 
 #[test]
-fn an_acknowledgement_after_leaving_its_view_is_reported_and_so_is_another_log_for_one_view() {
+fn an_ack_for_an_abandoned_view_and_two_logs_for_one_view_are_reported() {
     let init = init(3);
     let suffix = |header: EntryHeader, present| vec![SuffixEntry { header, present, nack: false }];
     let message = |view, header, present| {
@@ -46,21 +46,29 @@ fn an_acknowledgement_after_leaving_its_view_is_reported_and_so_is_another_log_f
     let mut say = |message: &VsrMessage| name(judge(message, Some(&log), &mut sent));
     assert_eq!(say(&message(0, genesis, true)), "held");
     assert_eq!(say(&message(0, genesis, true)), "held", "the same again");
-    assert_eq!(say(&message(0, genesis, false)), "ViewChangeStable", "what was present is not");
+    assert_eq!(
+        say(&message(0, genesis, false)),
+        "ViewChangeStable",
+        "an entry reported as present is now missing"
+    );
     let other = *chain(&init, 1, 0)[0].header();
     assert_eq!(say(&message(0, other, false)), "ViewChangeStable", "another head");
     assert_eq!(say(&message(3, genesis, true)), "SendImpliesDurable", "the view is not durable");
 }
 
 #[test]
-fn a_log_that_a_start_finds_shorter_than_what_was_acknowledged_is_reported() {
+fn losing_acknowledged_entries_across_a_restart_is_reported() {
     let durable_state = |view| HardState { view, log_view: view };
     let mut log = DurableLog::default();
     log.hard_state = Some(durable_state(1));
     let (mut sent, view, op) = (SentMessages::default(), View::new(1), Op::new(3));
     let acknowledge = VsrMessage::PrepareOk { view, from: op, to: op, hash: Hash::ZERO };
-    assert_eq!(name(judge(&acknowledge, Some(&log), &mut sent)), "SendImpliesDurable", "but it was said");
+    assert_eq!(
+        name(judge(&acknowledge, Some(&log), &mut sent)),
+        "SendImpliesDurable",
+        "the acknowledgement was sent"
+    );
     assert_eq!(name(sent.check_boot(durable_state(1), 3)), "held");
     assert_eq!(name(sent.check_boot(durable_state(1), 2)), "RotNotTruncated");
-    assert_eq!(name(sent.check_boot(durable_state(2), 2)), "held", "another view may have cut it");
+    assert_eq!(name(sent.check_boot(durable_state(2), 2)), "held", "another view may have truncated the log");
 }

@@ -37,7 +37,11 @@ fn a_command_is_applied_at_one_op_with_one_outcome() {
         "ReplyOnlyCommitted",
         "op 4 is not committed"
     );
-    assert_eq!(name(sessions.reply(&reply(7, 2, 3, done(1)), 3)), "ReplyOnlyCommitted", "nobody asked that");
+    assert_eq!(
+        name(sessions.reply(&reply(7, 2, 3, done(1)), 3)),
+        "ReplyOnlyCommitted",
+        "no client sent that request"
+    );
     assert_eq!(name(sessions.reply(&reply(7, 1, 2, Outcome::Evicted), 3)), "EvictDeterministic");
 }
 
@@ -48,7 +52,11 @@ fn a_reply_from_long_ago_is_no_violation_and_a_false_one_is() {
     for number in 1..=1000 {
         assert!(sessions.commit(1 + number, 0, command(7, 1, number)));
     }
-    assert_eq!(name(sessions.reply(&reply(7, 5, 6, done(1)), 1001)), "held", "a paused primary tells late");
+    assert_eq!(
+        name(sessions.reply(&reply(7, 5, 6, done(1)), 1001)),
+        "held",
+        "a paused primary may reply late"
+    );
     assert_eq!(name(sessions.reply(&reply(7, 900, 901, done(1)), 1001)), "held");
     assert_eq!(name(sessions.reply(&reply(7, 900, 902, done(1)), 1001)), "ApplyOnce");
     assert_eq!(name(sessions.reply(&reply(7, 1001, 1001, done(1)), 1001)), "ReplyOnlyCommitted");
@@ -65,11 +73,11 @@ fn the_session_used_least_recently_makes_room() {
     assert!(sessions.commit(1, 0, command(1, 0, 0)));
     assert!(sessions.commit(1, 1, command(2, 0, 0)));
     assert!(sessions.commit(2, 0, command(1, 1, 1)));
-    assert!(sessions.commit(3, 0, command(3, 0, 0)), "the second client goes");
+    assert!(sessions.commit(3, 0, command(3, 0, 0)), "the second client is evicted");
     assert!(!sessions.commit(4, 0, command(2, 1, 1)), "the evicted never execute");
     assert!(sessions.commit(5, 0, command(1, 1, 2)));
     assert!(!sessions.commit(6, 0, command(1, 1, 4)), "a number is left out");
     assert!(sessions.commit(7, 0, command(2, 0, 0)), "it may register again");
-    assert!(!sessions.commit(8, 0, command(2, 1, 1)), "under its old session it is nobody");
+    assert!(!sessions.commit(8, 0, command(2, 1, 1)), "the old session is no longer valid");
     assert!(sessions.commit(9, 0, command(2, 7, 1)));
 }

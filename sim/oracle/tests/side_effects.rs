@@ -152,7 +152,8 @@ fn attempt() -> Attempt {
         place,
         number: 1,
         token: FencingToken(4),
-        side_effect: SideEffect::new("sink".to_owned(), body, Retry::default()).expect("a short one"),
+        side_effect: SideEffect::new("sink".to_owned(), body, Retry::default())
+            .expect("the side effect is within the size limit"),
     }
 }
 
@@ -169,7 +170,7 @@ fn why() -> Blob {
 const NOTHING: [&str; 0] = [];
 
 #[test]
-fn what_is_committed_and_takes_effect_once_is_accepted() {
+fn a_committed_side_effect_that_runs_once_is_accepted() {
     let mut script = Script::new();
     assert_eq!(script.begins(1, 5, attempt()), NOTHING);
     assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), NOTHING);
@@ -180,22 +181,23 @@ fn what_is_committed_and_takes_effect_once_is_accepted() {
 }
 
 #[test]
-fn what_nobody_has_committed_or_asked_for_is_reported() {
+fn an_uncommitted_or_unrequested_side_effect_is_reported() {
     assert_eq!(Script::new().begins(1, 4, attempt()), ["EffectFromCommit"]);
     let body = Blob::from(b"another".to_vec());
-    let side_effect = SideEffect::new("sink".to_owned(), body, Retry::default()).expect("a short one");
+    let side_effect = SideEffect::new("sink".to_owned(), body, Retry::default())
+        .expect("the side effect is within the size limit");
     assert_eq!(Script::new().begins(1, 5, Attempt { side_effect, ..attempt() }), ["EffectFromCommit"]);
     assert_eq!(Script::new().reaches(&attempt(), Verdict::TookEffect), ["EffectFromCommit"]);
 }
 
 #[test]
-fn another_key_is_reported() {
+fn a_changed_idempotency_key_is_reported() {
     let id = SideEffectId(Hash::of(b"another"));
     assert_eq!(Script::new().begins(1, 5, Attempt { id, ..attempt() }), ["KeyStable"]);
 }
 
 #[test]
-fn a_token_of_another_view_of_two_nodes_or_below_one_that_was_accepted_is_reported() {
+fn a_wrong_shared_or_outdated_fencing_token_is_reported() {
     assert_eq!(
         Script::new().begins(1, 5, Attempt { token: FencingToken(3), ..attempt() }),
         ["FenceMonotone"]
@@ -210,19 +212,23 @@ fn a_token_of_another_view_of_two_nodes_or_below_one_that_was_accepted_is_report
 }
 
 #[test]
-fn what_takes_effect_twice_or_never_is_reported() {
+fn a_duplicated_or_lost_side_effect_is_reported() {
     let mut script = Script::new();
-    assert_eq!(script.see(&Observed::End), ["EffectEventually"], "it was promised");
+    assert_eq!(script.see(&Observed::End), ["EffectEventually"], "the side effect was committed");
     script.begins(1, 5, attempt());
-    assert_eq!(script.see(&Observed::End), ["EffectEventually"], "it was tried, and nothing came of it");
+    assert_eq!(script.see(&Observed::End), ["EffectEventually"], "the attempt had no effect");
     assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), NOTHING);
     assert_eq!(script.reaches(&attempt(), Verdict::TookEffect), ["EffectOnce"]);
 }
 
 #[test]
-fn what_has_ended_begins_again_only_when_it_was_redriven_and_under_a_number_of_its_own() {
+fn a_finished_side_effect_restarts_only_by_redrive_with_a_new_number() {
     assert_eq!(Script::refused().begins(1, 6, Attempt { number: 2, ..attempt() }), ["NoStartAfterAck"]);
-    assert_eq!(Script::refused().begins(1, 5, Attempt { number: 2, ..attempt() }), NOTHING, "it cannot know");
+    assert_eq!(
+        Script::refused().begins(1, 5, Attempt { number: 2, ..attempt() }),
+        NOTHING,
+        "the primary cannot know the outcome yet"
+    );
     assert_eq!(Script::redriven().begins(1, 7, Attempt { number: 2, ..attempt() }), NOTHING);
     assert_eq!(Script::redriven().begins(1, 7, attempt()), ["NoStartAfterAck"]);
     let mut script = Script::refused();
@@ -236,7 +242,7 @@ fn what_has_ended_begins_again_only_when_it_was_redriven_and_under_a_number_of_i
 }
 
 #[test]
-fn what_is_redriven_comes_to_an_end_again() {
+fn a_redriven_side_effect_must_finish_again() {
     assert_eq!(Script::refused().see(&Observed::End), NOTHING);
     let mut script = Script::redriven();
     assert_eq!(script.see(&Observed::End), ["EffectEventually"]);
@@ -247,13 +253,13 @@ fn what_is_redriven_comes_to_an_end_again() {
 }
 
 #[test]
-fn what_was_given_up_is_shown_as_it_ended_until_it_is_redriven() {
+fn a_dead_letter_shows_its_final_outcome_until_redriven() {
     assert_eq!(Script::refused().shows_dead(6, vec![row()]), NOTHING);
     assert_eq!(Script::refused().shows_dead(5, vec![]), NOTHING);
     assert_eq!(Script::refused().shows_dead(6, vec![]), ["DeadKept"]);
     assert_eq!(Script::refused().shows_dead(5, vec![row()]), ["DeadKept"]);
     assert_eq!(Script::refused().shows_dead(6, vec![DeadRow { attempts: 2, ..row() }]), ["DeadKept"]);
     assert_eq!(Script::redriven().shows_dead(7, vec![]), NOTHING);
-    assert_eq!(Script::redriven().shows_dead(6, vec![row()]), NOTHING, "as of then it was dead");
+    assert_eq!(Script::redriven().shows_dead(6, vec![row()]), NOTHING, "it was a dead letter at that op");
     assert_eq!(Script::redriven().shows_dead(7, vec![row()]), ["DeadKept"]);
 }

@@ -10,7 +10,7 @@ fn explanation(without_faults: bool) -> Explanation {
 }
 
 #[test]
-fn a_failure_is_told_in_order_with_its_promise_and_what_it_needs() {
+fn a_failure_is_explained_in_order_with_its_invariant_and_required_faults() {
     let explanation = explanation(false);
     assert!(explanation.story.is_sorted_by_key(|told| told.at));
     let told: Vec<&str> = explanation.story.iter().map(|told| told.what.as_str()).collect();
@@ -42,7 +42,7 @@ fn a_failure_is_told_in_order_with_its_promise_and_what_it_needs() {
 }
 
 #[test]
-fn a_run_in_which_all_held_says_so() {
+fn a_passing_run_is_explained_as_passing() {
     let explanation = explanation(true);
     assert_eq!((explanation.report.cause.clone(), explanation.promise), (None, None));
     assert!(explanation.parts.is_empty() && explanation.no_return.is_none());
@@ -50,7 +50,7 @@ fn a_run_in_which_all_held_says_so() {
 }
 
 #[test]
-fn however_long_a_story_is_what_was_planned_is_told() {
+fn a_long_explanation_still_includes_the_planned_faults() {
     let told = |place| Told {
         at: WorldTime::from_nanos(place),
         group: None,

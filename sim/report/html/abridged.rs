@@ -71,7 +71,7 @@ mod tests {
     use super::abridged;
 
     #[test]
-    fn long_words_are_shown_by_their_beginnings_and_short_ones_whole() {
+    fn only_long_words_are_abbreviated() {
         let hash = "0123456789abcdef".repeat(4);
         assert_eq!(abridged(&format!("a{{hash={hash} to=12}}")), "a{hash=01234567… to=12}");
         let word = "wxyz".repeat(20);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_ends_where_a_payload_goes_on_for_ever() {
+    fn a_text_with_a_long_payload_is_truncated() {
         let text = format!("data=x\"{}\" id=1", "ab".repeat(5000));
         assert_eq!(abridged(&text), "data=x\"abababab…");
     }

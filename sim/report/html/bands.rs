@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_has_something_to_lose_until_a_barrier_covers_all_of_it() {
+    fn a_disk_is_dirty_until_a_barrier_covers_all_writes() {
         let mut bands = Bands::default();
         for (at, op) in [(10, write(1)), (11, barrier(2)), (12, write(3)), (13, barrier(4))] {
             bands.submitted(at, LANE, &op);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_down_from_its_death_to_its_start_and_reads_its_disk_until_it_runs() {
+    fn a_process_is_down_until_it_boots_and_recovering_until_it_runs() {
         let mut bands = Bands::default();
         bands.crash(5, LANE);
         bands.start(9, LANE);

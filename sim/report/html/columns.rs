@@ -68,7 +68,7 @@ mod tests {
     use super::Columns;
 
     #[test]
-    fn columns_lie_one_after_the_other_the_wide_ones_first() {
+    fn columns_are_contiguous_with_the_widest_first() {
         let mut columns = Columns::default();
         columns.numbers("op", [7, 1 << 40].into_iter());
         columns.times("at", [5].into_iter());

@@ -96,7 +96,7 @@ fn filled(data: &[(&str, &str)]) -> String {
     let mut page = String::new();
     let mut rest = PAGE;
     while let Some((before, behind)) = rest.split_once("{{") {
-        let (name, behind) = behind.split_once("}}").expect("a mark has an end");
+        let (name, behind) = behind.split_once("}}").expect("every placeholder is closed");
         page.push_str(before);
         page.push_str(match name {
             "style" => STYLE,

@@ -147,7 +147,7 @@ mod tests {
     use super::{About, NONE, STEPS_A_PAGE, Step, Tape};
 
     #[test]
-    fn what_arrives_is_what_was_sent_last_and_says_the_same() {
+    fn an_arrival_matches_the_latest_identical_send() {
         let mut tape = Tape::default();
         let identity = |text| (1, 2, text);
         for text in ["prepare", "commit", "prepare"] {

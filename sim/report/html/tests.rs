@@ -25,7 +25,7 @@ fn count(facts: &Value, column: &str) -> u64 {
 }
 
 #[test]
-fn a_watched_run_goes_the_same_way_and_its_page_says_who_broke_what() {
+fn recording_does_not_change_a_run_and_the_page_names_the_violation() {
     let (simulation, config) = failing();
     let unwatched = simulation.run(config.clone(), None);
     let (report, picture) = watch(&simulation, config.clone());

@@ -127,7 +127,7 @@ mod tests {
     use crate::standard;
 
     #[test]
-    fn a_fault_is_taken_out_of_a_run_if_it_is_there() {
+    fn a_fault_is_removed_from_a_run_that_has_it() {
         let simulation = standard::simulation();
         let has = |seed: &u64| {
             let plan = simulation.config_of_seed(*seed).plan;

@@ -181,7 +181,7 @@ fn main() {
 "#;
 
     #[test]
-    fn one_program_behaves_as_the_mutant_that_is_chosen_and_else_as_the_tree() {
+    fn one_binary_behaves_as_the_selected_mutant_or_the_original() {
         let root = tempfile::tempdir().expect("a folder");
         let (root, source) = (root.path(), root.path().join(CRATE_ROOT));
         fs::create_dir_all(root.join(CORE)).and_then(|()| fs::write(&source, PROGRAM)).expect("a tree");

@@ -294,7 +294,7 @@ mod tests {
         let script = [run(12, 0), run(13, 10), run(11, 10), run(14, 10), "sleep 60".to_owned()].concat();
         let hunt = hunt(&script, (11, 20), LONG).unwrap_or_else(|ended| panic!("{ended:?}"));
         assert_eq!((hunt.runs, hunt.finding.map(|finding| finding.seed)), (3, Some(11)));
-        assert!(began.elapsed() < LONG, "it waits for nothing more");
+        assert!(began.elapsed() < LONG, "the search ends without waiting for later seeds");
     }
 
     #[test]

@@ -16,7 +16,7 @@ const EFFORT: Effort = Effort { jobs: 2, time: None };
 fn shrunk(effort: Effort, stop: bool) -> (Cause, Shrunk, Vec<usize>) {
     let (simulation, config) = failing();
     let first = simulation.run(config.clone(), None);
-    let cause = first.cause.expect("the application forgets");
+    let cause = first.cause.expect("the buggy application fails");
     let run = |config| simulation.run(config, None);
     let mut sizes = Vec::new();
     let tell = &mut |standing: super::Standing| sizes.push(standing.size.faults);
@@ -26,7 +26,7 @@ fn shrunk(effort: Effort, stop: bool) -> (Cause, Shrunk, Vec<usize>) {
 }
 
 #[test]
-fn what_does_not_matter_is_left_out_and_the_failure_stays_what_it_was() {
+fn shrinking_removes_irrelevant_parts_and_keeps_the_failure() {
     let (cause, shrunk, sizes) = shrunk(EFFORT, false);
     assert!(shrunk.finished && shrunk.cause.is_like(&cause), "{}", shrunk.cause);
     let config = &shrunk.config;
@@ -40,11 +40,11 @@ fn what_does_not_matter_is_left_out_and_the_failure_stays_what_it_was() {
     let again = failing().0.run(config.clone(), None);
     assert_eq!((again.cause, again.simulated), (Some(shrunk.cause.clone()), shrunk.at));
     let text = text_of("shrunk", config);
-    assert!(text.lines().count() < 35, "a person can read this:\n{text}");
+    assert!(text.lines().count() < 35, "the shrunk scenario is short:\n{text}");
 }
 
 #[test]
-fn no_run_is_tried_whose_changes_cannot_be() {
+fn runs_with_impossible_membership_changes_are_not_tried() {
     let (simulation, mut config) = failing();
     let failed = simulation.run(config.clone(), None);
     config.groups[0].voters.truncate(2);
@@ -57,14 +57,14 @@ fn no_run_is_tried_whose_changes_cannot_be() {
         let fails = config.nodes == nodes && !config.changes.is_empty();
         Report { cause: failed.cause.clone().filter(|_| fails), ..failed.clone() }
     };
-    let first = (failed.cause.clone().expect("the application forgets"), failed.simulated);
+    let first = (failed.cause.clone().expect("the buggy application fails"), failed.simulated);
     let shrunk = shrink(&run, config, first, EFFORT, &AtomicBool::new(false), &mut |_| {});
     assert_eq!(shrunk.config.groups[0].voters.len(), 2);
     assert!(shrunk.config.changes[0].at.as_nanos() < shrunk.config.faults_ns);
 }
 
 #[test]
-fn a_group_goes_with_its_only_voter() {
+fn a_group_is_removed_with_its_only_voter() {
     let (_, mut config) = failing();
     let [first, last] = [config.nodes[0], config.nodes[config.nodes.len() - 1]];
     let mut lonely = config.groups[0].clone();
@@ -72,8 +72,8 @@ fn a_group_goes_with_its_only_voter() {
     lonely.voters = vec![last];
     config.groups.push(lonely);
     let holds = |config: &WorldConfig| config.groups.iter().any(|init| init.group == GroupId::new(77));
-    assert!(holds(&config.without_node(first).expect("others serve")));
-    assert!(!holds(&config.without_node(last).expect("others serve")));
+    assert!(holds(&config.without_node(first).expect("other nodes remain")));
+    assert!(!holds(&config.without_node(last).expect("other nodes remain")));
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn the_number_of_threads_does_not_change_the_result() {
 }
 
 #[test]
-fn who_stops_it_gets_the_smallest_run_so_far() {
+fn an_interrupted_shrink_returns_the_smallest_run_so_far() {
     let (cause, shrunk, _) = shrunk(EFFORT, true);
     assert!(!shrunk.finished && shrunk.tried == 0);
     assert_eq!(shrunk.config, failing().1);
@@ -92,12 +92,12 @@ fn who_stops_it_gets_the_smallest_run_so_far() {
 }
 
 #[test]
-fn fewer_clients_need_not_have_as_much_acknowledged() {
+fn fewer_clients_lower_the_required_acknowledgements() {
     let (_, mut config) = failing();
     let asks = config.asking.len();
     assert!(asks > 1, "there are fewer to try");
     config.operations_min = 30 * asks as u64;
     let first = config.asking[0];
-    let alone = config.asked_by(|asks| *asks == first).expect("one asks");
+    let alone = config.asked_by(|asks| *asks == first).expect("one client remains");
     assert_eq!((alone.asking.len(), alone.operations_min), (1, 30));
 }

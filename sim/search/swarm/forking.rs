@@ -127,15 +127,16 @@ mod tests {
     use crate::forgetful::failing;
 
     #[test]
-    fn a_future_that_fails_is_what_its_seed_is_reported_by_and_runs_again() {
+    fn a_failing_fork_is_reported_for_its_seed_and_reproduces() {
         let (simulation, _) = failing();
         let forking = Forking::new(50);
         let reports = (1..=100).map(|seed| forking.run(&simulation, seed));
         let report = reports.into_iter().find(|report| report.cause.is_some() && report.future.is_some());
-        let report = report.expect("of some seed only a future fails");
+        let report = report.expect("some seed fails only in a fork");
         let config = simulation.config_of_seed(report.seed);
-        let future = report.future.expect("a future");
-        let config = simulation.config_of_future(config, future, Ahead::Drawn).expect("a run that goes on");
+        let future = report.future.expect("the run is a fork");
+        let config =
+            simulation.config_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
         let again = simulation.run(config, None);
         assert_eq!((again.hash, again.cause), (report.hash, report.cause));
     }

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_that_does_not_exist_is_refused_with_its_place() {
+    fn an_unknown_mark_is_refused_with_its_position() {
         let text = format!("[[mark]]\ntext = \"{}\"\nwhy = \"x\"\n", Mark::TailCut.text());
         let known = Known::read(&text).expect("a list");
         assert!(known.excuses(Mark::TailCut) && !known.excuses(Mark::BeatLost));

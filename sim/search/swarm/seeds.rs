@@ -86,13 +86,13 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_takes_the_seeds_whose_rest_is_its_number_less_one() {
+    fn a_shard_takes_the_seeds_congruent_to_its_number_minus_one() {
         assert_eq!(listed(1, 10, Some(Shard { index: 2, of: 3 })), [1, 4, 7, 10]);
         assert_eq!(listed(2, 3, Some(Shard { index: 2, of: 8 })), [0; 0]);
     }
 
     #[test]
-    fn seeds_that_are_not_there_are_refused() {
+    fn out_of_range_seeds_are_refused() {
         assert!(Seeds::new(1, Some(0), None).expect_err("none").contains("at least one"));
         assert!(Seeds::new(u64::MAX, Some(2), None).expect_err("past the end").contains("past the last"));
         assert_eq!(listed(u64::MAX, 1, None), [u64::MAX]);

@@ -66,7 +66,7 @@ fn a_swarm_runs_its_seeds_and_not_those_that_are_done() {
 }
 
 #[test]
-fn a_swarm_that_is_stopped_tells_every_run_that_it_finished() {
+fn an_interrupted_swarm_reports_every_finished_run() {
     let seeds = Seeds::new(1, None, None).expect("seeds");
     let plan = SwarmPlan {
         seeds,
@@ -86,7 +86,7 @@ fn a_swarm_that_is_stopped_tells_every_run_that_it_finished() {
 }
 
 #[test]
-fn a_file_cut_off_anywhere_is_read_up_to_its_last_whole_line_and_goes_on() {
+fn a_truncated_file_resumes_after_its_last_complete_line() {
     let dir = tempfile::tempdir().expect("a folder");
     let header = header(Some(4), None);
     let records: Vec<Record> =
@@ -121,7 +121,7 @@ fn a_file_is_written_by_one_process_at_a_time() {
 }
 
 #[test]
-fn a_line_that_no_swarm_wrote_is_refused_with_its_place() {
+fn a_foreign_line_is_refused_with_its_position() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = write(dir.path(), &header(Some(4), None), &[record(1, "aa", None), record(2, "aa", None)]);
     let text = fs::read_to_string(&path).expect("the file");

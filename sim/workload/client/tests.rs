@@ -37,7 +37,7 @@ impl Play {
 
     /// Advances time to the session's next wake-up and runs it.
     fn wake(&mut self) -> (WorldTime, Outgoing) {
-        let at = self.session.wake_at.expect("something is left to do");
+        let at = self.session.wake_at.expect("the session has a pending wakeup");
         let body = |_, _: &mut _| Bytes::from_static(b"command");
         let outgoing = self.session.wake(at, &MODEL, &self.init, &mut self.operations, body, &mut self.notes);
         (at, outgoing)
@@ -83,7 +83,7 @@ fn an_unanswered_request_goes_to_another_node_and_stays_the_same() {
     let (first_at, first) = play.wake();
     let (second_at, second) = play.wake();
     let (Some((first_node, first)), Some((second_node, second))) = (first, second) else {
-        panic!("two sendings")
+        panic!("the request is sent twice")
     };
     assert!(second_at.since(first_at) >= MODEL.resend_ns);
     assert_ne!(first_node, second_node);
@@ -104,7 +104,7 @@ fn a_hint_is_followed_at_once() {
 }
 
 #[test]
-fn what_takes_too_long_is_abandoned_under_its_name() {
+fn a_timed_out_request_is_abandoned_under_its_process_id() {
     let mut play = Play::new();
     play.register();
     let (name, process) = (play.session.id(), play.session.process());
@@ -142,9 +142,9 @@ fn winding_down_asks_for_the_last_answer_once_more() {
     assert_eq!(outgoing.expect("a repetition").1, request);
     play.hear(at, node, 1, done(12, b"ok"));
     let Some(Note::Repeated { first, answer, .. }) = play.notes.last() else {
-        panic!("a repetition was heard")
+        panic!("the repeated answer was recorded")
     };
-    assert_ne!(first, answer, "the oracle is told both");
+    assert_ne!(first, answer, "the oracle receives both answers");
     play.wake();
     assert!(play.session.is_stopped());
 }

@@ -501,7 +501,7 @@ mod tests {
     use super::{OPS_ALIKE, is_expendable};
 
     #[test]
-    fn any_quorum_holds_a_copy_that_does_not_rot() {
+    fn every_quorum_keeps_an_intact_copy() {
         for size in 1..=7_u64 {
             let voters: Vec<NodeId> = (1..=size).map(NodeId::new).collect();
             let (cluster, group) = (ClusterId::new(1), GroupId::new(4));
@@ -521,9 +521,9 @@ mod tests {
                 "of {size} voters {spare} may lose one"
             );
             let alike = |ops: &[Vec<NodeId>]| ops.iter().all(|spenders| *spenders == ops[0]);
-            assert!(all.chunks(OPS_ALIKE as usize).all(alike), "whole flushes can rot");
+            assert!(all.chunks(OPS_ALIKE as usize).all(alike), "entire flushes can be corrupted");
             all.dedup();
-            assert!(spare == 0 || all.len() > 1, "they are not always the same ones");
+            assert!(spare == 0 || all.len() > 1, "the corruptible replicas vary");
         }
     }
 }

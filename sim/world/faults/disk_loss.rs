@@ -72,7 +72,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Rolls the disk of `node` back to its state at the start of the fault.
     pub(in crate::world) fn put_back(&mut self, fault: usize, node: NodeId, down_ns: u64) -> Injection {
-        let image = self.losses.images.remove(&fault).expect("it was kept when the fault began");
+        let image = self.losses.images.remove(&fault).expect("the disk image was saved when the fault began");
         self.lose(node, image, down_ns)
     }
 
@@ -192,7 +192,7 @@ mod tests {
     use super::detects_rollback;
 
     #[test]
-    fn a_peer_knows_better_by_a_later_start_or_by_a_later_flush() {
+    fn a_peer_detects_a_rollback_by_a_later_boot_or_flush() {
         let known = |start, flush| {
             let boot = BootId { incarnation: Incarnation::new(start), nonce: start };
             Witnessed { boot, flush }

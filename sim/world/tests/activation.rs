@@ -129,11 +129,11 @@ fn a_schema_waits_until_every_build_knows_it() {
         assert_eq!(report.cause, None, "seed {seed}");
         activated += report.marks.of(Mark::SchemaActivated);
     }
-    assert!(activated > 0, "no group got so far");
+    assert!(activated > 0, "no group activated the schema");
 }
 
 #[test]
-fn a_schema_comes_into_force_at_one_op_whatever_else_goes_wrong() {
+fn a_schema_activates_at_one_op_despite_faults() {
     let simulation = Simulation::new(Counter, Counting::default());
     let mut marks = MarkCounts::default();
     for seed in 1..=12 {

@@ -136,14 +136,14 @@ fn an_application_that_keeps_the_contract_passes() {
 }
 
 #[test]
-fn a_refusal_that_changes_the_state_is_found_with_its_op() {
+fn a_refusal_that_changes_the_state_is_reported_with_its_op() {
     let (invariant, group, what) = broken(Bug::KeepsWhatItRefuses);
     assert_eq!((invariant, group), ("ErrorKeepsState", Some(1)));
     assert!(what.starts_with("op ") && what.contains("was rejected and changed it"), "{what}");
 }
 
 #[test]
-fn an_answer_that_does_not_follow_from_the_state_is_found_with_its_op() {
+fn a_nondeterministic_answer_is_found_with_its_op() {
     let (invariant, group, what) = broken(Bug::CountsBesides(Arc::default()));
     assert_eq!((invariant, group), ("ApplyPure", Some(1)));
     // The first entries register clients. The first command of the next entry is the offender.
@@ -154,7 +154,7 @@ fn an_answer_that_does_not_follow_from_the_state_is_found_with_its_op() {
 }
 
 #[test]
-fn a_state_that_nobody_sees_and_that_does_not_follow_is_found_with_its_op() {
+fn hidden_nondeterministic_state_is_found_with_its_op() {
     let (invariant, _, what) = broken(Bug::CountsInSilence(Arc::default()));
     assert_eq!(invariant, "ApplyPure");
     assert!(what.starts_with("op ") && what.contains("leads to two different states"), "{what}");
@@ -172,7 +172,7 @@ fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
     let mut config = quiet_config(&nodes_up_to(3), &["sums", "sums"]);
     config.faults_ns = 60 * SECOND;
     let simulation = Simulation::new(Sums(Bug::Panics), Numbers(Some(1000 * SECOND)));
-    let mut world = simulation.world(config, false).expect("a cluster that can be");
+    let mut world = simulation.world(config, false).expect("the cluster configuration is valid");
     let shown = |world: &World<Sums, Numbers>, group: u32| -> Vec<GroupStatus> {
         let node = |machine: &Machine<Sums>| {
             machine.process.as_ref().and_then(|process| process.node.group_status(GroupId::new(group)))
@@ -186,7 +186,7 @@ fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
     assert!(halted.len() == 3 && halted[0].halted.is_some(), "{halted:?}");
     assert!(halted.iter().all(|status| status.halted == halted[0].halted));
     let applied = |statuses: &[GroupStatus]| statuses.iter().map(|status| status.applied).collect::<Vec<_>>();
-    assert_eq!(applied(&halted), applied(&shown(&world, 1)), "it stands still");
+    assert_eq!(applied(&halted), applied(&shown(&world, 1)), "the halted group applies nothing");
     assert!(others.iter().zip(shown(&world, 2)).all(|(before, after)| before.applied < after.applied));
     assert!(shown(&world, 2).iter().all(|status| status.halted.is_none()));
 }

@@ -21,7 +21,7 @@ use crate::world::World;
 fn parts(config: &WorldConfig) -> BTreeMap<Entity, Hash> {
     let end = WorldTime::from_nanos(config.faults_ns);
     let mut world = World::new(config.clone(), Standard, StandardWorkload::default(), oracle::all(), false)
-        .expect("a cluster that can be");
+        .expect("the cluster configuration is valid");
     world.run_until(end);
     assert_eq!(world.failure(), None, "seed {}", config.seed);
     world.trace_parts().into_iter().collect()
@@ -40,7 +40,7 @@ fn halves(seed: u64) -> WorldConfig {
     let mut config = (0..)
         .map(|more| WorldConfig::of_seed(seed.wrapping_add(more << 32), &["bank", "register"]))
         .find(|config| config.nodes.len() >= 4 && config.groups.len() >= 2 && config.client_ids().len() >= 4)
-        .expect("some seeds are as wanted");
+        .expect("some seed has enough groups and clients");
     for init in &mut config.groups {
         let odd = init.group.get() % 2 == 1;
         init.voters =
@@ -112,25 +112,25 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, max_global_rejects: 3, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_client_that_is_taken_out_leaves_who_shares_no_group_with_it_as_they_were(seed in 1_u64..1 << 30) {
+    fn removing_a_client_does_not_affect_unrelated_groups(seed in 1_u64..1 << 30) {
         let config = halves(seed);
-        concerns_one_half(&config, &config.without_client(3).expect("others ask"), "client 3")?;
+        concerns_one_half(&config, &config.without_client(3).expect("other clients remain"), "client 3")?;
     }
 
     #[test]
-    fn a_node_that_is_taken_out_leaves_who_shares_no_group_with_it_as_they_were(seed in 1_u64..1 << 30) {
+    fn removing_a_node_does_not_affect_unrelated_groups(seed in 1_u64..1 << 30) {
         let config = halves(seed);
-        concerns_one_half(&config, &config.without_node(NodeId::new(3)).expect("others serve"), "node 3")?;
+        concerns_one_half(&config, &config.without_node(NodeId::new(3)).expect("other nodes remain"), "node 3")?;
     }
 
     #[test]
-    fn a_fault_that_is_taken_out_leaves_whom_it_spared_as_they_were(seed in 1_u64..1 << 30) {
+    fn removing_a_fault_does_not_affect_the_nodes_it_spared(seed in 1_u64..1 << 30) {
         let config = halves(seed);
         concerns_one_half(&config, &config.with_faults(|place| place != 0), "a crash")?;
     }
 
     #[test]
-    fn all_faults_of_one_half_that_are_taken_out_leave_the_other_as_it_was(seed in 1_u64..1 << 30) {
+    fn removing_the_faults_of_one_half_does_not_affect_the_other(seed in 1_u64..1 << 30) {
         let config = halves(seed);
         let odd = of_the_odd_half(&config);
         let without = config.with_faults(|place| !odd.contains(&config.plan[place]));

@@ -17,7 +17,7 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 fn world(config: WorldConfig) -> World<Standard, StandardWorkload> {
     World::new(config, Standard, StandardWorkload::default(), oracle::all(), false)
-        .expect("a cluster that can be")
+        .expect("the cluster configuration is valid")
 }
 
 fn seed(seed: u64) -> World<Standard, StandardWorkload> {
@@ -46,7 +46,7 @@ fn three_nodes_serve_and_converge() {
 }
 
 #[test]
-fn the_same_seed_goes_the_same_way_and_another_one_does_not() {
+fn the_same_seed_repeats_its_run_and_another_seed_differs() {
     let hash = |number| {
         let mut world = seed(number);
         world.run();
@@ -57,7 +57,7 @@ fn the_same_seed_goes_the_same_way_and_another_one_does_not() {
 }
 
 #[test]
-fn a_fork_goes_on_as_the_world_it_was_made_from() {
+fn a_cloned_world_continues_like_the_original() {
     let mut world = seed(11);
     world.run_until(WorldTime::from_nanos(20 * SECOND));
     let mut fork = world.clone();

@@ -182,7 +182,7 @@ fn broken(bug: Bug) -> (&'static str, String) {
 
 /// Timers are still pending after the clients finish, and fire during the final checks.
 #[test]
-fn the_end_is_judged_of_replicas_at_rest() {
+fn final_checks_run_on_quiescent_replicas() {
     let simulation = Simulation::new(Clocks(Bug::None), Listener(30_000, BTreeSet::new()));
     for seed in 1..=12 {
         let report = simulation.run(simulation.config_of_seed(seed), None);
@@ -200,14 +200,14 @@ fn a_wakeup_that_changes_nothing_is_found_with_its_op() {
 }
 
 #[test]
-fn an_application_that_never_rests_ends_the_run() {
+fn an_application_that_never_goes_idle_ends_the_run() {
     let (invariant, what) = broken(Bug::NeverRests);
     assert_eq!(invariant, "Heals");
     assert!(what.contains("its application was woken "), "{what}");
 }
 
 #[test]
-fn what_a_snapshot_forgets_is_found_with_its_op() {
+fn state_missing_from_a_snapshot_is_found_with_its_op() {
     let (invariant, what) = broken(Bug::ForgetsWhatIsDue);
     assert_eq!(invariant, "RestoreKeepsState");
     assert!(what.starts_with("op ") && what.contains("next wake-up is None instead of Some("), "{what}");
@@ -220,6 +220,6 @@ fn what_a_snapshot_forgets_is_found_with_its_op() {
 }
 
 #[test]
-fn what_is_emitted_twice_is_found_by_the_workload() {
+fn a_duplicate_emission_is_found_by_the_workload() {
     assert_eq!(broken(Bug::StrikesTwice), ("Workload", "a clock strikes twice".to_owned()));
 }

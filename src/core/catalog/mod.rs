@@ -379,7 +379,7 @@ mod tests {
     use crate::types::Nanos;
 
     #[test]
-    fn a_topic_is_made_once_and_keeps_its_partitions() {
+    fn a_topic_is_created_once_and_keeps_its_partitions() {
         let mut state = CatalogState::default();
         let made = state.create("a".to_string(), 4, TopicConfig::default()).expect("a new topic");
         assert_eq!((made.number, made.config.revision), (1, 1));
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_keeps_what_its_consumer_group_was_made_with() {
+    fn an_endpoint_keeps_the_original_options_of_its_consumer_group() {
         let endpoint = |name: &str| Endpoint {
             name: name.to_string(),
             target: "https://hooks.example.com/in".to_string(),
@@ -448,13 +448,13 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_was_deleted_goes_with_its_partitions_and_its_number_is_never_anothers() {
+    fn deleting_a_topic_removes_its_partitions_and_never_reuses_its_number() {
         let mut state = CatalogState::default();
         let (name, config) = ("a".to_string(), TopicConfig::default());
         let made = state.create(name.clone(), 1, config.clone()).expect("a new topic");
         let remove = |number| CatalogCommand::Remove { name: "a".to_string(), number };
         let unknown = Err(CatalogError::UnknownTopic(name.clone()));
-        assert_eq!(state.execute(remove(1)), unknown, "it is there to stay");
+        assert_eq!(state.execute(remove(1)), unknown, "the topic is not being deleted");
         let going = Topic { is_going: true, ..made };
         for _ in 0..2 {
             assert_eq!(state.execute(CatalogCommand::Delete { name: name.clone() }), Ok(going.clone()));
@@ -472,7 +472,7 @@ mod tests {
             assert_eq!(state.execute(pause.clone()), Ok(again.clone()), "once");
         }
         let altered = state.execute(CatalogCommand::Alter { name, config }).expect("there");
-        assert!(altered.config.is_paused, "an order of its own has it go on");
+        assert!(altered.config.is_paused, "only a resume request unpauses the topic");
     }
 
     #[test]
@@ -485,7 +485,9 @@ mod tests {
         while let Some(from) = cursor {
             let mut slice = alloc::vec::Vec::new();
             cursor = Catalog.snapshot(&state, from, &mut slice);
-            Catalog.restore(&mut restored, Catalog::SCHEMA, &slice).expect("its own slice");
+            Catalog
+                .restore(&mut restored, Catalog::SCHEMA, &slice)
+                .expect("the catalog restores its own slice");
             slices += 1;
         }
         assert!(slices > 1);

@@ -67,7 +67,7 @@ proptest! {
         let mut bytes = framed(3, &body);
         let place = place.index(bytes.len());
         bytes[place] ^= 1 << bit;
-        let error = read(&bytes).expect_err("a damaged frame is never a frame, nor waited for");
+        let error = read(&bytes).expect_err("a damaged frame is an error");
         match place {
             0..4 => prop_assert!(matches!(error, FrameError::Magic { .. }), "{}", error),
             4..FRAME_HEADER_BYTES => prop_assert_eq!(error, FrameError::HeaderChecksum),
@@ -76,7 +76,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_a_frame_an_error_or_a_beginning(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
+    fn any_bytes_are_a_frame_an_error_or_incomplete(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
         let mut stream = BytesMut::from(bytes.as_slice());
         let taken = matches!(read_frame(&mut stream), Ok(Some(_)));
         prop_assert_eq!(stream.len() < bytes.len(), taken, "only a whole frame is taken from the stream");
@@ -157,7 +157,7 @@ fn a_handshake_uses_the_newest_shared_version() {
 }
 
 #[test]
-fn a_length_that_no_body_has_does_not_make_a_decoder_allocate() {
+fn an_oversized_length_does_not_make_a_decoder_allocate() {
     // A length prefix that claims 2^60 elements, with no data after it.
     let bytes = (1_u64 << 60).to_le_bytes();
     assert!(matches!(decode::<Vec<u64>>(&bytes), Err(CodecError::Malformed(_))));

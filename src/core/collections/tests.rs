@@ -164,7 +164,7 @@ proptest! {
     }
 
     #[test]
-    fn a_radix_map_finds_what_lies_between_two_numbers(
+    fn a_radix_map_answers_range_queries(
         keys in prop::collection::btree_set(0_u16..400, 0..300),
         ends in (0_u16..400, 0_u16..400),
     ) {
@@ -267,7 +267,7 @@ proptest! {
 }
 
 #[test]
-fn what_grows_and_shrinks_a_lot_is_ordered_all_the_while() {
+fn order_is_kept_through_heavy_growth_and_shrinkage() {
     let mut map = PersistentMap::default();
     let scattered = |n: u32| n.wrapping_mul(2_654_435_761);
     for n in 0..20_000 {

@@ -184,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn one_clock_far_off_is_outvoted_also_when_it_is_ones_own() {
+    fn one_outlier_is_outvoted_even_if_it_is_the_local_clock() {
         assert_eq!(interval(&[5, 3_600_000], 2), ms(-5, 10));
         let far = interval(&[3_600_000, 3_600_004], 2).expect("two agree");
         assert_eq!(Some(far), ms(3_599_994, 3_600_012));
         let own = Wall::from_nanos(100_000 * MS);
         let middle = Timestamp::from_nanos(own.as_nanos() + 3_600_003 * MS);
-        assert_eq!(far.time(own), middle, "the own clock is an hour behind");
+        assert_eq!(far.time(own), middle, "the local clock is an hour behind");
         let close = interval(&[5, -5], 2).expect("all agree");
         assert_eq!(close.time(own), Timestamp::from_nanos(own.as_nanos()));
     }
@@ -229,7 +229,7 @@ mod tests {
             clock.samples[&NodeId::new(2)] == sample
         };
         assert!(!hear(&mut clock, 400, 3));
-        assert!(hear(&mut clock, 600, 3), "by now it says no less");
+        assert!(hear(&mut clock, 600, 3), "the older sample is no longer more precise");
         assert!(!hear(&mut clock, 700, 11));
         assert!(hear(&mut clock, 1601, 11), "the other one is too old");
         let at = Now { monotonic: after(1601), wall: Wall::from_nanos(101_601 * MS) };

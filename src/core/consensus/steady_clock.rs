@@ -93,14 +93,14 @@ mod tests {
     #[test]
     fn a_short_lived_jump_is_ignored() {
         let mut clock = SteadyClock::default();
-        assert_eq!(read(&mut clock, 0, 0), 0, "the first word is believed");
+        assert_eq!(read(&mut clock, 0, 0), 0, "the first reading is accepted");
         for at in (1000..10_000).step_by(100) {
             assert_eq!(read(&mut clock, at, at + HOUR_MS), at);
             assert!(clock.leaps());
         }
         assert_eq!(read(&mut clock, 10_000, 10_000), 10_000);
         assert!(!clock.leaps());
-        assert_eq!(read(&mut clock, 10_100, 10_100 + HOUR_MS), 10_100, "it begins anew");
+        assert_eq!(read(&mut clock, 10_100, 10_100 + HOUR_MS), 10_100, "the observation period restarts");
     }
 
     #[test]

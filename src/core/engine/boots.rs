@@ -175,20 +175,23 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_went_on_is_the_one_that_was_known() {
+    fn a_directory_that_advanced_is_no_rollback() {
         let boots = started(40);
         assert_eq!(boots.kept.len(), KEPT);
-        assert_eq!(judge(&boots, Witnessed::default()), Ok(()), "nobody has heard of it");
+        assert_eq!(judge(&boots, Witnessed::default()), Ok(()), "no peer has recorded a boot");
         for start in 1..40 {
-            assert_eq!(judge(&boots, heard(start, 10 * start)), Ok(()), "start {start}");
+            assert_eq!(judge(&boots, heard(start, 10 * start)), Ok(()), "boot {start}");
         }
         assert_eq!(judge(&boots, heard(40, 1_000)), Ok(()), "this process wrote them");
-        assert!(judge(&boots, heard(40, 1_001)).is_err(), "it was put back with its memory");
+        assert!(
+            judge(&boots, heard(40, 1_001)).is_err(),
+            "the disk was rolled back together with the process memory"
+        );
     }
 
     #[test]
-    fn a_directory_with_fewer_starts_is_an_old_one() {
-        let error = judge(&started(3), heard(4, 0)).expect_err("start 4 was heard");
+    fn a_directory_with_fewer_boots_is_a_rollback() {
+        let error = judge(&started(3), heard(4, 0)).expect_err("a peer recorded boot 4");
         assert!(error.contains("start 4") && error.contains("start 3"), "{error}");
     }
 
@@ -197,7 +200,7 @@ mod tests {
         for start in [30, 38] {
             let mut other = heard(start, 0);
             other.boot.nonce += 1;
-            let error = judge(&started(40), other).expect_err("the peer heard another one");
+            let error = judge(&started(40), other).expect_err("the peer recorded a different boot");
             assert!(error.contains("another copy"), "{error}");
         }
     }
@@ -209,7 +212,7 @@ mod tests {
             old.begin(nonce(start) + 1, 10 * start);
         }
         assert_eq!(old.kept.len(), 4);
-        assert_eq!(judge(&old, heard(3, 30)), Ok(()), "start 4 found 40 flushes");
+        assert_eq!(judge(&old, heard(3, 30)), Ok(()), "boot 4 recovered 40 flushes");
         for known in [heard(3, 41), heard(4, 0), heard(20, 0)] {
             assert!(judge(&old, known).is_err(), "{known}");
         }
@@ -228,9 +231,9 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_the_flushes_of_a_start_is_one_from_before_them() {
+    fn a_directory_missing_flushes_of_a_boot_is_a_rollback() {
         for start in [2, 20, 39] {
-            let error = judge(&started(40), heard(start, 10_000)).expect_err("they are missing");
+            let error = judge(&started(40), heard(start, 10_000)).expect_err("the flushes are missing");
             assert!(error.contains("flush 10000"), "{error}");
         }
     }

@@ -277,7 +277,7 @@ mod tests {
     fn list(dead: &DeadSideEffects, after: Option<(Op, Place)>) -> DeadPage {
         match dead.query(&DeadQuery::List { after }) {
             DeadView::List(page) => page,
-            DeadView::Show(_) => panic!("a list was asked for"),
+            DeadView::Show(_) => panic!("the query requested a list"),
         }
     }
 
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_show_each_once_in_the_order_in_which_they_were_given_up() {
+    fn pages_list_each_dead_letter_once_in_order() {
         let mut all = DeadSideEffects::default();
         let why = Blob::from(vec![1; 4096]);
         (1..=600).for_each(|number| all.put(Dead { why: why.clone(), ..dead(number, 0) }, &mut NoMarks));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_target_is_shown_in_part_and_the_whole_of_it_on_demand() {
+    fn a_long_target_is_truncated_in_lists_and_complete_on_demand() {
         let mut all = DeadSideEffects::default();
         let side_effect = SideEffect::new("\u{20ac}".repeat(1000), Blob::default(), Retry::default());
         let dead = Dead { side_effect: side_effect.expect("short enough"), ..dead(1, 0) };

@@ -220,28 +220,28 @@ mod tests {
     }
 
     #[test]
-    fn sessions_used_least_recently_go_when_outcomes_take_too_many_bytes_and_are_refused_from_then_on() {
+    fn lru_sessions_are_evicted_over_the_byte_limit_and_then_refused() {
         let mut sessions = opened(4, 100);
         answer(&mut sessions, (2, 1), 10, 40);
         answer(&mut sessions, (1, 1), 11, 40);
         answer(&mut sessions, (3, 1), 12, 20);
-        assert_eq!(open(&sessions), [1, 2, 3, 4], "as many as may be");
+        assert_eq!(open(&sessions), [1, 2, 3, 4], "the session limit is reached");
         answer(&mut sessions, (1, 2), 13, 41);
         assert_eq!(open(&sessions), [1, 3], "4 has not been used since it was opened, and 2 not since op 10");
         assert_eq!(sessions.admit(&command(2, 2)), Admission::Refused(Outcome::Evicted));
         let kept = Admission::Answered(Op::new(13), Outcome::Done(Blob::from(vec![7; 41])));
         assert_eq!(sessions.admit(&command(1, 2)), kept);
         answer(&mut sessions, (3, 2), 14, 101);
-        assert_eq!(open(&sessions), [3], "the last one is kept, whatever it takes");
+        assert_eq!(open(&sessions), [3], "the last session is retained regardless of size");
         answer(&mut sessions, (3, 3), 15, 0);
         sessions.register(ClientId::new(5), Op::new(16), 0);
         let session = CommandInPlace { session: SessionId::new(16), ..command(5, 1) };
         sessions.record(&session, Op::new(17), 0, Outcome::Refused(Blob::from(vec![7; 100])));
-        assert_eq!((sessions.len(), sessions.bytes), (2, 100), "what is kept no more is not counted");
+        assert_eq!((sessions.len(), sessions.bytes), (2, 100), "evicted sessions are not counted");
     }
 
     #[test]
-    fn sessions_that_a_snapshot_holds_go_in_the_same_order() {
+    fn restored_sessions_keep_their_eviction_order() {
         let mut sessions = opened(3, 100);
         answer(&mut sessions, (1, 1), 10, 40);
         answer(&mut sessions, (2, 1), 11, 40);

@@ -65,7 +65,8 @@ impl ChrApplication for Emitter {
 
 fn side_effect() -> SideEffect {
     let retry = Retry { attempts_max: 3, first: Nanos::from_secs(1), most: Nanos::from_secs(60) };
-    SideEffect::new("there".to_string(), Blob::from(b"do it".to_vec()), retry).expect("a short one")
+    SideEffect::new("there".to_string(), Blob::from(b"do it".to_vec()), retry)
+        .expect("the side effect is within the size limit")
 }
 
 fn init() -> GroupInit {
@@ -97,7 +98,7 @@ impl Applied {
         let entry = Entry::next(&self.last, kind, View::new(1), timestamp, payload);
         self.last = *entry.header();
         let mut executed = Vec::new();
-        self.executor.apply(&entry, &mut executed, &mut NoMarks).expect("it executes all");
+        self.executor.apply(&entry, &mut executed, &mut NoMarks).expect("the entry applies");
         executed
     }
 
@@ -152,7 +153,7 @@ fn failed(rest_ms: u64) -> AttemptResult {
 }
 
 #[test]
-fn side_effects_are_numbered_by_entry_and_those_of_a_refused_command_are_none() {
+fn side_effects_are_numbered_by_entry_and_a_refused_command_emits_none() {
     let mut applied = Applied::new();
     let outcomes = applied.emit(1, &[[2, 0], [1, 9], [1, 0]]);
     assert_eq!(applied.pending(), [place(2, 0), place(2, 1), place(2, 2)]);
@@ -202,7 +203,7 @@ fn a_redrive_keeps_the_key_and_resets_the_attempt_limit() {
     assert_eq!((applied.pending(), applied.dead()), (vec![place(2, 0)], 0));
     applied.order(EntryKind::Redrive, id);
     applied.order(EntryKind::Discard, id);
-    assert_eq!(applied.pending(), [place(2, 0)], "what is not dead is nothing to redrive or discard");
+    assert_eq!(applied.pending(), [place(2, 0)], "only dead letters can be redriven or discarded");
     for attempt in 2..=4 {
         assert_eq!(applied.pending(), [place(2, 0)]);
         applied.report(place(2, 0), attempt, failed(0));
@@ -218,7 +219,7 @@ fn a_redrive_keeps_the_key_and_resets_the_attempt_limit() {
 }
 
 #[test]
-fn what_is_discarded_is_never_tried_again() {
+fn a_discarded_side_effect_is_never_retried() {
     let mut applied = Applied::new();
     applied.emit(1, &[[1, 0]]);
     applied.report(place(2, 0), 1, AttemptResult::Refused(Blob::default()));
@@ -248,7 +249,7 @@ fn an_unexpected_attempt_result_panics() {
 }
 
 #[test]
-fn a_snapshot_holds_what_has_not_ended_and_how_often_it_failed() {
+fn a_snapshot_holds_pending_side_effects_and_their_failure_counts() {
     let mut applied = Applied::new();
     applied.emit(1, &[[2, 0]]);
     applied.report(place(2, 1), 1, failed(5));
@@ -282,7 +283,7 @@ fn a_snapshot_holds_what_has_not_ended_and_how_often_it_failed() {
 }
 
 #[test]
-fn what_is_emitted_is_part_of_the_digest() {
+fn emitted_side_effects_are_part_of_the_digest() {
     let digest = |count| {
         let mut applied = Applied::new();
         applied.emit(1, &[[count, 0]]);
@@ -333,7 +334,7 @@ fn a_primary_tries_each_side_effect_once_at_a_time_and_few_at_once() {
     assert_eq!(begun[0].id, SideEffectId::of(&init(), place(2, 0)));
     assert_eq!(acting.attend(1, Some(4)), []);
     acting.ended(&begun[0], AttemptResult::Done(Blob::default()));
-    assert_eq!(acting.attend(2, Some(4)), [], "its end is not committed yet");
+    assert_eq!(acting.attend(2, Some(4)), [], "the outcome is not committed yet");
     acting.commit_reports();
     assert_eq!(acting.attend(2, Some(4))[0].place, place(2, 2));
 }
@@ -347,8 +348,8 @@ fn a_timeout_fails_the_attempt_and_the_backoff_doubles() {
     assert_eq!(acting.attend(10, Some(1)), []);
     acting.ended(&first[0], AttemptResult::Done(Blob::default()));
     acting.commit_reports();
-    assert_eq!(acting.applied.pending(), [place(2, 0)], "what came too late does not count");
-    assert_eq!(acting.attend(10, Some(1)), [], "it rests for a second");
+    assert_eq!(acting.applied.pending(), [place(2, 0)], "a late result is ignored");
+    assert_eq!(acting.attend(10, Some(1)), [], "the backoff lasts a second");
     let second = acting.attend(11, Some(1));
     assert_eq!(second[0].number, 2);
     acting.ended(&second[0], failed(0));
@@ -359,10 +360,10 @@ fn a_timeout_fails_the_attempt_and_the_backoff_doubles() {
 }
 
 #[test]
-fn what_is_redriven_is_begun_once_and_the_late_end_of_an_earlier_attempt_ends_no_later_one() {
+fn a_redrive_starts_once_and_ignores_late_results_of_earlier_attempts() {
     let mut acting = Acting { applied: Applied::new(), manager: SideEffectManager::default() };
     acting.applied.emit(1, &[[1, 0]]);
-    let first = acting.attend(0, Some(1)).pop().expect("it is begun");
+    let first = acting.attend(0, Some(1)).pop().expect("an attempt starts");
     acting.ended(&first, AttemptResult::Refused(Blob::default()));
     // Both entries are applied before the manager next scans the outbox.
     acting.commit_reports();
@@ -376,7 +377,7 @@ fn what_is_redriven_is_begun_once_and_the_late_end_of_an_earlier_attempt_ends_no
     acting.commit_reports();
     assert_eq!(acting.attend(2, Some(1)), []);
     acting.applied.order(EntryKind::Redrive, first.id);
-    assert_eq!(acting.attend(3, Some(1)).len(), 1, "also when it looks in between");
+    assert_eq!(acting.attend(3, Some(1)).len(), 1, "an intervening poll changes nothing");
     let begun = acting.attend(3, Some(2));
     assert_eq!(
         begun.iter().map(|attempt| attempt.number).collect::<Vec<_>>(),
@@ -386,7 +387,7 @@ fn what_is_redriven_is_begun_once_and_the_late_end_of_an_earlier_attempt_ends_no
 }
 
 #[test]
-fn an_entry_of_outcomes_is_no_longer_than_it_may_be_and_holds_one_at_least() {
+fn an_outcome_entry_is_bounded_and_holds_at_least_one_report() {
     let mut acting = Acting { applied: Applied::new(), manager: SideEffectManager::default() };
     acting.applied.emit(1, &[[2, 0]]);
     let begun = acting.attend(0, Some(1));
@@ -515,14 +516,15 @@ fn a_snapshot_includes_skipped_events() {
     let mut saved = ByteWriter::default();
     let mut writer = applied.executor.snapshot(applied.last);
     while writer.go_on(1, &mut saved) {}
-    let (executor, _) = Executor::restore(Emitter, init(), saved.as_slice()).expect("its own");
+    let (executor, _) =
+        Executor::restore(Emitter, init(), saved.as_slice()).expect("the executor restores its own snapshot");
     applied.executor = executor;
     applied.entry(EntryKind::Skip, Bytes::from(codec::encode(&event(2, 0))));
     assert_eq!(applied.executor.applied(), Op::new(3));
 }
 
 #[test]
-fn an_answer_that_no_frame_holds_halts_the_group_where_it_is_given() {
+fn an_oversized_answer_halts_the_group_at_its_op() {
     let mut log = Applied { executor: Executor::new(Emitter, init()), last: init().genesis() };
     let mut executor = Executor::new(Verbose, init());
     let register = entry_of(&log, &Command::register(ClientId::new(1)));
@@ -565,7 +567,7 @@ impl ChrApplication for Verbose {
 }
 
 #[test]
-fn a_schema_that_this_build_does_not_know_halts_the_group_for_good() {
+fn an_unknown_schema_halts_the_group_permanently() {
     let mut applied = Applied::new();
     let halt = applied.halt_at(EntryKind::Activation, codec::encode(&Schema(2)));
     assert_eq!((halt.place, halt.skippable), (event(2, 0), false));

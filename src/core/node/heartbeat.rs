@@ -498,7 +498,7 @@ mod tests {
         let mut b = node(4, A, known(7, 5));
         let first = beat_of(&mut b, A, 50);
         assert_eq!(hear(&mut a, B, &first), Heard::First);
-        assert_eq!(a.boot_to_record(B), None, "it has not shown that it knows of start 3");
+        assert_eq!(a.boot_to_record(B), None, "the peer has not acknowledged boot 3");
         assert_eq!(hear(&mut b, A, &beat_of(&mut a, B, 9)), Heard::First);
         let second = beat_of(&mut b, A, 50);
         assert_eq!(hear(&mut a, B, &second), Heard::SameBoot);
@@ -519,7 +519,7 @@ mod tests {
         assert!(a.set_recorded(B, known(4, 50)));
         let other = Heartbeat { boot: BootId { nonce: 1, ..boot(5) }, ..acknowledges };
         hear(&mut a, B, &other);
-        assert_eq!(a.boot_to_record(B), None, "what it has heard was of start 3");
+        assert_eq!(a.boot_to_record(B), None, "the acknowledgement was for boot 3");
     }
 
     #[test]
@@ -530,7 +530,7 @@ mod tests {
         hear(&mut again, A, &beat_of(&mut a, B, 9));
         hear(&mut a, B, &beat_of(&mut b, A, 200));
         hear(&mut a, B, &beat_of(&mut again, A, 60));
-        assert_eq!(a.boot_to_record(B), None, "what it has heard was of flush 40");
+        assert_eq!(a.boot_to_record(B), None, "the acknowledgement was for flush 40");
         hear(&mut again, A, &beat_of(&mut a, B, 9));
         hear(&mut a, B, &beat_of(&mut again, A, 60));
         assert_eq!(a.boot_to_record(B), Some(known(4, 60)));
@@ -577,7 +577,7 @@ mod tests {
         let sample = |round_trip| ClockSample { taken: at(160), wall: Wall::from_nanos(5), round_trip };
         assert_eq!(beat(50).sample(at(160)), Some(sample(ms(10))));
         assert_eq!(beat(60).sample(at(160)), Some(sample(ms(0))));
-        assert_eq!(beat(61).sample(at(160)), None, "it was held for longer than it was away");
+        assert_eq!(beat(61).sample(at(160)), None, "the hold time exceeds the round trip");
     }
 
     #[test]

@@ -174,7 +174,7 @@ mod tests {
     fn released_message_encodings_never_change() {
         for (version, lines) in GOLDEN {
             for line in lines.lines() {
-                let (words, bytes) = line.rsplit_once(' ').expect("words, and bytes behind them");
+                let (words, bytes) = line.rsplit_once(' ').expect("each line has a message and its encoding");
                 let message: Message = words.parse().expect("a message");
                 let said = encode(&Worded(version, &message));
                 assert_eq!(hex(&said), bytes, "{version:?} {words}");

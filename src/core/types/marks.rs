@@ -285,7 +285,7 @@ mod tests {
     use super::{Mark, NoMarks};
 
     #[test]
-    fn no_marks_take_no_room() {
+    fn disabled_marks_are_zero_sized() {
         assert_eq!(size_of::<NoMarks>(), 0);
     }
 

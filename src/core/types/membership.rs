@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_learns_before_it_votes_and_the_primary_keeps_leading() {
+    fn a_node_joins_as_a_learner_and_the_primary_keeps_leading() {
         let three = founding(&[1, 2, 3]);
         assert_eq!(three.primary_of(three.first_view), NodeId::new(2), "spread by group");
         let learns = apply(&three, &add(9)).expect("room");
@@ -356,13 +356,17 @@ mod tests {
         assert_eq!((&gone.voters, &gone.former), (&nodes(&[1, 3]), &nodes(&[2])));
         assert_eq!(gone.primary_of(gone.first_view), NodeId::new(1));
         assert!(gone.concerns(NodeId::new(2)) && !gone.is_member(NodeId::new(2)));
-        let mut next = apply(&gone, &add(2)).expect("it comes again");
+        let mut next = apply(&gone, &add(2)).expect("a removed node can rejoin");
         assert!(next.is_member(NodeId::new(2)) && next.former.is_empty());
         for node in [2, 3, 4, 5, 6] {
             next = apply(&next, &add(node + 10)).expect("room");
             next = apply(&next, &remove(node + 10)).expect("it is there");
         }
-        assert_eq!(next.former, nodes(&[13, 14, 15, 16]), "those that left last");
+        assert_eq!(
+            next.former,
+            nodes(&[13, 14, 15, 16]),
+            "only the most recently removed nodes are remembered"
+        );
     }
 
     #[test]

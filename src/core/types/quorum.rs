@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_counts_once_and_where_it_counts_at_all() {
+    fn a_replica_counts_once_and_only_in_its_own_majority() {
         let mut set = ReplicaSet::default();
         assert!(set.insert(2));
         assert!(!set.insert(2));

@@ -82,7 +82,7 @@ proptest! {
     }
 
     #[test]
-    fn a_commit_index_keeps_none_apart_from_the_genesis(op in 0..u64::MAX) {
+    fn a_commit_index_distinguishes_none_from_the_genesis(op in 0..u64::MAX) {
         let at = CommitIndex::At(Op::new(op));
         prop_assert_eq!(CommitIndex::from_layout(at.to_layout()), at);
         prop_assert!(at.to_layout() != CommitIndex::None.to_layout());
@@ -131,7 +131,7 @@ fn invalid_bootstrap_parameters_are_rejected() {
 }
 
 #[test]
-fn groups_founded_differently_have_different_geneses() {
+fn different_bootstrap_parameters_give_different_genesis_entries() {
     let other_kind = GroupInit { kind: String::from("register"), ..init(5) };
     let other_cluster = GroupInit { cluster: ClusterId::new(10), ..init(5) };
     let hashes = [init(5), init(6), other_kind, other_cluster].map(|init| init.genesis().hash());
@@ -161,7 +161,7 @@ fn counts_that_no_running_system_reaches_are_refused() {
 }
 
 #[test]
-fn pieces_of_any_length_hash_as_what_they_are_together() {
+fn pieces_of_any_length_hash_like_their_concatenation() {
     let bytes: Vec<u8> = (0..=u8::MAX).collect();
     for length in 0..bytes.len() {
         let (front, back) = bytes[..length].split_at(length / 3);

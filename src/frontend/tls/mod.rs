@@ -57,7 +57,8 @@ impl ServerTls {
             (Some(path), Some(authorities)) => {
                 let roots = Arc::new(trusted(path, authorities.clone())?);
                 let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
-                builder.with_client_cert_verifier(verifier.expect("there is an authority in it"))
+                builder
+                    .with_client_cert_verifier(verifier.expect("the root store has a certificate authority"))
             }
             _ => builder.with_no_client_auth(),
         };

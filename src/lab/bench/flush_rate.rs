@@ -149,7 +149,7 @@ mod tests {
     use super::waits_behind;
 
     #[test]
-    fn a_stall_counts_for_all_who_come_meanwhile() {
+    fn a_stall_counts_for_every_request_that_arrives_during_it() {
         let waits: Vec<u64> = waits_behind(&[10_000, 30_000, 10_000]).collect();
         assert_eq!(waits, [30_000, 10_000, 20_000, 30_000]);
     }

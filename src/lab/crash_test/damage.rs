@@ -160,7 +160,7 @@ mod tests {
     use super::{BLOCK, Damaged, Loss};
 
     #[test]
-    fn damage_explains_the_loss_of_what_it_hit_and_no_other() {
+    fn damage_explains_only_the_loss_of_what_it_hit() {
         let group = GroupId::new(1);
         let flush = |(number, slot, block)| {
             let what = RecordName::Entry(group, Op::new(number));

@@ -29,7 +29,7 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn a_file_says_all_and_defaults_fill_in() {
+fn a_file_sets_any_key_and_defaults_fill_the_rest() {
     let config = resolve(Settings::new(), WHOLE).unwrap();
     assert_eq!(config.data_dir, PathBuf::from("/var/lib/chronon"));
     assert_eq!((config.cluster.get(), config.node.get()), (0xc0ffee, 2));
@@ -50,7 +50,7 @@ fn io_uring_is_the_default_if_built_and_an_error_if_not() {
 }
 
 #[test]
-fn how_far_clocks_may_be_off_is_bounded() {
+fn the_allowed_clock_offset_is_bounded() {
     let config = resolve(Settings::new(), &format!("{WHOLE}clock_tolerance_ms = 2000")).unwrap();
     assert_eq!(config.clock_tolerance, Nanos::from_millis(2000));
     let config = resolve(Settings::new(), &format!("{WHOLE}clock_tolerance_ms = \"1s\"")).unwrap();
@@ -128,14 +128,14 @@ fn the_sample_has_every_key() {
 }
 
 #[test]
-fn a_flag_has_the_word_over_the_file() {
+fn a_flag_overrides_the_file() {
     let given = Given { text: "7".to_owned(), source: Source::Flag("--node".to_owned()) };
     let config = resolve(Settings::from([("node", given)]), WHOLE).unwrap();
     assert_eq!(config.node.get(), 7);
 }
 
 #[test]
-fn errors_name_place_key_value_and_what_is_allowed() {
+fn errors_name_the_source_key_value_and_allowed_values() {
     assert_eq!(
         error("node = 1\n  colour = 3"),
         "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, chronosdb"

@@ -148,7 +148,7 @@ impl IoUringDisk {
 
     /// Returns false if the ring or the buffers ran out before the whole write was pushed.
     fn push_write(&mut self, number: u64) -> bool {
-        let write = self.writes.get_mut(&number).expect("it was just looked at");
+        let write = self.writes.get_mut(&number).expect("the write is in the table");
         let length = write.data.bytes();
         match self.files.slot(&mut self.ring, &self.directory, write.file, Direction::Write) {
             Err(error) => {
@@ -196,13 +196,14 @@ impl IoUringDisk {
     fn finished(&mut self, Finished { transfer, result }: Finished) {
         match transfer.memory {
             Memory::Room(room) => {
-                let Read { id, file, .. } = self.reads.remove(&transfer.token).expect("a read is over once");
+                let Read { id, file, .. } =
+                    self.reads.remove(&transfer.token).expect("a read completes once");
                 let bytes = result.map(|()| DiskOutcome::Read(Blob(room.into_bytes())));
                 self.done.push(DiskDone { id, outcome: outcome(&self.directory, "read", file, bytes) });
             }
             memory => {
                 self.buffers.recycle(memory);
-                let write = self.writes.get_mut(&transfer.token).expect("a write is over once");
+                let write = self.writes.get_mut(&transfer.token).expect("a write completes once");
                 write.pieces -= 1;
                 let piece = outcome(&self.directory, "write", write.file, result.map(|()| DiskOutcome::Done));
                 if piece != DiskOutcome::Done {

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_finished_together_are_in_place_only_then_and_fail_each_by_itself() {
+    fn batched_files_appear_only_when_finished_and_fail_independently() {
         let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let folder = tempfile::tempdir_in(beside).unwrap();
         let directory = DataDirectory::create(&folder.path().join("node")).unwrap();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_takes_the_place_of_one_that_is_kept_no_more_and_holds_nothing_of_it() {
+    fn a_chunk_reuses_a_dropped_file_without_its_contents() {
         let beside = std::env::current_exe().unwrap().parent().unwrap().to_owned();
         let folder = tempfile::tempdir_in(beside).unwrap();
         let directory = DataDirectory::create(&folder.path().join("node")).unwrap();

@@ -167,7 +167,7 @@ impl Ring {
 
     /// Queues a transfer for [`Ring::enter`] to submit. The ring must have room.
     pub(crate) fn push(&mut self, transfer: Transfer) {
-        assert!(transfer.bytes <= transfer.memory.len(), "it fits its memory");
+        assert!(transfer.bytes <= transfer.memory.len(), "the transfer fits its buffer");
         let index = self.free.pop().expect("the caller checks has_room");
         self.flights[index] = Some(Flight { transfer, moved: 0 });
         self.ask(index);
@@ -175,12 +175,12 @@ impl Ring {
 
     /// Queues a submission entry for the remaining bytes of a flight.
     fn ask(&mut self, index: usize) {
-        let flight = self.flights[index].as_mut().expect("the flight is in the table");
+        let flight = self.flights[index].as_mut().expect("the transfer is in the table");
         let entry = flight.entry().user_data(index as u64);
         // SAFETY: the flight owns the memory and stays in the table until it completes. Dropping
         // the ring waits for that.
         let pushed = unsafe { self.ring.submission().push(&entry) };
-        pushed.expect("the queue has a place for each flight, and each has one entry in it at most");
+        pushed.expect("the submission queue has a slot for every transfer in flight");
     }
 
     /// Submits the queued transfers and collects completions.
@@ -233,7 +233,7 @@ impl Ring {
     /// transfers.
     pub(crate) fn next_finished(&mut self) -> Option<Finished> {
         while let Some((index, word)) = self.arrived.pop_front() {
-            let flight = self.flights[index].as_mut().expect("a completion belongs to a flight");
+            let flight = self.flights[index].as_mut().expect("a completion belongs to a transfer in flight");
             let result = match usize::try_from(word) {
                 Err(_) => Err(io::Error::from_raw_os_error(-word)),
                 Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -73,7 +73,7 @@ mod tests {
     use super::Age;
 
     #[test]
-    fn the_age_of_the_oldest_is_told_even_when_an_older_one_has_hidden_it() {
+    fn the_oldest_age_is_reported_even_if_an_older_event_hid_it() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         let mut age = Age::default();
         age.note(10, Some(9), start);

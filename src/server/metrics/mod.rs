@@ -97,7 +97,7 @@ mod tests {
     use chronon_wire::status::{GroupReport, StatusReport};
 
     #[test]
-    fn what_was_counted_is_written_with_base_units_and_no_empty_help() {
+    fn metrics_are_exported_with_base_units_and_help_texts() {
         let metrics = Metrics::default();
         metrics.gateway.published("accepted", 3, Duration::from_millis(2));
         metrics.gateway.delivered(1, Duration::from_millis(7));

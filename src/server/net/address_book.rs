@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn who_listens_everywhere_is_where_it_is_reached() {
+    fn a_wildcard_listener_gets_the_address_that_reached_it() {
         assert_eq!(found("10.0.0.7:9100", "10.0.0.2"), Some(at("10.0.0.7:9100")));
         assert_eq!(found("0.0.0.0:9100", "10.0.0.2"), Some(at("10.0.0.2:9100")));
         assert_eq!(found("127.0.0.1:9100", "10.0.0.2"), Some(at("10.0.0.2:9100")));
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_operator_told_holds() {
+    fn a_configured_address_takes_precedence() {
         let (one, two, three) = (NodeId::new(1), NodeId::new(2), NodeId::new(3));
         let book = AddressBook::new(BTreeMap::from([(one, at("10.0.0.1:1")), (two, at("10.0.0.2:1"))]));
         assert_eq!(book.find(three), None);

@@ -111,7 +111,7 @@ mod tests {
     use super::Place;
 
     #[test]
-    fn a_place_is_an_address_or_a_name_with_a_port() {
+    fn a_peer_location_is_an_address_or_a_host_name_with_a_port() {
         for right in ["10.0.0.1:9200", "[fd00::1]:9200", "localhost:1", "node-1.chronon.svc:9200"] {
             assert_eq!(right.parse::<Place>().unwrap().to_string(), right);
         }

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_cut_off_that_cannot_reach_a_majority_or_who_leads() {
+    fn a_node_is_cut_off_if_it_cannot_reach_a_majority_or_the_primary() {
         let majority = |what: &str| Some(CutOff::FromMajority(what.to_owned()));
         let leader = |what: &str| Some(CutOff::FromLeader(what.to_owned()));
         assert_eq!(report(&[2, 3], Some(2)).cut_off(), None);

@@ -80,7 +80,7 @@ fn command(number: u64, body: &EventsCommand) -> Command {
 }
 
 #[test]
-fn a_request_that_came_twice_is_executed_once_and_heard_of_by_either_answer() {
+fn a_duplicate_request_executes_once_and_either_reply_is_accepted() {
     let mut log = Log::new();
     log.commits(&[&Command::register(ClientId::new(1))]);
     let open = command(1, &EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 });
@@ -88,7 +88,7 @@ fn a_request_that_came_twice_is_executed_once_and_heard_of_by_either_answer() {
     let events = vec![new_event("a", Due::In(0), None)];
     let publish = command(2, &EventsCommand::Publish { topic: topic(), events });
     let answers = log.commits(&[&publish, &publish]);
-    assert_eq!(answers[0], answers[1], "the second copy is told of the first");
+    assert_eq!(answers[0], answers[1], "the duplicate gets the first answer");
     assert!(log.hears(&publish, answers[0].clone()).is_empty());
 
     // Another client takes the only session; a late copy is refused.

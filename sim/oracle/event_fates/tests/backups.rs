@@ -9,7 +9,7 @@ use chronon_core::types::Timestamp;
 use super::{ANNE, MS, Script, group, name, new_event, topic};
 
 #[test]
-fn who_was_done_with_an_event_of_a_backup_does_not_get_it() {
+fn a_restored_event_is_not_delivered_to_a_group_that_finished_it() {
     let restored = |due, due_ms| {
         let mut script = Script::new(Mode::Shared);
         let events = vec![RestoredEvent {
@@ -35,7 +35,7 @@ fn ending(group: &str) -> Ending {
 }
 
 #[test]
-fn a_name_of_a_backup_is_taken_for_its_window() {
+fn a_restored_message_id_stays_reserved_for_its_window() {
     let remembers = |taken| {
         let mut script = Script::new(Mode::Shared);
         let past = PastName {
@@ -47,7 +47,7 @@ fn a_name_of_a_backup_is_taken_for_its_window() {
         let broken = script.does(remember, EventsAnswer::Remembered(vec![taken]));
         (script, broken)
     };
-    assert_eq!(remembers(None).1, Some("DedupHolds"), "nobody has the name");
+    assert_eq!(remembers(None).1, Some("DedupHolds"), "no event has the id");
     assert_eq!(remembers(Some(7)).1, Some("FireOnce"), "7 is not the next");
     let (mut script, broken) = remembers(Some(0));
     assert_eq!(broken, None);

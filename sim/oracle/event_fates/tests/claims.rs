@@ -43,6 +43,10 @@ fn nobody_is_granted_more_than_it_claimed() {
         Seen { members: 3, ..Seen::of(vec![open("a", 0), ("b", 1, ready(1), second), third]) }
     };
     assert_eq!(script.shows(&seen(Some(DeliveryState::Buffered))), None);
-    assert_eq!(script.shows(&seen(processing(carl, 1, 3000))), Some("CreditRespected"), "it did not ask");
-    assert_eq!(claims(&mut script, &[1, 2]), Some("CreditRespected"), "it asked for one");
+    assert_eq!(
+        script.shows(&seen(processing(carl, 1, 3000))),
+        Some("CreditRespected"),
+        "the member claimed nothing"
+    );
+    assert_eq!(claims(&mut script, &[1, 2]), Some("CreditRespected"), "the member claimed only one");
 }

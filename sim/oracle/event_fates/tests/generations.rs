@@ -37,8 +37,8 @@ fn nothing_is_granted_while_a_group_pauses() {
     assert_eq!(pauses(&mut script, true), None);
     let open = || vec![("a", 0, ready(0), processing(ANNE, 1, until))];
     assert_eq!(script.shows(&Seen::of(open()).of_paused()), None);
-    assert_eq!(script.shows(&Seen::of(open())), Some("PauseHolds"), "it is not shown to pause");
-    assert_eq!(script.acks(ANNE, 0, 1), None, "what is open may be settled");
+    assert_eq!(script.shows(&Seen::of(open())), Some("PauseHolds"), "the pause is missing from the state");
+    assert_eq!(script.acks(ANNE, 0, 1), None, "an open delivery may be settled");
     script.accepts("b", 1);
     assert_eq!(script.grants(BERT, (1, 1), 1), Some("PauseHolds"));
     assert_eq!(pauses(&mut script, false), None);
@@ -46,7 +46,7 @@ fn nothing_is_granted_while_a_group_pauses() {
 }
 
 #[test]
-fn what_was_granted_before_a_seek_never_counts_and_nothing_before_its_place_is_granted() {
+fn a_seek_invalidates_earlier_grants_and_skips_earlier_events() {
     let mut script = Script::new(Mode::Shared);
     script.accepts("a", 0);
     script.accepts("b", 1);
@@ -58,11 +58,11 @@ fn what_was_granted_before_a_seek_never_counts_and_nothing_before_its_place_is_g
     let granted = script.op();
     assert_eq!(acks_of(&mut script, granted), None);
     assert_eq!(seeks(&mut script, 1), None);
-    assert_eq!(script.grants(ANNE, (0, 0), 1), Some("GenerationHolds"), "it was passed over");
+    assert_eq!(script.grants(ANNE, (0, 0), 1), Some("GenerationHolds"), "the seek skipped the event");
 }
 
 #[test]
-fn a_group_that_was_deleted_is_gone_and_what_it_was_granted_never_counts() {
+fn deleting_a_group_invalidates_its_grants() {
     let mut script = Script::new(Mode::Shared);
     script.accepts("a", 0);
     assert_eq!(script.grants(ANNE, (0, 0), 1), None);
@@ -93,7 +93,7 @@ fn nothing_is_granted_while_a_topic_pauses() {
 }
 
 #[test]
-fn a_topic_that_was_closed_is_gone_and_is_never_opened_again() {
+fn a_deleted_topic_is_never_reopened() {
     let mut script = Script::new(Mode::Shared);
     script.accepts("a", 0);
     let closes = EventsCommand::Close { topic: topic(), id: 1 };

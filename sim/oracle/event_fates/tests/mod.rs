@@ -170,7 +170,7 @@ impl Script {
                 }
                 EventsView::Kept { rows, is_end: true }
             }
-            other => panic!("{other:?} is not asked"),
+            other => panic!("unexpected query {other:?}"),
         };
         name_of(self.model.audit(ask, &mut self.compared))
     }
@@ -369,23 +369,27 @@ fn an_event_is_accepted_and_becomes_ready_once() {
 }
 
 #[test]
-fn nothing_is_early() {
+fn no_event_fires_early() {
     let mut script = Script::new(Mode::Shared);
     let early = Published::Accepted { offset: 0, due_ms: 1400 };
-    assert_eq!(script.publishes("a", Due::At(1500), early), Some("NeverEarly"), "it is taken for due before");
+    assert_eq!(
+        script.publishes("a", Due::At(1500), early),
+        Some("NeverEarly"),
+        "the event is reported as due early"
+    );
 
     let mut script = Script::new(Mode::Shared);
     script.schedules("a", 0, 1500);
-    assert_eq!(script.grants(ANNE, (0, 0), 1), Some("NeverEarly"), "it is granted before");
+    assert_eq!(script.grants(ANNE, (0, 0), 1), Some("NeverEarly"), "the event is granted early");
 
     let mut script = Script::new(Mode::Shared);
     script.schedules("a", 0, 1500);
     let seen = Seen::of(vec![("a", 0, ready(0), Some(DeliveryState::Buffered))]);
-    assert_eq!(script.shows(&seen), Some("NeverEarly"), "it is seen ready before");
+    assert_eq!(script.shows(&seen), Some("NeverEarly"), "the event is ready early");
 }
 
 #[test]
-fn what_waited_becomes_ready_in_the_order_in_which_it_was_due() {
+fn scheduled_events_become_ready_in_due_order() {
     let mut script = Script::new(Mode::Shared);
     script.schedules("a", 0, 1600);
     script.schedules("b", 1, 1500);
@@ -395,7 +399,7 @@ fn what_waited_becomes_ready_in_the_order_in_which_it_was_due() {
 }
 
 #[test]
-fn what_was_cancelled_stays_so() {
+fn a_cancelled_event_stays_cancelled() {
     let cancelled = || {
         let mut script = Script::new(Mode::Shared);
         script.schedules("a", 0, 1500);
@@ -417,7 +421,7 @@ fn what_was_cancelled_stays_so() {
 }
 
 #[test]
-fn another_event_is_not_cancelled_by_a_name() {
+fn a_cancel_affects_only_the_event_with_that_id() {
     let mut script = Script::new(Mode::Shared);
     script.schedules("a", 0, 1500);
     script.schedules("b", 1, 1500);
@@ -426,7 +430,7 @@ fn another_event_is_not_cancelled_by_a_name() {
 }
 
 #[test]
-fn no_event_is_lost_sight_of() {
+fn no_event_disappears_silently() {
     let accepted = || {
         let mut script = Script::new(Mode::Shared);
         script.schedules("a", 0, 1500);
@@ -434,22 +438,26 @@ fn no_event_is_lost_sight_of() {
     };
     let waits = || Seen::of(vec![("a", 0, EventState::Scheduled, None)]);
     assert_eq!(accepted().shows(&waits()), None);
-    assert_eq!(accepted().shows(&Seen { scheduled: 0, ..waits() }), Some("NeverSilent"), "it waits nowhere");
+    assert_eq!(
+        accepted().shows(&Seen { scheduled: 0, ..waits() }),
+        Some("NeverSilent"),
+        "the event is not scheduled"
+    );
     let mut script = accepted();
     script.entry(1500, true);
     assert_eq!(script.shows(&waits()), Some("NeverSilent"), "it was due, and is not ready");
     let mut script = accepted();
     script.entry(1490, false);
     let nameless = Seen { events: vec![("b", 0, EventState::Scheduled, None)], ..waits() };
-    assert_eq!(script.shows(&nameless), Some("NeverSilent"), "its name is not known");
+    assert_eq!(script.shows(&nameless), Some("NeverSilent"), "the event's id is unknown");
     let mut script = accepted();
     script.entry(7000, false);
     script.model.healed();
-    assert_eq!(script.shows(&waits()), Some("NeverSilent"), "nobody has woken the partition");
+    assert_eq!(script.shows(&waits()), Some("NeverSilent"), "the partition was never woken");
 }
 
 #[test]
-fn what_is_not_due_is_known_by_its_name_beyond_the_window() {
+fn a_scheduled_event_keeps_its_id_beyond_the_dedup_window() {
     let scheduled = || {
         let mut script = Script::new(Mode::Shared);
         script.schedules("a", 0, 9000);
@@ -463,7 +471,7 @@ fn what_is_not_due_is_known_by_its_name_beyond_the_window() {
 }
 
 #[test]
-fn a_group_is_done_with_what_was_acknowledged_and_nothing_else() {
+fn a_group_finishes_only_acknowledged_events() {
     let shown_after = |acked: bool| {
         let mut script = Script::new(Mode::Shared);
         script.accepts("a", 0);
@@ -494,7 +502,7 @@ fn an_event_ends_with_what_its_groups_have_acknowledged() {
 }
 
 #[test]
-fn who_is_silent_is_no_member_and_who_is_not_is_one() {
+fn only_silent_members_expire() {
     let mut script = Script::new(Mode::Shared);
     assert_eq!(script.shows(&Seen { members: 1, ..Seen::of(Vec::new()) }), Some("NeverSilent"));
     script.entry(12_000, true);
@@ -503,7 +511,7 @@ fn who_is_silent_is_no_member_and_who_is_not_is_one() {
 }
 
 #[test]
-fn a_delivery_is_settled_by_the_attempt_that_is_open_and_by_whoever_has_it() {
+fn only_the_owner_of_the_current_attempt_settles_a_delivery() {
     let granted_twice = || {
         let mut script = Script::new(Mode::Shared);
         script.accepts("a", 0);
@@ -514,7 +522,7 @@ fn a_delivery_is_settled_by_the_attempt_that_is_open_and_by_whoever_has_it() {
     };
     assert_eq!(granted_twice().acks(BERT, 0, 2), None);
     assert_eq!(granted_twice().acks(ANNE, 0, 1), Some("OwnerOnly"), "an earlier attempt");
-    assert_eq!(granted_twice().acks(ANNE, 0, 2), Some("OwnerOnly"), "somebody else's");
+    assert_eq!(granted_twice().acks(ANNE, 0, 2), Some("OwnerOnly"), "another member owns the delivery");
     let mut script = granted_twice();
     assert_eq!(script.acks(BERT, 0, 2), None);
     assert_eq!(script.acks(BERT, 0, 2), Some("TerminalStays"), "twice");
@@ -522,7 +530,7 @@ fn a_delivery_is_settled_by_the_attempt_that_is_open_and_by_whoever_has_it() {
 }
 
 #[test]
-fn a_delivery_has_its_time() {
+fn a_delivery_times_out_at_its_deadline() {
     let seen_after = |wakes_at: u64| {
         let mut script = Script::new(Mode::Shared);
         script.accepts("a", 0);
@@ -536,7 +544,7 @@ fn a_delivery_has_its_time() {
 }
 
 #[test]
-fn states_go_one_way() {
+fn event_states_never_move_backwards() {
     let then = |before: (EventState, Option<DeliveryState>), after: (EventState, Option<DeliveryState>)| {
         let mut script = Script::new(Mode::Shared);
         script.accepts("a", 0);
@@ -553,7 +561,7 @@ fn states_go_one_way() {
 }
 
 #[test]
-fn a_name_is_accepted_once() {
+fn a_message_id_is_accepted_once() {
     let mut script = Script::new(Mode::Shared);
     script.accepts("a", 0);
     let other = script.publishes("a", Due::In(0), Published::Duplicate { offset: 3 });
@@ -564,7 +572,7 @@ fn a_name_is_accepted_once() {
 }
 
 #[test]
-fn nobody_has_more_than_it_asked_for() {
+fn no_member_exceeds_its_credits() {
     let mut script = Script::new(Mode::Shared);
     (0..3).for_each(|offset| script.accepts(["a", "b", "c"][offset as usize], offset));
     let seen = |last| {
@@ -576,7 +584,7 @@ fn nobody_has_more_than_it_asked_for() {
 }
 
 #[test]
-fn the_floor_stays_below_what_is_not_settled() {
+fn the_floor_stays_below_unsettled_events() {
     let shown_with = |floor| {
         let mut script = Script::new(Mode::Shared);
         script.accepts("a", 0);
@@ -587,7 +595,7 @@ fn the_floor_stays_below_what_is_not_settled() {
 }
 
 #[test]
-fn of_one_ordering_key_one_is_in_hand() {
+fn one_event_per_ordering_key_is_in_flight() {
     let shown = |first: Option<DeliveryState>, mode| {
         let mut script = Script::new(mode);
         script.accepts("a", 0);
@@ -602,7 +610,7 @@ fn of_one_ordering_key_one_is_in_hand() {
 }
 
 #[test]
-fn nothing_is_delivered_when_it_is_of_no_use_any_more_nor_expires_before() {
+fn an_event_neither_expires_early_nor_is_delivered_after_expiry() {
     let useful = |script: &mut Script| {
         let due_ms = (script.ms + 1) as i64;
         let (expires, accepted) = (Some(Expires::At(2000)), Published::Accepted { offset: 0, due_ms });
@@ -625,15 +633,15 @@ fn nothing_is_delivered_when_it_is_of_no_use_any_more_nor_expires_before() {
     useful(&mut script);
     script.entry(2001, true);
     let waits = script.shows(&Seen::of(vec![("a", 0, ready(0), Some(DeliveryState::Buffered))]));
-    assert_eq!(waits, Some("ExpiryHolds"), "its time is over");
+    assert_eq!(waits, Some("ExpiryHolds"), "the event has expired");
     let due_ms = (script.ms + 1) as i64;
     let accepted = Published::Accepted { offset: 1, due_ms };
     let over = script.publishes_for("b", Due::In(0), Some(Expires::At(900)), accepted);
-    assert_eq!(over, Some("ExpiryHolds"), "it is of no use already");
+    assert_eq!(over, Some("ExpiryHolds"), "the event has already expired");
 }
 
 #[test]
-fn what_a_group_has_not_settled_is_let_go_by_no_bound() {
+fn retention_never_drops_unsettled_events() {
     let mut script = Script::new(Mode::Shared);
     script.accepts("a", 0);
     let waits = vec![("a", 0, ready(0), Some(DeliveryState::Buffered))];
@@ -645,7 +653,7 @@ fn what_a_group_has_not_settled_is_let_go_by_no_bound() {
 }
 
 #[test]
-fn what_is_kept_is_told_in_order_and_found_by_its_time() {
+fn retained_events_are_listed_in_order_and_found_by_time() {
     let shown = |change: fn(&mut Seen<'_>)| {
         let mut script = Script::new(Mode::Shared);
         script.accepts("a", 0);
@@ -663,7 +671,7 @@ fn what_is_kept_is_told_in_order_and_found_by_its_time() {
 }
 
 #[test]
-fn a_topic_does_not_go() {
+fn a_topic_does_not_disappear() {
     let mut script = Script::new(Mode::Shared);
     let gone = script.model.audit(|_| EventsView::Unknown, &mut script.compared);
     assert_eq!(name_of(gone), Some("NeverSilent"));

@@ -49,7 +49,7 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
     assert_eq!(script.does(occur, EventsAnswer::Occurred { until_ms: 5000, published }), None);
     let forget = EventsCommand::Forget { topic: topic(), schedule: schedule.clone() };
     let forgotten = EventsAnswer::Forgotten { withdrawn: Vec::new() };
-    assert_eq!(script.does(forget, forgotten), Some("PlannedOnce"), "what it has planned stays");
+    assert_eq!(script.does(forget, forgotten), Some("PlannedOnce"), "planned occurrences must remain");
 
     let mut script = Script::new(Mode::Shared);
     assert_eq!(recurs(&mut script), None);
@@ -59,17 +59,21 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
     script.entry(1400, true);
     assert_eq!(script.shows(&Seen::of(Vec::new())), None);
     script.entry(1600, true);
-    assert_eq!(script.shows(&Seen::of(Vec::new())), Some("PlannedOnce"), "it wants a plan, and is silent");
+    assert_eq!(
+        script.shows(&Seen::of(Vec::new())),
+        Some("PlannedOnce"),
+        "the schedule needs a plan but requests none"
+    );
     assert_eq!(script.shows(&Seen::of(Vec::new()).that_wants(wants())), None);
     let pause = EventsCommand::Pause { topic: topic(), schedule: schedule.clone(), pauses: true };
     let paused = EventsAnswer::Recurs { revision: Op::new(9), until_ms: 1600, withdrawn: Vec::new() };
     assert_eq!(script.does(pause, paused), None);
     let wants = Seen::of(Vec::new()).that_wants(wants());
-    assert_eq!(script.shows(&wants), Some("PlannedOnce"), "it pauses");
+    assert_eq!(script.shows(&wants), Some("PlannedOnce"), "the schedule is paused");
     // A second command in the same entry resumes the schedule.
     let (rule, event) = (Rule::Every { ms: 100 }, new_event("", Due::In(0), None));
     let recur = EventsCommand::Recur { topic: topic(), schedule: schedule.clone(), rule, event };
     let recurs = EventsAnswer::Recurs { revision: Op::new(9), until_ms: 1600, withdrawn: Vec::new() };
     assert_eq!(script.does(recur, recurs), None);
-    assert_eq!(script.shows(&wants), None, "it goes on");
+    assert_eq!(script.shows(&wants), None, "the schedule has resumed");
 }

@@ -25,18 +25,26 @@ fn comes(script: &mut Script, said: GrantId, grant: GrantId, result: Option<u64>
 }
 
 #[test]
-fn what_comes_from_elsewhere_is_accepted_once_and_known_only_if_it_came() {
+fn a_forwarded_event_is_accepted_once_and_known_only_after_it_arrives() {
     let mut script = Script::new(Mode::Shared);
     let nothing = GrantId::default();
     assert_eq!(comes(&mut script, nothing, place(5, 0), Some(0)), None);
     assert_eq!(comes(&mut script, nothing, place(6, 0), None), None);
-    assert_eq!(comes(&mut script, nothing, place(5, 1), None), Some("ForwardedOnce"), "it never came");
-    assert_eq!(comes(&mut script, place(7, 2), place(5, 1), None), None, "it was over when it came");
+    assert_eq!(
+        comes(&mut script, nothing, place(5, 1), None),
+        Some("ForwardedOnce"),
+        "the event never arrived"
+    );
+    assert_eq!(
+        comes(&mut script, place(7, 2), place(5, 1), None),
+        None,
+        "the event had already finished on arrival"
+    );
     assert_eq!(comes(&mut script, nothing, place(8, 0), Some(1)), Some("ForwardedOnce"));
 }
 
 #[test]
-fn what_was_said_not_to_be_in_hand_is_not_settled_any_more() {
+fn a_delivery_reported_as_not_in_flight_cannot_be_settled() {
     let settles = |script: &mut Script, seq, in_hand| {
         let granted = Op::new(script.ms);
         let settlement = Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack };

@@ -77,7 +77,7 @@ mod tests {
         let mut tracker = QuorumTracker::new(Op::new(4), Op::new(6));
         tracker.acknowledge(0, Op::new(5), Op::new(6));
         tracker.acknowledge(3, Op::new(5), Op::new(6));
-        assert_eq!(tracker.advance(old, Some(new)), Op::new(4), "a learner counts for nothing");
+        assert_eq!(tracker.advance(old, Some(new)), Op::new(4), "a learner does not count");
         tracker.acknowledge(1, Op::new(5), Op::new(6));
         assert_eq!(tracker.advance(old, Some(new)), Op::new(6));
         let mut tracker = QuorumTracker::new(Op::new(4), Op::new(6));

@@ -50,7 +50,7 @@ mod tests {
     use super::{FlushBuffers, LONG_BYTES};
 
     #[test]
-    fn memory_is_used_again_only_when_nobody_else_holds_it_and_little_is_kept() {
+    fn buffers_are_reused_only_when_unshared_and_few_are_retained() {
         let mut buffers = FlushBuffers::default();
         let [held, free] = [7, 8].map(|byte| Bytes::from(vec![byte; LONG_BYTES]));
         let place = free.as_ptr();

@@ -42,7 +42,7 @@ impl FlushWriter {
     /// Appends `bytes` at a block boundary. Copies only the partial block at their end.
     pub(in crate::engine) fn lend(&mut self, bytes: &Bytes) {
         let at = self.copied.as_slice().len();
-        assert!(at.is_multiple_of(BLOCK_BYTES), "a device takes whole blocks of each piece");
+        assert!(at.is_multiple_of(BLOCK_BYTES), "each piece of a write must be block-aligned");
         let blocks = bytes.slice(..round_down_to_block(bytes.len()));
         let rest = &bytes[blocks.len()..];
         self.add_to_sum(&blocks);

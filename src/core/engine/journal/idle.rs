@@ -38,7 +38,7 @@ mod tests {
     use crate::types::Monotonic;
 
     #[test]
-    fn a_trickle_is_calm_and_a_burst_ends_it() {
+    fn a_trickle_counts_as_idle_and_a_burst_does_not() {
         let mut calm = Calm::default();
         let mut is_on = |second: u64, written| {
             calm.observe(Monotonic::from_nanos(second * 1_000_000_000), written, 3200);

@@ -73,7 +73,7 @@ impl ManifestStore {
         mut ids: impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Result<(), String> {
-        assert!(self.writing.is_none(), "one version at a time");
+        assert!(self.writing.is_none(), "only one manifest write is in flight");
         let next = Manifest { sequence: self.current.sequence + 1, body };
         let area = Blob::from(next.to_area()?);
         let (barrier, read_back) = (DiskOpId(0), DiskOpId(0));

@@ -145,7 +145,7 @@ mod tests {
     use crate::engine::manifest::SegmentMeta;
 
     #[test]
-    fn the_pieces_of_a_long_span_have_each_of_its_blocks_once() {
+    fn the_pieces_of_a_long_span_cover_each_block_once() {
         let meta = SegmentMeta { slot: 1, bytes: 32 << 20, generation: 7, from: 0, end: None };
         let span = Span { meta, from: 4096, to: 5 << 20 };
         let pieces: alloc::vec::Vec<Span> = pieces(span).collect();

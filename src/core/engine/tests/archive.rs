@@ -113,7 +113,7 @@ impl Harness {
 }
 
 #[test]
-fn every_entry_is_found_by_op_and_by_time_also_after_a_start() {
+fn every_entry_is_found_by_op_and_time_even_after_a_restart() {
     let log = log(200);
     let chunks = chunks(&log);
     assert!(chunks.len() > 40, "{} chunks", chunks.len());
@@ -136,7 +136,7 @@ fn every_entry_is_found_by_op_and_by_time_also_after_a_start() {
 }
 
 #[test]
-fn a_chunk_is_the_same_wherever_it_is_sealed_and_nothing_else_is_opened() {
+fn sealing_is_deterministic_and_invalid_chunks_are_rejected() {
     let chunks = chunks(&log(30));
     let (mut one, mut other) = (bench(archiving(1000)), bench(archiving(2)));
     one.seal(&chunks);
@@ -153,12 +153,12 @@ fn a_chunk_is_the_same_wherever_it_is_sealed_and_nothing_else_is_opened() {
     for at in 0..file.len() {
         let mut flipped = file.to_vec();
         flipped[at] ^= 4;
-        assert_eq!(open(GROUP, &Bytes::from(flipped)), None, "a bit is another one at {at}");
+        assert_eq!(open(GROUP, &Bytes::from(flipped)), None, "a bit is flipped at {at}");
     }
 }
 
 #[test]
-fn only_so_many_chunks_are_kept() {
+fn the_number_of_retained_chunks_is_bounded() {
     let log = log(60);
     let chunks = chunks(&log);
     let mut bench = bench(archiving(3));
@@ -194,7 +194,7 @@ fn a_corrupt_chunk_is_reported_and_repaired_from_a_peer() {
         }
         assert_eq!(bench.corrupt(), Some((GROUP, number)));
         let other = peer.file(4);
-        assert!(!bench.take_file(&other, false), "it is not the one that rotted");
+        assert!(!bench.take_file(&other, false), "this is not the corrupt chunk");
         let other = peer.file(number);
         let mut damaged = other.to_vec();
         damaged[at] ^= 1;
@@ -206,7 +206,7 @@ fn a_corrupt_chunk_is_reported_and_repaired_from_a_peer() {
 }
 
 #[test]
-fn chunks_come_from_a_peer_in_order_or_begin_later_where_it_keeps_no_others() {
+fn fetched_chunks_arrive_in_order_and_skip_only_what_the_peer_dropped() {
     let log = log(60);
     let chunks = chunks(&log);
     let mut peer = bench(archiving(3));
@@ -231,7 +231,7 @@ fn chunks_come_from_a_peer_in_order_or_begin_later_where_it_keeps_no_others() {
 }
 
 #[test]
-fn a_lost_payload_leaves_a_hole_under_the_right_name() {
+fn a_lost_payload_leaves_a_hole_and_keeps_the_chunk_identity() {
     let log = log(30);
     let whole = chunks(&log);
     let mut holed = whole.clone();
@@ -243,7 +243,7 @@ fn a_lost_payload_leaves_a_hole_under_the_right_name() {
     bench.seal(&holed);
     peer.seal(&whole);
     let newest = u64_of(whole.len());
-    assert_eq!(bench.file(newest), peer.file(newest), "later ones name it alike");
+    assert_eq!(bench.file(newest), peer.file(newest), "later chunks match the peer's");
     assert_eq!(bench.look_up(At::Op(op)), Found::Unreadable);
     assert_eq!(bench.corrupt(), Some((GROUP, 2)));
     let file = peer.file(2);
@@ -261,7 +261,10 @@ fn a_corrupt_head_blocks_the_next_chunk() {
     bench.corrupt_chunk(3, 200);
     bench = self::bench(bench.disk);
     for _ in 0..3 {
-        assert!(!bench.act(|engine, out| engine.archive_ready(GROUP, out)), "what it names is not known");
+        assert!(
+            !bench.act(|engine, out| engine.archive_ready(GROUP, out)),
+            "the head of the previous chunk is unknown"
+        );
     }
     assert_eq!(bench.corrupt(), Some((GROUP, 3)));
     let file = peer.file(3);
@@ -272,7 +275,7 @@ fn a_corrupt_head_blocks_the_next_chunk() {
 }
 
 #[test]
-fn chunks_that_no_manifest_came_to_name_are_dropped_as_well() {
+fn chunks_never_recorded_in_a_manifest_are_dropped_too() {
     let chunks = chunks(&log(60));
     let mut bench = bench(archiving(1));
     bench.seal(&chunks[..1]);
@@ -289,7 +292,7 @@ fn chunks_that_no_manifest_came_to_name_are_dropped_as_well() {
             bench.engine.on_done(Monotonic::default(), done, out).expect("the disk is perfect");
         }
     }
-    assert!(!bench.act(|engine, out| engine.archive_ready(GROUP, out)), "manifests are to keep up");
+    assert!(!bench.act(|engine, out| engine.archive_ready(GROUP, out)), "the manifest must catch up first");
     bench.drain(held).expect("the disk is perfect");
     bench.act(|engine, out| engine.keep_space(Monotonic::default(), out)).expect("the disk is perfect");
     bench.seal(&chunks[4..]);
@@ -297,7 +300,7 @@ fn chunks_that_no_manifest_came_to_name_are_dropped_as_well() {
 }
 
 #[test]
-fn a_start_removes_a_whole_archive_that_was_skipped_right_before_a_crash() {
+fn a_boot_removes_an_archive_skipped_just_before_a_crash() {
     let chunks = chunks(&log(200));
     let newest = u64_of(chunks.len());
     let mut peer = bench(archiving(1));
@@ -333,10 +336,10 @@ fn last_op(chunk: &[Sealed]) -> Op {
 }
 
 #[test]
-fn chunks_that_are_written_at_once_count_in_their_order_and_are_as_if_written_in_turn() {
+fn concurrent_chunk_writes_behave_like_sequential_ones() {
     let chunks = chunks(&log(60));
     let (mut concurrent, puts) = sealing_at_once(&chunks[..3]);
-    assert!(!concurrent.engine.can_write_chunk(), "one of a peer waits for all of them");
+    assert!(!concurrent.engine.can_write_chunk(), "a peer's chunk waits for all pending writes");
     for (put, reaches) in [(2, Op::GENESIS), (0, last_op(&chunks[0])), (1, last_op(&chunks[2]))] {
         concurrent.drain(vec![puts[put].clone()]).expect("the disk is perfect");
         assert_eq!((concurrent.engine.sealed(GROUP), concurrent.engine.archived(GROUP)), (reaches, reaches));
@@ -360,7 +363,10 @@ fn writes_after_an_out_of_space_chunk_are_abandoned() {
     try_again(&mut bench, 1);
     assert_eq!(bench.engine.sealing(GROUP), last_op(&chunks[0]));
     for _ in 0..2 {
-        assert!(!bench.act(|engine, out| engine.archive_ready(GROUP, out)), "the fourth is on its way");
+        assert!(
+            !bench.act(|engine, out| engine.archive_ready(GROUP, out)),
+            "the fourth chunk is being written"
+        );
     }
     bench.drain(vec![puts[3].clone()]).expect("the disk is perfect");
     try_again(&mut bench, 2);
@@ -373,7 +379,7 @@ fn writes_after_an_out_of_space_chunk_are_abandoned() {
 }
 
 #[test]
-fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
+fn referenced_chunks_are_retained_beyond_the_archive_limit() {
     let log = log(400);
     let chunks = chunks(&log);
     let last_of = |number: usize| chunks[number - 1].last().expect("a chunk has entries").0.op();
@@ -381,7 +387,7 @@ fn what_the_application_refers_to_is_kept_beyond_the_length_of_an_archive() {
     bench.engine.need_log(GROUP, Some(last_of(3)));
     bench.seal(&chunks[..20]);
     assert_eq!(bench.engine.first_chunk(GROUP), Some(3));
-    let overlong = bench.engine.overlong(GROUP).expect("it is too long");
+    let overlong = bench.engine.overlong(GROUP).expect("the archive exceeds its limit");
     assert_eq!((overlong.below, overlong.chunks), (last_of(16).next(), 14));
     assert!(matches!(bench.look_up(At::Op(last_of(3))), Found::Entries(_)));
     assert_eq!(bench.look_up(At::Op(last_of(2))), Found::Gone);

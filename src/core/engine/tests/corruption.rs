@@ -8,12 +8,12 @@ fn flip(disk: &mut PerfectDisk, at: usize) {
 }
 
 #[test]
-fn a_corrupt_durable_payload_is_faulty_and_the_rest_is_read() {
+fn a_corrupt_durable_payload_is_flagged_and_the_rest_is_read() {
     for op in 1..=3 {
         let mut disk = with_entries(4);
         let previous = if op == 1 { 0 } else { 200 };
         flip(&mut disk, (op - 1) * BLOCK_BYTES + FIRST_PAYLOAD + previous);
-        let (_, opened) = Harness::open(disk).expect("one entry less is no reason to stop");
+        let (_, opened) = Harness::open(disk).expect("recovery tolerates one corrupt entry");
         let op = crate::types::u64_of(op);
         assert_eq!(faulty(&opened), [op]);
         assert_eq!(ops(&opened), (1..=4).filter(|other| *other != op).collect::<Vec<_>>());
@@ -21,35 +21,35 @@ fn a_corrupt_durable_payload_is_faulty_and_the_rest_is_read() {
 }
 
 #[test]
-fn a_flush_without_its_head_is_named_by_the_next_and_what_is_left_of_it_is_read() {
+fn a_flush_with_a_lost_head_is_identified_by_the_next_and_salvaged() {
     let mut disk = with_entries(4);
     flip(&mut disk, BLOCK_BYTES + 50);
-    let (_, opened) = Harness::open(disk).expect("the next flush names it");
-    assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3, 4]), "the payload itself is whole");
+    let (_, opened) = Harness::open(disk).expect("the next flush identifies the lost one");
+    assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3, 4]), "the payload itself is intact");
     let mut disk = with_entries(4);
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0xee);
-    let (bench, opened) = Harness::open(disk).expect("the next flush names it");
+    let (bench, opened) = Harness::open(disk).expect("the next flush identifies the lost one");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
-    let (_, opened) = Harness::open(bench.disk).expect("and at the next start");
+    let (_, opened) = Harness::open(bench.disk).expect("the next boot succeeds too");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
 }
 
 #[test]
-fn the_oldest_flush_is_named_too_and_where_its_body_began_is_not_known() {
+fn the_oldest_flush_is_identified_without_the_offset_of_its_body() {
     let mut disk = with_entries(4);
     flip(&mut disk, 50);
-    let (_, opened) = Harness::open(disk).expect("the next flush names it");
+    let (_, opened) = Harness::open(disk).expect("the next flush identifies the lost one");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![1], vec![2, 3, 4]));
 }
 
 #[test]
-fn an_inspection_names_what_is_lost_and_what_is_torn() {
+fn an_inspection_reports_lost_and_torn_flushes() {
     let mut disk = with_entries(4);
     flip(&mut disk, BLOCK_BYTES + FIRST_PAYLOAD + 200);
     flip(&mut disk, 3 * BLOCK_BYTES + FIRST_PAYLOAD + 200);
     let file = |bytes| ReadFile { bytes: Bytes::from(bytes), unreadable: Vec::new() };
     let read = |id| disk.0.get(&id).cloned().map(file);
-    let inspection = inspect(read).expect("the manifest is whole");
+    let inspection = inspect(read).expect("the manifest is intact");
     let findings: Vec<String> = inspection.findings.iter().map(ToString::to_string).collect();
     assert_eq!(
         findings,
@@ -59,7 +59,7 @@ fn an_inspection_names_what_is_lost_and_what_is_torn() {
         ]
     );
     assert_eq!(inspection.flushes.len(), 4);
-    let logs = inspection.logs.expect("a start would go on");
+    let logs = inspection.logs.expect("recovery would succeed");
     assert_eq!(logs[&GROUP].entries.len(), 3);
     assert!(inspect(|_| None).is_err(), "there is no manifest");
 }
@@ -87,7 +87,7 @@ fn open_failing(
         }
         queue.extend(more);
     }
-    panic!("a start ends in one way or the other")
+    panic!("recovery must succeed or fail")
 }
 
 /// Returns true if a read covers this block of the first segment.
@@ -97,7 +97,7 @@ fn takes_in(block: usize, slot: u32, offset: u64, bytes: u32) -> bool {
 }
 
 #[test]
-fn a_read_that_fails_is_tried_again_and_around_the_block_that_cannot_be_read() {
+fn a_failed_read_is_retried_around_the_unreadable_block() {
     let mut failures = 0;
     let opened = open_failing(with_entries(4), |slot, offset, bytes| {
         failures += 1;
@@ -106,12 +106,12 @@ fn a_read_that_fails_is_tried_again_and_around_the_block_that_cannot_be_read() {
     let opened = opened.expect("the disk recovers");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3, 4]));
     let opened = open_failing(with_entries(4), |slot, offset, bytes| takes_in(1, slot, offset, bytes));
-    let opened = opened.expect("the next flush names what was there");
+    let opened = opened.expect("the next flush identifies the unreadable one");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
 }
 
 #[test]
-fn a_block_at_the_end_that_cannot_be_read_is_not_taken_for_a_torn_one() {
+fn an_unreadable_last_block_is_not_mistaken_for_a_torn_write() {
     let opened = open_failing(with_entries(4), |slot, offset, bytes| takes_in(3, slot, offset, bytes));
     let Err(EngineError::Storage(what)) = opened.map(|_| ()) else {
         panic!("a flush that may have been acknowledged is dropped")
@@ -127,7 +127,7 @@ fn a_block_at_the_end_that_cannot_be_read_is_not_taken_for_a_torn_one() {
 }
 
 #[test]
-fn a_head_of_several_blocks_of_which_one_cannot_be_read_is_not_taken_for_a_torn_one() {
+fn a_partly_unreadable_head_is_not_mistaken_for_a_torn_write() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let mut entry = first_entry();
     for _ in 0..30 {
@@ -140,11 +140,11 @@ fn a_head_of_several_blocks_of_which_one_cannot_be_read_is_not_taken_for_a_torn_
 }
 
 #[test]
-fn a_repaired_entry_takes_the_place_of_the_faulty_one() {
+fn a_repaired_entry_replaces_the_corrupt_one() {
     let mut disk = with_entries(4);
     let two = follow(&first_entry());
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0);
-    let (mut bench, _) = Harness::open(disk).expect("the next flush names it");
+    let (mut bench, _) = Harness::open(disk).expect("the next flush identifies the lost one");
     bench.append(Record::Entry(two));
     bench.flush();
     let (_, opened) = Harness::open(bench.disk).expect("it opens");
@@ -152,11 +152,11 @@ fn a_repaired_entry_takes_the_place_of_the_faulty_one() {
 }
 
 #[test]
-fn what_is_left_of_a_faulty_entry_is_found_where_it_was_written_again() {
+fn the_remains_of_a_corrupt_entry_are_found_where_it_was_rewritten() {
     let mut disk = with_entries(4);
     let two = follow(&first_entry());
     disk.0.get_mut(&segment(0)).expect("it exists")[BLOCK_BYTES..2 * BLOCK_BYTES].fill(0);
-    let (mut bench, _) = Harness::open(disk).expect("the next flush names it");
+    let (mut bench, _) = Harness::open(disk).expect("the next flush identifies the lost one");
     let ordinal = bench.append(Record::FaultyEntry(*two.header()));
     bench.flush();
     let (_, opened) = Harness::open(bench.disk).expect("it opens");
@@ -181,13 +181,13 @@ fn a_hard_state_survives_losing_one_copy_or_the_flush_head() {
         let mut disk = promised();
         disk.0.get_mut(&segment(0)).expect("it exists")[lost].fill(0xee);
         let (_, opened) = Harness::open(disk).expect("one copy is left");
-        let (_, state) = opened.logs[&GROUP].hard_state.clone().expect("a promise was written");
+        let (_, state) = opened.logs[&GROUP].hard_state.clone().expect("a hard state was written");
         assert_eq!(&state[..], b"promise");
     }
     let mut disk = promised();
     disk.0.get_mut(&segment(0)).expect("it exists")[..2 * BLOCK_BYTES].fill(0xee);
     let Err(EngineError::Storage(what)) = Harness::open(disk).map(|_| ()) else {
-        panic!("the newest promise is lost, and the engine opened");
+        panic!("the newest hard state is lost, and the engine opened");
     };
     assert!(what.contains("promise of group 3"), "{what}");
 }
@@ -207,12 +207,12 @@ fn a_misdirected_flush_is_ignored() {
     let mut disk = with_entries(4);
     // A misdirected write put the first flush over the second. The offset in its head reveals that.
     disk.0.get_mut(&segment(0)).expect("it exists").copy_within(..BLOCK_BYTES, BLOCK_BYTES);
-    let (_, opened) = Harness::open(disk).expect("the third flush names the second");
+    let (_, opened) = Harness::open(disk).expect("the third flush identifies the second");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![2], vec![1, 3, 4]));
 }
 
 #[test]
-fn the_last_flush_below_a_recorded_end_is_named_only_by_what_follows() {
+fn the_last_flush_before_a_recorded_end_is_identified_only_by_its_successor() {
     let mut disk = with_entries(3);
     let (mut bench, _) = Harness::open(disk.clone()).expect("it opens again, and records the end");
     let flip_third = |disk: &mut PerfectDisk| flip(disk, 2 * BLOCK_BYTES + 50);
@@ -224,16 +224,17 @@ fn the_last_flush_below_a_recorded_end_is_named_only_by_what_follows() {
     bench.append(Record::Truncation { group: GROUP, above: Op::new(3) });
     bench.flush();
     flip_third(&mut bench.disk);
-    let (_, opened) = Harness::open(bench.disk).expect("the first flush of the next segment names it");
+    let (_, opened) =
+        Harness::open(bench.disk).expect("the first flush of the next segment identifies the lost one");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2, 3]));
 
     flip_third(&mut disk);
-    let (_, opened) = Harness::open(disk).expect("nothing says that it was durable: it is torn");
+    let (_, opened) = Harness::open(disk).expect("a flush not known to be durable counts as torn");
     assert_eq!((faulty(&opened), ops(&opened)), (vec![], vec![1, 2]));
 }
 
 #[test]
-fn nothing_behind_a_recorded_end_is_read_again() {
+fn nothing_after_a_recorded_end_is_read_again() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.write_entries(3);
     let torn = bench.disk.0[&segment(0)][2 * BLOCK_BYTES..3 * BLOCK_BYTES].to_vec();
@@ -243,5 +244,5 @@ fn nothing_behind_a_recorded_end_is_read_again() {
     bench.disk.0.get_mut(&segment(0)).expect("the segment exists")[2 * BLOCK_BYTES..3 * BLOCK_BYTES]
         .copy_from_slice(&torn);
     let (_, opened) = Harness::open(bench.disk).expect("it opens");
-    assert_eq!(ops(&opened), [1, 2], "the ghost came back");
+    assert_eq!(ops(&opened), [1, 2], "the discarded flush reappeared");
 }

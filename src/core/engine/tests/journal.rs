@@ -4,7 +4,7 @@ use super::*;
 use crate::types::{CommitIndex, Incarnation};
 
 #[test]
-fn what_was_durable_is_there_after_a_restart() {
+fn durable_records_survive_a_restart() {
     let (mut bench, opened) = Harness::open(formatted()).expect("a fresh directory opens");
     assert_eq!(opened.boot.incarnation, Incarnation::new(1));
     bench.write_entries(5);
@@ -14,7 +14,7 @@ fn what_was_durable_is_there_after_a_restart() {
     let (_, opened) = Harness::open(bench.disk).expect("it opens again");
     assert_eq!(opened.boot.incarnation, Incarnation::new(2));
     assert_eq!(ops(&opened), [1, 2, 3, 4]);
-    let (_, state) = opened.logs[&GROUP].hard_state.clone().expect("a promise was written");
+    let (_, state) = opened.logs[&GROUP].hard_state.clone().expect("a hard state was written");
     assert_eq!(&state[..], b"promise");
 }
 
@@ -41,12 +41,12 @@ fn a_torn_last_flush_ends_the_journal() {
     // The third flush is the third block of the first segment. No later flush says that it was
     // durable.
     bench.disk.0.get_mut(&segment(0)).expect("the segment exists")[2 * BLOCK_BYTES + 200] ^= 1;
-    let (_, opened) = Harness::open(bench.disk).expect("a torn tail is an ordinary thing");
+    let (_, opened) = Harness::open(bench.disk).expect("recovery tolerates a torn tail");
     assert_eq!(ops(&opened), [1, 2]);
 }
 
 #[test]
-fn one_flush_carries_all_that_waits_and_acknowledgements_come_in_order() {
+fn one_flush_batches_all_pending_records_and_acknowledges_in_order() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let entry = first_entry();
     bench.append(Record::Entry(entry.clone()));
@@ -94,7 +94,7 @@ fn records_that_belong_together_share_a_flush() {
             "a flush at a time: the disk has it before the next one is laid out"
         );
     }
-    assert_eq!(flushes, 2, "the second unit does not fit the first, and is not parted");
+    assert_eq!(flushes, 2, "the second unit does not fit the first flush and is not split");
 }
 
 #[test]
@@ -113,11 +113,11 @@ fn a_failed_write_stops_the_engine() {
         ),
         Err(EngineError::Disk(_))
     ));
-    assert!(bench.engine.writer().is_none(), "it takes nothing more");
+    assert!(bench.engine.writer().is_none(), "a stopped engine accepts no writes");
 }
 
 #[test]
-fn a_flush_tells_no_commit_before_the_record_it_speaks_of() {
+fn a_flush_never_records_a_commit_before_its_entry() {
     let (mut bench, opened) = Harness::open(formatted()).expect("opens");
     let init = GroupInit {
         voters: vec![NodeId::new(1), NodeId::new(2), NodeId::new(3)],

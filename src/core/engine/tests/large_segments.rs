@@ -111,7 +111,7 @@ fn a_disk_without_space_for_a_long_segment_is_not_full() {
     assert_eq!(paced.files(), [USUAL; 7]);
     paced.room = u64::MAX;
     paced.append(200, 1);
-    assert_eq!(paced.files(), [USUAL; 7], "what space there is, is left to others");
+    assert_eq!(paced.files(), [USUAL; 7], "the journal leaves the remaining space free");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn a_long_flush_waits_for_no_other_and_a_short_one_does() {
     assert_eq!(
         [100; 7].map(&mut goes),
         [true, true, true, true, true, true, false],
-        "eight are on their way"
+        "eight flushes are in flight"
     );
     assert_eq!(bench.engine.flush_threshold(), None);
     bench.drain(held).expect("the disk is perfect");

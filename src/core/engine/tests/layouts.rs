@@ -17,7 +17,7 @@ fn foreign_and_unformatted_directories_are_refused_by_name() {
     let refused = |disk: PerfectDisk, cluster, node| match Harness::open_as(disk, cluster, node) {
         Err(EngineError::Storage(what)) => what,
         Err(other) => panic!("refused for another reason: {other}"),
-        Ok(_) => panic!("it opened"),
+        Ok(_) => panic!("the engine opened unexpectedly"),
     };
     assert!(refused(PerfectDisk::default(), CLUSTER, NODE).contains("never formatted"));
     assert!(refused(formatted(), CLUSTER, NodeId::new(2)).contains("belongs to node 1, not to 2"));
@@ -32,7 +32,7 @@ fn formatting_refuses_impossible_groups() {
         format(&identity).map(|_| ()).map_err(|error| error.to_string())
     };
     let refused = |change, part: &str| {
-        let what: String = with(change).expect_err("it was formatted");
+        let what: String = with(change).expect_err("formatting is refused");
         assert!(what.contains(part), "{what}");
     };
     refused(|i| i.groups[0].voters.clear(), "has 0 voters; 1 to 7 are allowed");
@@ -49,7 +49,7 @@ fn formatting_refuses_impossible_groups() {
     archiving(&mut many, 55);
     assert_eq!(format(&many).map(|_| ()), Ok(()));
     archiving(&mut many, 80);
-    let what = format(&many).expect_err("its manifest may come to be too long").to_string();
+    let what = format(&many).expect_err("the manifest could outgrow its limit").to_string();
     assert!(what.contains("80 groups are too many for one node"), "{what}");
     assert_eq!(with(|_| {}), Ok(()));
 }
@@ -141,12 +141,12 @@ fn both_copies_of_a_hard_state_lie_in_different_blocks() {
         bytes[corrupt] ^= 1;
         let records = head.body(&Bytes::from(bytes)).records;
         let whole = records.iter().filter(|(_, found)| matches!(found, Found::Whole(_))).count();
-        assert_eq!((records.len(), whole), (2, 2), "it is read once, from the copy that is whole");
+        assert_eq!((records.len(), whole), (2, 2), "the record is read once, from the intact copy");
     }
 }
 
 #[test]
-fn the_checksum_of_a_body_vouches_for_that_body_under_that_head_alone() {
+fn a_body_checksum_is_bound_to_its_body_and_head() {
     let whole = long_flush(1);
     let head = read_head(&whole, 5, 0).expect("it was just built");
     let summed = |bytes: Vec<u8>| head.summed_body(&Bytes::from(bytes)).map(|body| body.records);
@@ -156,7 +156,9 @@ fn the_checksum_of_a_body_vouches_for_that_body_under_that_head_alone() {
     corrupt[BLOCK_BYTES] ^= 1;
     assert_eq!(summed(corrupt), None);
     let mut without = whole;
-    let body_end = without.windows(7).rposition(|window| window == b"promise").expect("it holds one") + 7;
+    let body_end =
+        without.windows(7).rposition(|window| window == b"promise").expect("the flush holds a hard state")
+            + 7;
     without[body_end..].fill(0);
     assert_eq!(summed(without.clone()), None);
     assert!(head.body(&Bytes::from(without)).is_intact, "a flush needs none");
@@ -164,7 +166,7 @@ fn the_checksum_of_a_body_vouches_for_that_body_under_that_head_alone() {
 
 proptest! {
     #[test]
-    fn long_payloads_are_written_from_where_they_lie_and_read_back_like_others(lengths in lengths()) {
+    fn long_payloads_are_written_without_copying_and_read_back(lengths in lengths()) {
         let mut writer = LogWriter::after(Ordinal::default());
         for (first, length) in (0..=u8::MAX).zip(&lengths) {
             let entry = |bytes| Record::Entry(entry_of((first..251).cycle().take(bytes).collect()));
@@ -200,7 +202,7 @@ proptest! {
     fn a_flipped_bit_of_a_flush_is_noticed(at in 0_usize..4096, bit in 0_u8..8) {
         let mut bytes = sample_flush();
         // Skip the padding between the two copies of the hard state, which is not verified.
-        let first_copy = bytes.windows(7).position(|window| window == b"promise").expect("it holds one");
+        let first_copy = bytes.windows(7).position(|window| window == b"promise").expect("the flush holds a hard state");
         bytes[at % (first_copy + 7)] ^= 1 << bit;
         let bytes = Bytes::from(bytes);
         prop_assert!(read_head(&bytes, 5, 0).map_or(true, |head| !head.body(&bytes).is_intact));
@@ -209,7 +211,7 @@ proptest! {
     #[test]
     fn a_truncated_flush_is_no_flush(keep in 0_usize..8192) {
         let bytes = sample_flush();
-        let body_end = bytes.windows(7).rposition(|window| window == b"promise").expect("it holds one") + 7;
+        let body_end = bytes.windows(7).rposition(|window| window == b"promise").expect("the flush holds a hard state") + 7;
         let cut = Bytes::from(bytes).slice(..keep.min(body_end - 1));
         prop_assert!(read_head(&cut, 5, 0).map_or(true, |head| !head.body(&cut).is_intact));
     }

@@ -166,7 +166,7 @@ impl Harness {
             let mut ops = Vec::new();
             let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
             self.engine.scrub(Monotonic::from_nanos(pass * 1_000_000_000), out);
-            self.drain_with_faults(ops, &mut faults).expect("the disk is good enough");
+            self.drain_with_faults(ops, &mut faults).expect("the injected faults are recoverable");
         }
     }
 

@@ -30,11 +30,11 @@ fn a_corrupt_payload_and_a_corrupt_head_are_reported_once() {
     bench.scrub(|_, done| done);
     assert_eq!(bench.corrupt, [entry(2), entry(3)]);
     bench.scrub(|_, done| done);
-    assert_eq!(bench.corrupt.len(), 2, "it is told once");
+    assert_eq!(bench.corrupt.len(), 2, "each corruption is reported once");
 }
 
 #[test]
-fn the_last_flush_of_a_sealed_segment_is_named_from_memory() {
+fn the_last_flush_of_a_sealed_segment_is_identified_from_memory() {
     let mut bench = running(20);
     let blocks = bench.disk.0[&segment(0)].chunks(BLOCK_BYTES);
     let last = blocks.take_while(|block| block.starts_with(b"CHRNFLSH")).count() - 1;
@@ -44,11 +44,11 @@ fn the_last_flush_of_a_sealed_segment_is_named_from_memory() {
 }
 
 #[test]
-fn what_is_not_durable_yet_or_followed_by_nothing_is_left_alone() {
+fn the_scrub_skips_flushes_that_are_not_durable_or_have_no_successor() {
     let mut bench = running(3);
     flip(&mut bench, segment(0), 2 * BLOCK_BYTES + 50);
     bench.scrub(|_, done| done);
-    assert_eq!(bench.corrupt, [], "nothing that is durable names it yet");
+    assert_eq!(bench.corrupt, [], "no durable flush refers to it yet");
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_corrupt_manifest_copy_is_rewritten() {
 fn corruption_never_restores_an_older_manifest() {
     let file = running(1).disk.0[&FileId::Manifest].clone();
     let open = |file: &[u8]| Manifest::open(&places(&Bytes::from(file.to_vec())), &mut NoMarks).ok();
-    let current = open(&file).expect("it is whole");
+    let current = open(&file).expect("the manifest is intact");
     for corrupt in 0..1_u32 << PLACES {
         let mut file = file.clone();
         (0..PLACES)
@@ -121,14 +121,14 @@ fn a_corrupt_snapshot_is_replaced() {
     flip(&mut bench, FileId::Snapshot(0), 2 * BLOCK_BYTES);
     bench.scrub(|_, done| done);
     assert!(bench.engine.is_snapshot_rotten(GROUP));
-    assert_eq!(bench.engine.pins().expect("a snapshot is wanted").snapshots, [GROUP]);
+    assert_eq!(bench.engine.pins().expect("a snapshot is requested").snapshots, [GROUP]);
     let mut ops = Vec::new();
     let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
     bench.engine.save_snapshot(GROUP, Op::new(3), body, out);
     bench.drain(ops).expect("the disk is perfect");
     assert!(!bench.engine.is_snapshot_rotten(GROUP));
     bench.scrub(|_, done| done);
-    assert_eq!(bench.engine.pins(), None, "the new one is whole");
+    assert_eq!(bench.engine.pins(), None, "the new snapshot is intact");
 }
 
 #[test]
@@ -142,5 +142,5 @@ fn consecutive_corrupt_heads_are_reported_by_ordinal() {
     assert_eq!(bench.corrupt, [entry(4)]);
     assert_eq!(bench.nameless, [(Ordinal::new(2), Ordinal::new(3))]);
     bench.scrub(|_, done| done);
-    assert_eq!((bench.corrupt.len(), bench.nameless.len()), (1, 1), "it is told once");
+    assert_eq!((bench.corrupt.len(), bench.nameless.len()), (1, 1), "each corruption is reported once");
 }

@@ -48,7 +48,7 @@ impl Harness {
 }
 
 #[test]
-fn what_was_sealed_is_opened_and_nothing_else() {
+fn only_intact_sealed_chunks_open() {
     for bytes in [0, 1, 3_967, 3_968, 3_969, 20_000] {
         let body = body(bytes);
         let mut whole = SnapshotBody::new(4096);
@@ -72,7 +72,7 @@ fn what_was_sealed_is_opened_and_nothing_else() {
         for at in [0, 20, 44, 49, 53, 57, 100, 128].into_iter().filter(|at| *at < 128 + bytes) {
             let mut flipped = chunks[0].to_vec();
             flipped[at] ^= 4;
-            assert_eq!(name.open(GROUP, 0, &Bytes::from(flipped)), None, "a bit is another one at {at}");
+            assert_eq!(name.open(GROUP, 0, &Bytes::from(flipped)), None, "a bit is flipped at {at}");
         }
         assert_eq!(name.open(GROUP, 0, &chunks[0].slice(..100)), None, "it is cut short");
     }
@@ -93,13 +93,13 @@ fn out_of_range_snapshot_names_are_invalid() {
 #[test]
 fn a_snapshot_goes_to_another_disk_chunk_by_chunk_in_any_order() {
     let mut source = with_snapshot(3);
-    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    let name = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     for index in [2, 0, 1] {
         assert!(taker.received.is_empty());
         let chunk = source.chunk(name, index).expect("it is read");
-        assert!(taker.take(chunk.clone()), "chunk {index} is news");
-        assert!(!taker.take(chunk), "and not twice");
+        assert!(taker.take(chunk.clone()), "chunk {index} is new");
+        assert!(!taker.take(chunk), "a duplicate chunk is rejected");
     }
     assert_eq!(taker.received, [body(9_000)]);
     assert_eq!(taker.engine.snapshot(GROUP), Some(name));
@@ -110,9 +110,9 @@ fn a_snapshot_goes_to_another_disk_chunk_by_chunk_in_any_order() {
 }
 
 #[test]
-fn a_start_goes_on_with_the_chunks_that_are_there() {
+fn a_boot_resumes_a_partial_snapshot_transfer() {
     let mut source = with_snapshot(3);
-    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    let name = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     for index in [0, 2] {
         let chunk = source.chunk(name, index).expect("it is read");
@@ -120,7 +120,7 @@ fn a_start_goes_on_with_the_chunks_that_are_there() {
     }
     let (mut again, opened) = Harness::open(taker.disk).expect("it opens");
     assert_eq!(opened.incoming, Some((GROUP, name)));
-    assert!(opened.snapshots.is_empty(), "what is not whole is not visible");
+    assert!(opened.snapshots.is_empty(), "a partial snapshot is not visible");
     assert_eq!(again.engine.incoming(9), Some((GROUP, name, [1].to_vec())));
     let chunk = source.chunk(name, 1).expect("it is read");
     assert!(again.take(chunk));
@@ -128,9 +128,9 @@ fn a_start_goes_on_with_the_chunks_that_are_there() {
 }
 
 #[test]
-fn a_chunk_that_is_not_what_it_says_is_not_taken() {
+fn an_invalid_chunk_is_rejected() {
     let mut source = with_snapshot(3);
-    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    let name = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     let chunk = source.chunk(name, 0).expect("it is read");
     let mut bytes = chunk.bytes.0.to_vec();
@@ -143,9 +143,9 @@ fn a_chunk_that_is_not_what_it_says_is_not_taken() {
 }
 
 #[test]
-fn a_snapshot_given_up_leaves_no_trace() {
+fn an_abandoned_snapshot_leaves_no_trace() {
     let mut source = with_snapshot(3);
-    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    let name = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     let (mut taker, _) = Harness::open(formatted()).expect("it opens");
     let chunk = source.chunk(name, 0).expect("it is read");
     assert!(taker.take(chunk.clone()));
@@ -153,16 +153,16 @@ fn a_snapshot_given_up_leaves_no_trace() {
     assert_eq!(taker.engine.incoming(9), None);
     let (mut again, opened) = Harness::open(taker.disk).expect("it opens");
     assert_eq!(opened.incoming, None);
-    assert!(again.take(chunk), "it can begin anew");
+    assert!(again.take(chunk), "the transfer can restart");
 }
 
 #[test]
-fn a_snapshot_that_is_being_fetched_outlives_its_being_replaced() {
+fn a_replaced_snapshot_is_retained_while_a_peer_fetches_it() {
     let mut source = with_snapshot(3);
-    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    let name = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     assert!(source.chunk(name, 0).is_some());
     source.save(5, body(10_000));
-    let newer = source.engine.snapshot(GROUP).expect("it is in force");
+    let newer = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     assert_ne!(newer, name);
     assert!(source.engine.has_snapshot(GROUP, &name) && source.chunk(name, 1).is_some());
     source.run(|engine, out| {
@@ -175,13 +175,13 @@ fn a_snapshot_that_is_being_fetched_outlives_its_being_replaced() {
 #[test]
 fn a_corrupt_replaced_snapshot_is_not_retained() {
     let mut source = with_snapshot(3);
-    let name = source.engine.snapshot(GROUP).expect("it is in force");
+    let name = source.engine.snapshot(GROUP).expect("a current snapshot exists");
     assert!(source.chunk(name, 0).is_some());
     source.save(5, body(10_000));
-    source.disk.0.get_mut(&FileId::Snapshot(0)).expect("it is lent")[5_000] ^= 1;
+    source.disk.0.get_mut(&FileId::Snapshot(0)).expect("the replaced snapshot is retained")[5_000] ^= 1;
     assert!(source.engine.has_snapshot(GROUP, &name) && source.chunk(name, 1).is_none());
     source.run(|engine, out| engine.keep_space(Monotonic::default(), out).expect("the disk is perfect"));
-    assert!(!source.engine.has_snapshot(GROUP, &name), "who asks for it is offered the one in force");
+    assert!(!source.engine.has_snapshot(GROUP, &name), "the corrupt snapshot is no longer offered");
     assert!(!source.engine.is_snapshot_rotten(GROUP));
 }
 
@@ -191,20 +191,24 @@ fn recovery_reports_a_corrupt_snapshot_as_lost() {
     let file = bench.disk.0.get_mut(&FileId::Snapshot(0)).expect("it was saved");
     file[5_000] ^= 1;
     let (bench, opened) = Harness::open(bench.disk).expect("a peer may have it");
-    assert_eq!((bench.engine.snapshot(GROUP), opened.snapshots.len()), (None, 0), "it is given to nobody");
+    assert_eq!(
+        (bench.engine.snapshot(GROUP), opened.snapshots.len()),
+        (None, 0),
+        "a corrupt snapshot is not served"
+    );
     assert_eq!(opened.lost.into_iter().collect::<Vec<_>>(), [(GROUP, Op::new(3))]);
 }
 
 #[test]
-fn a_manifest_that_names_what_cannot_be_is_refused() {
+fn a_manifest_with_impossible_contents_is_refused() {
     let of_no_chunks = |name: &SnapshotName| SnapshotName { chunk_bytes: 0, ..*name };
     let of_too_many = |name: &SnapshotName| SnapshotName { bytes: u64::MAX, ..*name };
     for is_incoming in [false, true] {
         for nonsense in [of_no_chunks, of_too_many] {
             let mut disk = with_snapshot(3).disk;
             let file = disk.0.get_mut(&FileId::Manifest).expect("it was written");
-            let mut manifest =
-                Manifest::open(&places(&Bytes::from(file.clone())), &mut NoMarks).expect("it is whole");
+            let mut manifest = Manifest::open(&places(&Bytes::from(file.clone())), &mut NoMarks)
+                .expect("the manifest is intact");
             let meta = manifest.body.snapshots[0];
             let changed = SnapshotMeta { name: nonsense(&meta.name), ..meta };
             if is_incoming {
@@ -215,21 +219,20 @@ fn a_manifest_that_names_what_cannot_be_is_refused() {
             manifest.sequence += 1;
             let (at, area) = (usize_of(manifest.offsets()[0]), manifest.to_area().expect("it fits"));
             file[at..at + area.len()].copy_from_slice(&area);
-            let error =
-                Harness::open(disk).map(|(_, opened)| opened).expect_err("nobody writes such a manifest");
+            let error = Harness::open(disk).map(|(_, opened)| opened).expect_err("the manifest is invalid");
             assert!(error.to_string().contains("names a snapshot of"), "{error}");
         }
     }
 }
 
 #[test]
-fn a_long_snapshot_is_wanted_again_only_behind_a_journal_as_long() {
+fn the_next_snapshot_waits_for_a_journal_as_long_as_the_last_one() {
     let sealed_when_wanted = |bytes: usize| {
         let (mut bench, _) = Harness::open(formatted()).expect("it opens");
         let mut entry = bench.write_entries(1);
         bench.save(1, body(bytes));
         while bench.engine.pins().is_none() {
-            assert!(entry.op() < Op::new(500), "it is wanted some time");
+            assert!(entry.op() < Op::new(500), "a snapshot is eventually requested");
             entry = follow(&entry);
             bench.append(Record::Entry(entry.clone()));
             bench.flush();

@@ -18,7 +18,7 @@ fn open_full(disk: PerfectDisk) -> Result<(Harness, Opened), EngineError> {
     let mut ops = Vec::new();
     bench.engine.start(CLUSTER, NODE, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
     let opened = bench.drain_full(ops)?;
-    Ok((bench, opened.expect("it opens, or says why not")))
+    Ok((bench, opened.expect("recovery completes or returns an error")))
 }
 
 impl Harness {
@@ -49,7 +49,7 @@ impl Harness {
             entry = follow(&entry);
             let mut ops = Vec::new();
             self.engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
-            self.drain_full(ops).expect("a full disk is no reason to stop");
+            self.drain_full(ops).expect("a full disk does not stop the engine");
         }
         assert!(self.engine.is_full());
     }
@@ -65,31 +65,31 @@ impl Harness {
 }
 
 #[test]
-fn the_journal_goes_on_behind_its_end() {
+fn the_journal_resumes_after_its_recorded_end() {
     let mut disk = with_entries(2);
     let files = disk.0.len();
     // The first restart resumes in the rest of the last file, and the second in the empty file.
     for start in 2..=3 {
         let (mut bench, opened) = Harness::open(disk).expect("it opens");
-        assert_eq!(ops(&opened).len(), 2, "start {start}");
-        assert_eq!(bench.disk.0.len(), files, "start {start}");
+        assert_eq!(ops(&opened).len(), 2, "boot {start}");
+        assert_eq!(bench.disk.0.len(), files, "boot {start}");
         bench.append(Record::Truncation { group: GROUP, above: Op::new(2) });
         bench.flush();
         disk = bench.disk;
     }
     let first = &disk.0[&segment(0)];
-    assert!(first[2 * BLOCK_BYTES..].starts_with(b"CHRNFLSH"), "the second run went on in the first file");
+    assert!(first[2 * BLOCK_BYTES..].starts_with(b"CHRNFLSH"), "the second boot continued in the first file");
 }
 
 #[test]
-fn a_start_needs_no_space_however_often_and_however_full_the_journal_is() {
+fn repeated_boots_need_no_space_even_with_a_full_journal() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.fill();
     let written = bench.durable.get();
     assert!((10..64).contains(&written), "{written} records fit what was there");
     let mut disk = bench.disk;
     for _ in 0..5 {
-        let (bench, opened) = open_full(disk).expect("a start needs no space");
+        let (bench, opened) = open_full(disk).expect("a boot needs no space");
         assert_eq!(crate::types::u64_of(ops(&opened).len()), written);
         disk = bench.disk;
     }
@@ -102,7 +102,7 @@ fn a_start_needs_no_space_however_often_and_however_full_the_journal_is() {
 }
 
 #[test]
-fn a_snapshot_that_finds_no_space_is_given_up_and_tried_again_with_the_reserve() {
+fn a_snapshot_without_space_is_abandoned_and_retried_with_the_reserve() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     bench.write_entries(3);
     let mut ops = Vec::new();
@@ -119,16 +119,16 @@ fn a_snapshot_that_finds_no_space_is_given_up_and_tried_again_with_the_reserve()
         ops
     };
     let ops = save(&mut bench);
-    bench.drain_full(ops).expect("a full disk is no reason to stop");
+    bench.drain_full(ops).expect("a full disk does not stop the engine");
     assert!(bench.engine.is_full() && !bench.engine.can_save_snapshot());
     bench.wait_full(2);
     bench.wait_full(3);
-    assert_eq!(bench.disk.0[&FileId::Reserve].len(), 0, "the reserve was given back");
+    assert_eq!(bench.disk.0[&FileId::Reserve].len(), 0, "the reserve was released");
     assert!(bench.engine.can_save_snapshot());
     let ops = save(&mut bench);
     bench.drain(ops).expect("there is space");
     assert_eq!(bench.engine.saved(GROUP), Op::new(3));
-    assert!(bench.engine.is_full(), "until the reserve is there again");
+    assert!(bench.engine.is_full(), "the disk counts as full until the reserve is restored");
     for second in 4..=5 {
         let mut ops = Vec::new();
         let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
@@ -139,15 +139,15 @@ fn a_snapshot_that_finds_no_space_is_given_up_and_tried_again_with_the_reserve()
 }
 
 #[test]
-fn a_first_start_without_space_is_refused_by_name() {
+fn a_first_boot_without_space_fails_with_a_clear_error() {
     let Err(EngineError::Storage(what)) = open_full(formatted()).map(|_| ()) else {
-        panic!("there is nothing that it could go on with")
+        panic!("a first boot without space must fail")
     };
     assert!(what.contains("no space is left for the first journal segment, of 65536 bytes"), "{what}");
 }
 
 #[test]
-fn segments_that_no_manifest_names_are_given_back_when_no_space_is_left() {
+fn unreferenced_segments_are_freed_when_the_disk_is_full() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     // An earlier process freed this file and died before reusing it.
     let nameless = segment(5);
@@ -159,11 +159,11 @@ fn segments_that_no_manifest_names_are_given_back_when_no_space_is_left() {
     }
     assert!(bench.disk.0[&nameless].is_empty(), "it takes no space any more");
     let (_, opened) = Harness::open(bench.disk).expect("it opens");
-    assert_eq!(u64_of(ops(&opened).len()), written, "what is named is as it was");
+    assert_eq!(u64_of(ops(&opened).len()), written, "referenced segments are unchanged");
 }
 
 #[test]
-fn a_full_disk_is_tried_now_and_then_and_the_reserve_is_given_back() {
+fn a_full_disk_is_probed_periodically_and_the_reserve_is_released() {
     let (mut bench, _) = Harness::open(formatted()).expect("it opens");
     let mut ops = Vec::new();
     let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };
@@ -187,5 +187,5 @@ fn a_full_disk_is_tried_now_and_then_and_the_reserve_is_given_back() {
     }
     assert!((5..=15).contains(&tries), "{tries} tries in ten seconds");
     assert!(cuts < 20, "{cuts} cuts in ten seconds");
-    assert!(bench.disk.0[&FileId::Reserve].is_empty(), "the reserve was given back");
+    assert!(bench.disk.0[&FileId::Reserve].is_empty(), "the reserve was released");
 }

@@ -169,7 +169,7 @@ fn an_acknowledgement_outlives_its_group_and_the_time_to_live() {
 }
 
 #[test]
-fn a_cancel_takes_every_scheduled_event_of_the_name_including_those_of_schema_1() {
+fn a_cancel_removes_every_scheduled_event_with_the_id_even_from_schema_1() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.publish("a", "", Due::In(0));
     fixture.send(duplicate("a", Due::In(5000)));
@@ -196,7 +196,7 @@ fn finished_duplicates_are_forgotten_after_the_window() {
 }
 
 #[test]
-fn a_replacement_takes_the_name_and_never_fires_twice() {
+fn a_replacement_takes_over_the_id_and_never_fires_twice() {
     let mut fixture = tracking(10, TopicConfig { payload_bytes_max: 4, ..TopicConfig::default() });
     fixture.publish("a", "", Due::At(5000));
     let too_long = NewEvent { payload: Blob::from(vec![0; 5]), ..event("a", "", Due::At(2000)) };
@@ -211,7 +211,7 @@ fn a_replacement_takes_the_name_and_never_fires_twice() {
 }
 
 #[test]
-fn a_name_counts_as_cancelled_only_while_all_its_events_are() {
+fn an_id_counts_as_cancelled_only_while_all_its_events_are() {
     let mut fixture = tracking(10, TopicConfig::default());
     let cancelled = |fixture: &Fixture| {
         fixture.state.fates(&FateQuery::Cancelled { topic: "t".to_string(), offsets: vec![0] })

@@ -58,13 +58,13 @@ fn groups(fixture: &Fixture) -> Vec<GroupView> {
 }
 
 #[test]
-fn a_group_that_pauses_is_granted_nothing_and_settles_what_it_has() {
+fn a_paused_group_gets_no_grants_but_can_settle() {
     let mut fixture = four();
     pause(&mut fixture, true);
     assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
     fixture.settle("g", 1, vec![settlement(1, 1, nack())]).expect("a member");
     fixture.pass(1000);
-    assert_eq!(fixture.open("g", 1), [], "what has rested waits as well");
+    assert_eq!(fixture.open("g", 1), [], "a retry is paused too");
     fixture.publish("e", "", Due::In(0));
     fixture.attach("g", 1, 2, patient());
     assert_eq!(fixture.open("g", 1), []);
@@ -75,12 +75,12 @@ fn a_group_that_pauses_is_granted_nothing_and_settles_what_it_has() {
 }
 
 #[test]
-fn a_seek_ends_what_is_open_and_delivers_what_lies_behind_the_place() {
+fn a_seek_ends_open_deliveries_and_resumes_at_the_position() {
     let mut fixture = four();
     assert_eq!(ack(&mut fixture, 0), [Settled::Done]);
     let before = fixture.deliveries("g", 1);
     assert_eq!(seek(&mut fixture, Start::Earliest), (0, 2));
-    assert_eq!(fixture.open("g", 1), [(0, 1), (1, 1)], "with their attempts before them");
+    assert_eq!(fixture.open("g", 1), [(0, 1), (1, 1)], "the attempt counts are reset");
     let late: Vec<Settlement> = before
         .iter()
         .map(|open| Settlement { granted: open.grant.op, ..settlement(open.grant.seq, 1, Disposition::Ack) })
@@ -127,7 +127,7 @@ fn a_seek_goes_to_a_time_and_to_the_end() {
 }
 
 #[test]
-fn dead_letters_stay_over_a_seek_and_are_delivered_by_a_redrive_alone() {
+fn dead_letters_survive_a_seek_and_need_a_redrive() {
     for to in [Start::Earliest, Start::Latest] {
         let mut fixture = four();
         let term = Disposition::Term { why: "never".to_string() };
@@ -152,7 +152,7 @@ fn dead_letters_stay_over_a_seek_and_are_delivered_by_a_redrive_alone() {
 }
 
 #[test]
-fn a_group_that_is_deleted_is_another_one_when_it_is_made_again() {
+fn a_recreated_group_starts_fresh() {
     let mut fixture = four();
     let term = Disposition::Term { why: "never".to_string() };
     fixture.settle("g", 1, vec![settlement(0, 1, term)]).expect("a member");
@@ -194,7 +194,7 @@ fn deleting_a_group_frees_events_that_the_others_settled() {
 }
 
 #[test]
-fn a_group_behaves_otherwise_from_then_on() {
+fn changed_group_options_apply_from_then_on() {
     let mut fixture = four();
     let alter = |change| Command::AlterGroup { topic: "t".to_string(), group: "g".to_string(), change };
     let change = GroupChange { attempts_max: Some(1), ..GroupChange::default() };
@@ -244,7 +244,7 @@ fn a_topic_that_pauses_accepts_and_fires_and_delivers_nothing() {
 }
 
 #[test]
-fn a_topic_that_is_closed_ends_with_all_it_has_and_another_one_may_have_its_name() {
+fn deleting_a_topic_removes_its_contents_and_frees_its_name() {
     let mut fixture = four();
     fixture.publish("later", "", Due::In(500));
     let term = Disposition::Term { why: "never".to_string() };
@@ -263,7 +263,7 @@ fn a_topic_that_is_closed_ends_with_all_it_has_and_another_one_may_have_its_name
     assert_eq!(fixture.ask(open(3)), Err(EventsError::OtherTopic { topic: "t".to_string(), id: 2 }));
     fixture.attach("g", 1, 9, patient());
     fixture.pass(1000);
-    assert_eq!(fixture.open("g", 1), [], "what was due is not any more");
+    assert_eq!(fixture.open("g", 1), [], "the deleted topic delivers nothing");
     assert_eq!(fixture.restored(), fixture.state);
 }
 
@@ -325,9 +325,9 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
     for seq in 0..4 {
         fixture.settle("g", 1, vec![settlement(seq, 1, Disposition::Ack)]).expect("a member");
     }
-    assert_eq!(fixture.open("g", 1), [(5, 1)], "what h has given up is for g all the same");
+    assert_eq!(fixture.open("g", 1), [(5, 1)], "an event dead-lettered by h is still delivered to g");
     fixture.pass(1100);
-    assert_eq!(fixture.open("h", 2).last(), Some(&(6, 1)), "what still waited was nobody's");
+    assert_eq!(fixture.open("h", 2).last(), Some(&(6, 1)), "no group had finished the scheduled event");
     let endings = vec![("nobody", None)];
     let refused =
         fixture.ask(Command::Restore { topic: topic(), events: vec![restored("i", Due::In(0), endings)] });
@@ -335,7 +335,7 @@ fn a_restored_event_skips_groups_that_had_finished_it() {
 }
 
 #[test]
-fn names_of_a_backup_are_taken_for_as_long_as_they_would_have_been() {
+fn restored_ids_keep_their_original_dedup_window() {
     let config = TopicConfig { dedup_window: Nanos::from_secs(1), ..TopicConfig::default() };
     let mut fixture = Fixture::keeping(0, config);
     let accepted = |published| match published {

@@ -194,7 +194,7 @@ fn an_event_is_delivered_when_it_is_due_and_never_before() {
 }
 
 #[test]
-fn a_name_is_accepted_once_until_its_window_is_over() {
+fn an_id_is_accepted_once_per_dedup_window() {
     let config = TopicConfig { dedup_window: Nanos::from_secs(60), ..TopicConfig::default() };
     let mut fixture = Fixture::new(config);
     fixture.attach("g", 1, 10, options(Mode::Shared));
@@ -208,7 +208,7 @@ fn a_name_is_accepted_once_until_its_window_is_over() {
 }
 
 #[test]
-fn a_partition_tells_how_far_back_it_knows_names_once_they_push_each_other_out() {
+fn a_partition_reports_its_dedup_horizon_once_ids_are_evicted() {
     let mut fixture = Fixture::new(TopicConfig { dedup_ids_max: 2, ..TopicConfig::default() });
     let [roomy, full, later] = ["a", "b", "c"].map(|id| {
         fixture.pass(5_000);
@@ -224,7 +224,7 @@ fn a_partition_tells_how_far_back_it_knows_names_once_they_push_each_other_out()
 }
 
 #[test]
-fn the_name_of_an_open_event_is_never_forgotten() {
+fn the_id_of_an_open_event_is_never_forgotten() {
     let config = TopicConfig { dedup_ids_max: 2, ..TopicConfig::default() };
     let mut fixture = Fixture::new(config);
     fixture.publish("a", "", Due::At(1 << 40));
@@ -237,7 +237,7 @@ fn the_name_of_an_open_event_is_never_forgotten() {
 }
 
 #[test]
-fn a_delivery_without_attempts_is_dead_until_redriven() {
+fn a_delivery_out_of_attempts_is_dead_until_redriven() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 10, options(Mode::Shared));
     fixture.publish("a", "", Due::In(0));
@@ -298,13 +298,13 @@ fn deliveries_of_an_expired_member_are_reassigned() {
     fixture.attach("g", 2, 1, patient);
     assert_eq!((fixture.open("g", 1).len(), fixture.open("g", 2).len()), (1, 0));
     fixture.pass(9_000);
-    fixture.settle("g", 2, Vec::new()).expect("it says that it is there");
+    fixture.settle("g", 2, Vec::new()).expect("the member renews its lease");
     fixture.pass(2_000);
     assert_eq!(fixture.open("g", 2), [(0, 2)]);
 }
 
 #[test]
-fn of_one_ordering_key_one_is_open_and_a_retry_holds_it_up() {
+fn an_ordering_key_has_one_open_delivery_and_a_retry_blocks_it() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 10, options(Mode::Ordered));
     for (id, key) in [("a1", "a"), ("a2", "a"), ("b1", "b"), ("a3", "a")] {
@@ -319,13 +319,13 @@ fn of_one_ordering_key_one_is_open_and_a_retry_holds_it_up() {
     assert_eq!(fixture.open("g", 1), [(0, 2)]);
     let why = "never".to_string();
     fixture.settle("g", 1, vec![settlement(0, 2, Disposition::Term { why })]).expect("a member");
-    assert_eq!(fixture.open("g", 1), [(1, 1)], "a dead letter holds its key up no more");
+    assert_eq!(fixture.open("g", 1), [(1, 1)], "a dead letter no longer blocks its key");
     fixture.settle("g", 1, vec![settlement(1, 1, Disposition::Ack)]).expect("a member");
     assert_eq!(fixture.open("g", 1), [(3, 1)]);
 }
 
 #[test]
-fn a_group_that_comes_later_begins_with_the_oldest_that_is_kept_or_with_the_next() {
+fn a_new_group_starts_at_the_oldest_retained_or_the_next_event() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 10, options(Mode::Shared));
     (0..3).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
@@ -339,7 +339,7 @@ fn a_group_that_comes_later_begins_with_the_oldest_that_is_kept_or_with_the_next
 }
 
 #[test]
-fn a_member_that_insists_on_other_options_is_refused_and_one_that_does_not_is_told_of_them() {
+fn conflicting_options_are_refused_if_required_and_reported_otherwise() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 10, options(Mode::Ordered));
     let mut attach = |insists| {
@@ -349,7 +349,7 @@ fn a_member_that_insists_on_other_options_is_refused_and_one_that_does_not_is_to
     };
     let others = "mode Ordered and not Shared".to_string();
     assert_eq!(attach(true), Err(EventsError::OtherOptions { group: "g".to_string(), others }));
-    let told = attach(false).expect("it takes the group as it is");
+    let told = attach(false).expect("the member accepts the existing options");
     assert!(matches!(told, EventsAnswer::Attached { options, .. } if options.mode == Mode::Ordered));
 }
 
@@ -382,21 +382,21 @@ fn a_later_groups_dead_letter_survives_expiry() {
 #[test]
 fn a_pulling_member_gets_deliveries_only_by_claiming() {
     let mut fixture = Fixture::new(TopicConfig::default());
-    assert_eq!(fixture.claim("g", 1, 2), [], "the group is made by it");
+    assert_eq!(fixture.claim("g", 1, 2), [], "the claim creates the group");
     (0..4).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
-    assert_eq!(fixture.open("g", 1), [], "it waits until it is asked for");
+    assert_eq!(fixture.open("g", 1), [], "the event waits for a claim");
     assert_eq!(fixture.claim("g", 1, 2), [(0, 1), (1, 1)]);
-    assert_eq!(fixture.claim("g", 1, 1), [(2, 1)], "what it has already is not told again");
+    assert_eq!(fixture.claim("g", 1, 1), [(2, 1)], "open deliveries are not returned again");
     fixture.settle("g", 1, vec![settlement(0, 1, Disposition::Ack)]).expect("a member");
     assert_eq!(fixture.open("g", 1), [(1, 1), (2, 1)]);
     fixture.settle("g", 1, vec![settlement(1, 1, nack())]).expect("a member");
     fixture.pass(60_000);
-    assert_eq!(fixture.open("g", 1), [], "it fell silent");
+    assert_eq!(fixture.open("g", 1), [], "the member expired");
     assert_eq!(fixture.claim("g", 2, 1000), [(1, 2), (2, 2), (3, 1)]);
     let (topic, group, member) = ("t".to_string(), "g".to_string(), MemberId(2));
     let (options, insists) = (options(Mode::Shared), true);
     let none = Command::Claim { topic, group, options, insists, member, count: 0, lease: LEASE };
-    let refused = fixture.ask(none).expect_err("it asks for nothing");
+    let refused = fixture.ask(none).expect_err("a claim of zero is invalid");
     assert_eq!(refused.to_string(), "count must be 1 to 1000");
 }
 
@@ -410,7 +410,7 @@ fn a_released_delivery_uses_no_attempt() {
     assert_eq!(
         fixture.open("g", 1),
         [(1, 1), (2, 1), (3, 1), (0, 1)],
-        "it comes to who has room, as the first attempt"
+        "a released delivery goes to a member with credits as attempt 1"
     );
     fixture.attach("g", 2, 4, once);
     let (topic, group) = ("t".to_string(), "g".to_string());
@@ -431,13 +431,13 @@ fn a_late_member_is_skipped_while_others_have_credits() {
     fixture.publish("a", "", Due::In(0));
     fixture.attach("g", 2, 2, options(Mode::Shared));
     fixture.pass(700);
-    assert_eq!(fixture.open("g", 2), [(0, 2)], "it is tried again at the other one");
+    assert_eq!(fixture.open("g", 2), [(0, 2)], "the delivery is retried on the other member");
     (1..4).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
-    assert_eq!((fixture.open("g", 1).len(), fixture.open("g", 2).len()), (2, 2), "there is no more room");
+    assert_eq!((fixture.open("g", 1).len(), fixture.open("g", 2).len()), (2, 2), "no credits are left");
 }
 
 #[test]
-fn a_dead_letter_that_is_forgotten_is_not_taken_for_a_delivery_that_was_processed() {
+fn an_evicted_dead_letter_is_not_reported_as_processed() {
     let mut fixture = Fixture::keeping(10, TopicConfig::default());
     fixture.attach("g", 1, 1, options(Mode::Shared));
     fixture.publish("a", "", Due::In(0));
@@ -455,7 +455,7 @@ fn a_dead_letter_that_is_forgotten_is_not_taken_for_a_delivery_that_was_processe
 }
 
 #[test]
-fn a_member_without_credits_keeps_what_it_has_and_is_granted_nothing() {
+fn a_member_without_credits_keeps_its_deliveries_and_gets_no_more() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.attach("g", 1, 1, options(Mode::Shared));
     (0..2).for_each(|n| drop(fixture.publish(&format!("{n}"), "", Due::In(0))));
@@ -483,7 +483,7 @@ fn settled_events_are_retained_for_later_groups() {
     assert_eq!(fixture.open("early", 1), [(2, 1), (3, 1)]);
     fixture.publish("4", "", Due::In(0));
     fixture.settle("g", 1, vec![settlement(4, 1, Disposition::Ack)]).expect("a member");
-    assert_eq!(fixture.open("early", 1).len(), 3, "what a slow group has not settled is kept");
+    assert_eq!(fixture.open("early", 1).len(), 3, "events that a slow group has not settled are retained");
     let all = (2..5).map(|seq| settlement(seq, 1, Disposition::Ack)).collect();
     fixture.settle("early", 1, all).expect("a member");
     assert_eq!(fixture.event("2").state, EventState::Settled);
@@ -491,7 +491,7 @@ fn settled_events_are_retained_for_later_groups() {
 }
 
 #[test]
-fn a_duplicate_that_was_allowed_is_due_by_itself() {
+fn an_allowed_duplicate_has_its_own_due_time() {
     let mut fixture = Fixture::new(TopicConfig::default());
     assert_eq!(fixture.publish("a", "", Due::At(3000)), Published::Accepted { offset: 0, due_ms: 3000 });
     let events = vec![NewEvent { allow_duplicate: true, ..event("a", "", Due::At(2000)) }];
@@ -503,7 +503,7 @@ fn a_duplicate_that_was_allowed_is_due_by_itself() {
 }
 
 #[test]
-fn events_that_are_not_due_are_told_the_next_one_first() {
+fn scheduled_events_are_listed_in_due_order() {
     let mut fixture = Fixture::new(TopicConfig::default());
     for (id, due_ms) in [("a", 9000), ("b", 7000), ("c", 8000), ("d", 7000)] {
         fixture.publish(id, "", Due::At(due_ms));
@@ -517,7 +517,7 @@ fn events_that_are_not_due_are_told_the_next_one_first() {
 }
 
 #[test]
-fn an_event_that_is_not_due_can_be_taken_back_or_put_off_and_one_that_is_due_cannot() {
+fn only_an_event_not_yet_due_can_be_cancelled_or_rescheduled() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.publish("a", "", Due::At(2000));
     let (topic, event) = ("t".to_string(), name("a"));

@@ -80,14 +80,14 @@ fn stale<T>() -> Result<T, EventsError> {
 }
 
 #[test]
-fn a_schedule_wants_its_next_plan_when_half_of_the_last_is_over() {
+fn a_schedule_requests_its_next_plan_halfway_through_the_last() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let (revision, until, withdrawn) = fixture.recurs(100);
     assert_eq!((fixture.wants_plans(), withdrawn.len()), (1, 0));
     let next = fixture.plans((revision, until), 100, 4).expect("the first plan");
     assert_eq!(fixture.wants_plans(), 0);
     assert_eq!(fixture.plans((revision, until), 100, 4), stale(), "the same plan again");
-    assert_eq!(fixture.plans((revision, next), 100, 4), stale(), "it wants none");
+    assert_eq!(fixture.plans((revision, next), 100, 4), stale(), "no plan is requested");
     fixture.pass(299);
     assert_eq!(fixture.wants_plans(), 0);
     fixture.pass(2);
@@ -110,14 +110,14 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
         Ok(EventsAnswer::Recurs { withdrawn, .. }) => assert_eq!(withdrawn, [1, 2, 3]),
         other => panic!("{other:?}"),
     }
-    assert_eq!(fixture.state_of(occurrence(until + 200)), None, "the instant may be meant again");
+    assert_eq!(fixture.state_of(occurrence(until + 200)), None, "the instant can be planned again");
     assert!(matches!(fixture.state_of(occurrence(until + 100)), Some(EventState::Ready { .. })));
     fixture.pass(1000);
-    assert_eq!(fixture.wants_plans(), 0, "it pauses");
+    assert_eq!(fixture.wants_plans(), 0, "the schedule is paused");
     let Ok(EventsAnswer::Recurs { revision: resumed, until_ms, .. }) = fixture.ask(pause(false)) else {
         panic!("it goes on")
     };
-    assert!(resumed > revision && until_ms >= until + 1100, "it goes on from now");
+    assert!(resumed > revision && until_ms >= until + 1100, "the schedule resumes from now");
     assert_eq!(fixture.plans((revision, until + 400), 100, 4), stale(), "a plan from before");
     fixture.plans((resumed, until_ms), 100, 2).expect("a plan");
     for pauses in [true, false] {
@@ -125,7 +125,7 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
     }
     let (revision, after) = fixture.wanting();
     let step = until_ms + 100 - after;
-    fixture.plans((revision, after), step, 1).expect("an instant that was taken back");
+    fixture.plans((revision, after), step, 1).expect("a cancelled instant can be planned again");
     assert_eq!(fixture.state_of(occurrence(until_ms + 100)), Some(EventState::Scheduled));
     let (_, _, withdrawn) = fixture.recurs(200);
     assert_eq!(withdrawn.len(), 1);
@@ -136,7 +136,7 @@ fn pausing_or_changing_a_schedule_cancels_its_plan() {
 }
 
 #[test]
-fn a_rule_that_has_no_more_instants_wants_nothing_more() {
+fn an_exhausted_rule_requests_no_more_plans() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let (revision, after_ms, _) = fixture.recurs(100);
     let (topic, schedule, until_ms) = ("t".to_string(), "s".to_string(), i64::MAX);
@@ -175,12 +175,14 @@ fn invalid_schedules_are_refused() {
 }
 
 #[test]
-fn an_occurrence_that_somebody_has_cancelled_stays_so_when_the_schedule_is_planned_anew() {
+fn a_cancelled_occurrence_stays_cancelled_after_replanning() {
     let mut fixture = Fixture::new(TopicConfig::default());
     let (revision, until, _) = fixture.recurs(100);
     fixture.plans((revision, until), 100, 4).expect("a plan");
     let event = occurrence(until + 300);
-    fixture.ask(Command::Cancel { topic: "t".to_string(), event: event.clone() }).expect("it waits");
+    fixture
+        .ask(Command::Cancel { topic: "t".to_string(), event: event.clone() })
+        .expect("the event is still scheduled");
     let (revision, after, withdrawn) = fixture.recurs(100);
     assert_eq!(withdrawn, [0, 1, 3]);
     let at = |nth| NewEvent { name: occurrence(until + nth), ..event_at(until + nth) };

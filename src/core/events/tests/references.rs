@@ -49,7 +49,7 @@ impl Fixture {
 }
 
 #[test]
-fn the_log_is_needed_from_the_oldest_event_that_is_not_over() {
+fn the_log_is_needed_from_the_oldest_unfinished_event() {
     let mut fixture = Fixture::new(TopicConfig::default());
     fixture.idle(200);
     assert_eq!(fixture.state.oldest_referenced_op(), None);
@@ -59,7 +59,9 @@ fn the_log_is_needed_from_the_oldest_event_that_is_not_over() {
     fixture.idle(200);
     fixture.publish("near", "", Due::In(0));
     assert_eq!(fixture.state.oldest_referenced_op(), Some(far));
-    fixture.ask(Command::Cancel { topic: "t".to_string(), event: name("far") }).expect("it waits");
+    fixture
+        .ask(Command::Cancel { topic: "t".to_string(), event: name("far") })
+        .expect("the event is still scheduled");
     let near = fixture.state.oldest_referenced_op().expect("an event is ready");
     assert!(near > far);
     fixture.attach("g", 1, 10, options(Mode::Shared));
@@ -90,13 +92,13 @@ fn compaction_changes_only_the_log_location() {
     assert!(fixture.state.oldest_referenced_op() > Some(Op::new(128)));
     for (before, id) in before.into_iter().zip(["open", "far"]) {
         let after = fixture.event(id);
-        assert_ne!(after.open, before.open, "{id} lies elsewhere");
+        assert_ne!(after.open, before.open, "{id} has moved");
         assert_eq!((after.offset, after.state), (before.offset, before.state));
     }
     assert_eq!(fixture.open("g", 1), [(1, 1)], "what is open stays open");
-    assert_eq!(fixture.relocate(1, &held), Ok(vec![true; 3]), "it may be carried again");
+    assert_eq!(fixture.relocate(1, &held), Ok(vec![true; 3]), "an event can be relocated again");
     let gone = Held { holder: Holder::Scheduled { due_ms: 7, offset: 2 }, ..held[1].clone() };
-    assert_eq!(fixture.relocate(1, &[gone]), Ok(vec![false]), "nobody waits for that time");
+    assert_eq!(fixture.relocate(1, &[gone]), Ok(vec![false]), "no event is scheduled for that time");
 }
 
 #[test]
@@ -110,7 +112,7 @@ fn log_references_are_listed_in_pages() {
         let EventsView::Held { held, next } =
             fixture.state.view(&EventsQuery::Held { below: Op::new(1_000_000), after })
         else {
-            panic!("it tells what is needed")
+            panic!("the query returns the log references")
         };
         offsets.extend(held.iter().map(|held| held.stored.op));
         match next {
@@ -121,5 +123,5 @@ fn log_references_are_listed_in_pages() {
     assert_eq!(offsets.len(), 1500);
     offsets.sort_unstable();
     offsets.dedup();
-    assert_eq!(offsets.len(), 1500, "each is told once");
+    assert_eq!(offsets.len(), 1500, "each reference is listed once");
 }

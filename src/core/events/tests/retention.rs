@@ -112,11 +112,11 @@ fn retained_events_are_found_by_position_and_time() {
 fn retention_by_age_and_bytes_spares_unsettled_events() {
     let age = TopicConfig { retain_age: Some(Nanos::from_millis(250)), ..TopicConfig::default() };
     let mut fixture = first(&age);
-    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2], "nobody is there whom it waits for");
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2], "no group needs the event");
     assert!(matches!(fixture.event("a").state, EventState::Expired { .. }));
     fixture.attach("g", 1, 5, GroupOptions { ack_timeout: Nanos::from_secs(60), ..options(Mode::Shared) });
     fixture.pass(1000);
-    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2], "a group has them in hand");
+    assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [1, 2], "a group has the events in flight");
     fixture.settle("g", 1, vec![settlement(1, 1, Disposition::Ack)]).expect("a member");
     assert_eq!(kept(&fixture, KeptFrom::Seq(0)), [2]);
     assert_eq!(fixture.event("b").state, EventState::Settled);
@@ -141,7 +141,7 @@ fn retain_removes_events_below_a_position() {
 }
 
 #[test]
-fn the_name_of_an_event_that_is_over_is_free_after_its_window_although_the_event_is_kept() {
+fn a_finished_events_id_is_freed_after_its_window_even_if_retained() {
     let config = TopicConfig { dedup_window: Nanos::from_millis(500), ..TopicConfig::default() };
     let mut fixture = Fixture::keeping(100, config);
     let (over, open) = ("over", "open");

@@ -311,7 +311,7 @@ impl Fixture {
             for seq in 0..partition.backlog.next_seq() {
                 let Some(open) = group.open(seq) else { continue };
                 *by_member.entry(open.member).or_default() += 1;
-                let ready = partition.backlog.get(seq).expect("what is open is kept");
+                let ready = partition.backlog.get(seq).expect("an open event is retained");
                 assert!(!ready.expired, "{ready:?} is open");
                 let key = ready.record.key;
                 assert!(keys.insert(key) || group.head.options.mode == Mode::Shared, "{key} is open twice");
@@ -322,7 +322,7 @@ impl Fixture {
             }
             let below = partition.backlog.saved(None).take_while(|(seq, _)| *seq < group.first_unfinished());
             for (seq, ready) in below.filter(|(seq, _)| group.is_for(*seq)) {
-                assert!(group.is_settled(seq, ready.record.key), "{seq} is in hand: {ready:?}");
+                assert!(group.is_settled(seq, ready.record.key), "{seq} is not settled: {ready:?}");
             }
         }
         for (seq, ready) in partition.backlog.saved(None).filter(|(_, ready)| !ready.expired) {

@@ -72,7 +72,7 @@ impl Alone {
         }
         alone.continue_handshake(NodeId::new(me % 3 + 1));
         let takes_part = |lifecycle: &Lifecycle<Builtin>| matches!(lifecycle, Lifecycle::Running(on) if !on.groups[0].awaits_handshake());
-        assert!(takes_part(&alone.node.lifecycle), "the node was introduced");
+        assert!(takes_part(&alone.node.lifecycle), "the boot handshake completed");
         alone
     }
 
@@ -109,7 +109,7 @@ impl Alone {
         for effect in effects {
             match effect {
                 Effect::Disk(op) => self.disk(op),
-                Effect::Halt(reason) => panic!("nothing a peer says halts a node: {reason}"),
+                Effect::Halt(reason) => panic!("no peer message may halt a node: {reason}"),
                 Effect::Send { message: Message::Heartbeat(beat), .. } => self.boot = beat.boot,
                 Effect::Send { .. }
                 | Effect::Reply { .. }

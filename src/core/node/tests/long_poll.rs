@@ -133,7 +133,7 @@ fn a_ready_long_poll_is_answered_at_once() {
     let mut fixture = Fixture::new();
     fixture.publishes("a", 0);
     fixture.awaits(1, GrantId::default(), LONG);
-    assert_eq!(counts(&fixture.answers()), [(1, 1)], "nothing has to happen first");
+    assert_eq!(counts(&fixture.answers()), [(1, 1)], "a ready poll is answered at once");
 }
 
 #[test]
@@ -142,13 +142,13 @@ fn a_long_poll_is_answered_when_ready_and_not_before() {
     fixture.awaits(1, GrantId::default(), LONG);
     fixture.publishes("a", 2000);
     fixture.cluster.run(1000);
-    assert_eq!(counts(&fixture.answers()), [], "an event was accepted, and is none of its deliveries yet");
+    assert_eq!(counts(&fixture.answers()), [], "the accepted event is not a delivery yet");
     fixture.cluster.run(1200);
     let answers = fixture.answers();
     assert_eq!(counts(&answers), [(1, 1)]);
     let known = answers[0].1.as_ref().map(|answers| answers.deliveries[0].grant).expect("a delivery");
     fixture.awaits(2, known, LONG);
-    assert_eq!(counts(&fixture.answers()), [], "it knows that one");
+    assert_eq!(counts(&fixture.answers()), [], "the delivery is already known");
     fixture.publishes("b", 0);
     assert_eq!(counts(&fixture.answers()), [(2, 1)]);
 }
@@ -162,7 +162,7 @@ fn a_long_poll_gets_an_empty_answer_at_its_timeout() {
     assert_eq!(counts(&fixture.answers()), []);
     let beat = Timeouts::default().heartbeat.as_nanos() / 1_000_000;
     fixture.cluster.run(20 + beat);
-    assert_eq!(counts(&fixture.answers()), [(1, 0)], "and whoever has more goes on waiting");
+    assert_eq!(counts(&fixture.answers()), [(1, 0)], "polls with a later timeout keep waiting");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_long_poll_reports_a_halted_group() {
     let answers = fixture.answers();
     let halted = |answers: &(u64, Result<Deliveries, QueryAnswer>)| match &answers.1 {
         Err(QueryAnswer::Halted(halt)) => (answers.0, halt.what.clone()),
-        other => panic!("told {other:?}"),
+        other => panic!("unexpected answer {other:?}"),
     };
     let broke = "it broke".to_string();
     assert_eq!(answers.iter().map(halted).collect::<Vec<_>>(), [(1, broke.clone()), (2, broke)]);
@@ -199,5 +199,5 @@ fn a_long_poll_is_rejected_when_too_many_wait() {
     fixture.awaits(most + 1, GrantId::default(), LONG);
     assert_eq!(fixture.answers(), [(most + 1, Err(QueryAnswer::Busy))]);
     fixture.publishes("a", 0);
-    assert_eq!(fixture.answers().len(), usize_of(most), "the others are told of the first event");
+    assert_eq!(fixture.answers().len(), usize_of(most), "the other polls are answered at the first event");
 }

@@ -22,7 +22,7 @@ impl Cluster {
         self.replies.clear();
         self.step(node, Input::Order { route: Route(5), order });
         self.run(50);
-        assert_eq!(self.replies.len(), 1, "one answer to one order");
+        assert_eq!(self.replies.len(), 1, "one answer per admin request");
         self.replies[0].answer.clone()
     }
 
@@ -139,7 +139,7 @@ fn a_node_removed_while_down_learns_of_it_and_starts_no_view_change() {
     cluster.run(1_000);
     let session = cluster.register(9);
     cluster.put(session, 1);
-    let primary = cluster.primary().expect("there is one");
+    let primary = cluster.primary().expect("there is a primary");
     let other = (primary + 1) % 3;
     cluster.stop(other);
     let id = crate::types::u64_of(other) + 1;
@@ -148,7 +148,7 @@ fn a_node_removed_while_down_learns_of_it_and_starts_no_view_change() {
     cluster.start(other);
     cluster.run(5_000);
     assert_eq!(cluster.role(other), Some(Role::Outside));
-    assert_eq!(cluster.primary(), Some(primary), "nobody was disturbed");
+    assert_eq!(cluster.primary(), Some(primary), "the primary did not change");
     cluster.put(session, 3);
 }
 
@@ -170,7 +170,7 @@ fn a_change_that_would_leave_no_majority_alive_is_not_made() {
     let mut cluster = Cluster::with_joining("register", 3, 0);
     cluster.run(1_000);
     let session = cluster.register(9);
-    let primary = cluster.primary().expect("there is one");
+    let primary = cluster.primary().expect("there is a primary");
     let [leads, alive, dead] = [0, 1, 2].map(|later| crate::types::u64_of((primary + later) % 3) + 1);
     cluster.stop((primary + 2) % 3);
     cluster.run(1_000);
@@ -188,7 +188,7 @@ fn a_change_that_would_leave_no_majority_alive_is_not_made() {
 }
 
 #[test]
-fn the_survivor_of_two_voters_goes_on_alone_and_the_other_one_is_no_member_when_it_is_back() {
+fn the_survivor_of_two_continues_alone_and_the_other_returns_as_a_non_member() {
     let mut cluster = Cluster::with_joining("register", 2, 1);
     cluster.run(1_000);
     let session = cluster.register(9);
@@ -218,7 +218,7 @@ fn the_survivor_of_two_voters_goes_on_alone_and_the_other_one_is_no_member_when_
 }
 
 #[test]
-fn of_three_voters_none_goes_on_alone() {
+fn none_of_three_voters_continues_alone() {
     let mut cluster = Cluster::with_joining("register", 3, 0);
     cluster.run(1_000);
     let why = why_not(cluster.order_of(1, outlive(1)));

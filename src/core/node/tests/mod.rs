@@ -169,7 +169,7 @@ impl Cluster {
             self.now =
                 Now { monotonic: Monotonic::from_nanos(ns), wall: Wall::from_nanos(1_000_000_000 + ns) };
             for round in 0.. {
-                assert!(round < 10_000, "the nodes never come to rest");
+                assert!(round < 10_000, "the nodes never become idle");
                 if let Some((to, input)) = self.inputs.pop_front() {
                     self.step(to, input);
                     continue;
@@ -264,7 +264,7 @@ fn one_node_serves_and_remembers_over_a_restart() {
 }
 
 #[test]
-fn a_group_that_keeps_too_much_of_the_journal_takes_nothing_new() {
+fn a_group_at_its_journal_limit_rejects_new_commands() {
     let mut cluster = Cluster::new(1);
     cluster.run(20);
     let session = cluster.register(9);
@@ -274,14 +274,18 @@ fn a_group_that_keeps_too_much_of_the_journal_takes_nothing_new() {
     };
     running.groups[0].keeps_too_much = true;
     let refused = cluster.nodes[0].as_ref().and_then(|node| node.group_status(GROUP));
-    assert!(refused.is_some_and(|status| status.keeps_too_much), "its status says so");
+    assert!(refused.is_some_and(|status| status.keeps_too_much), "the status reports the journal limit");
     let request = Request { group: GROUP, command: command(9, session, 2, &write("b")) };
     cluster.replies.clear();
     cluster.step(0, Input::Client { route: Route(1), request });
     assert_eq!(cluster.replies.pop().map(|reply| reply.answer), Some(Answer::Busy));
     let request = Request { group: GROUP, command: command(9, session, 1, &write("a")) };
     cluster.step(0, Input::Client { route: Route(1), request });
-    assert_eq!(cluster.replies.pop().map(|reply| reply.answer), Some(first), "what was answered is answered");
+    assert_eq!(
+        cluster.replies.pop().map(|reply| reply.answer),
+        Some(first),
+        "a retry still gets its first answer"
+    );
     cluster.run(2000);
     assert_eq!(done(&cluster.ask(command(9, session, 2, &write("b")))), RegisterAnswer::Written);
 }
@@ -399,7 +403,7 @@ fn a_request_in_flight_is_not_queued_again() {
     cluster.step(0, Input::Client { route: Route(1), request: request.clone() });
     cluster.step(0, Input::Client { route: Route(2), request });
     cluster.run(50);
-    assert_eq!(cluster.replies.len(), 1, "one execution, one answer, on the route heard last");
+    assert_eq!(cluster.replies.len(), 1, "one execution and one answer, on the latest route");
     assert_eq!(cluster.nodes[0].as_ref().unwrap().group_status(GROUP).unwrap().head.get(), 1);
 }
 
@@ -519,7 +523,7 @@ fn an_application_is_woken_at_the_consensus_time_it_asked_for_and_never_early() 
 }
 
 #[test]
-fn the_floor_of_an_idle_group_rises_as_all_follow_with_snapshots_and_after_a_restart_of_all() {
+fn an_idle_groups_floor_rises_with_snapshots_and_after_a_full_restart() {
     let mut cluster = Cluster::new(3);
     cluster.run(500);
     let session = cluster.register(9);
@@ -620,7 +624,7 @@ fn sessions_longer_than_a_body_are_restored() {
             batch.finish(),
         );
         last = *entry.header();
-        executor.apply(&entry, &mut executed, &mut crate::types::NoMarks).expect("it executes all");
+        executor.apply(&entry, &mut executed, &mut crate::types::NoMarks).expect("the entry applies");
         match executed.pop().unwrap().outcome {
             Outcome::Registered { session } => session,
             Outcome::Done(_) => SessionId::new(0),

@@ -386,8 +386,9 @@ fn attempts() -> impl Strategy<Value = Attempt> {
         first,
         most,
     });
-    let side_effects = (any::<String>(), blobs(), retries)
-        .prop_map(|(target, body, retry)| SideEffect::new(target, body, retry).expect("a short one"));
+    let side_effects = (any::<String>(), blobs(), retries).prop_map(|(target, body, retry)| {
+        SideEffect::new(target, body, retry).expect("the side effect is within the size limit")
+    });
     let fields = (hashes(), side_effect_places(), any::<u32>(), any::<u64>(), side_effects);
     fields.prop_map(|(id, place, number, token, side_effect)| Attempt {
         id: SideEffectId(id),

@@ -27,7 +27,7 @@ fn shown(answer: &QueryAnswer) -> Option<(u64, Option<Blob>)> {
 }
 
 #[test]
-fn every_replica_answers_with_what_was_committed_before_it_was_asked() {
+fn every_replica_answers_with_all_commits_that_precede_the_query() {
     let mut cluster = Cluster::new(3);
     cluster.run(1000);
     let session = cluster.register(7);
@@ -52,7 +52,7 @@ fn without_a_quorum_only_stale_queries_are_answered() {
     (0..3).filter(|node| *node != primary).for_each(|node| cluster.stop(node));
     cluster.step(primary, query(1, b"k", Freshness::Linearizable));
     cluster.step(primary, query(2, b"k", Freshness::Stale));
-    assert_eq!(cluster.answers.len(), 1, "what it has is told at once");
+    assert_eq!(cluster.answers.len(), 1, "a stale query is answered at once");
     assert_eq!((cluster.answers[0].0, shown(&cluster.answers[0].1)), (2, Some((0, None))));
     cluster.run(5000);
     assert_eq!(cluster.answers[1..], [(1, QueryAnswer::Busy)]);

@@ -75,7 +75,7 @@ fn letters(cluster: &Cluster, attempt: &Attempt) -> Vec<Letter> {
 }
 
 #[test]
-fn a_letter_is_tried_by_the_primary_and_all_nodes_hear_of_its_end() {
+fn the_primary_attempts_a_side_effect_and_all_nodes_learn_the_outcome() {
     let (mut cluster, primary, attempt) = posted();
     cluster.run(200);
     assert_eq!(letters(&cluster, &attempt), [Letter::UnderWay, Letter::UnderWay, Letter::UnderWay]);
@@ -142,7 +142,7 @@ fn dead_letters_are_listed_everywhere_and_redrive_is_idempotent() {
 fn a_discarded_side_effect_cannot_be_redriven() {
     let (mut cluster, primary, attempt) = posted();
     let told = order(&mut cluster, AdminOp::Discard(attempt.id), 1);
-    assert!(matches!(told[..], [Answer::Declined { .. }]), "it is not given up: {told:?}");
+    assert!(matches!(told[..], [Answer::Declined { .. }]), "the side effect is not a dead letter: {told:?}");
     refuse(&mut cluster, primary, &attempt);
     let told = order(&mut cluster, AdminOp::Discard(attempt.id), 2);
     assert!(matches!(told[..], [Answer::Committed { .. }, Answer::Committed { .. }]), "{told:?}");
@@ -189,8 +189,11 @@ fn a_primary_with_a_rolled_back_disk_abandons_its_side_effects() {
     assert!(cluster.nodes[primary].as_ref().is_some_and(|node| node.amnesia().is_some()));
     // An attempt without a result would time out after 30 seconds.
     cluster.run(40_000);
-    assert!(cluster.attempts.iter().all(|(index, _)| *index != primary), "it says nothing any more");
-    assert!(!cluster.attempts.is_empty(), "and another one does");
+    assert!(
+        cluster.attempts.iter().all(|(index, _)| *index != primary),
+        "the rolled-back primary makes no more attempts"
+    );
+    assert!(!cluster.attempts.is_empty(), "another node takes over the attempts");
 }
 
 /// Sends a worker's request to a node and returns the answer.
@@ -200,7 +203,7 @@ fn work(cluster: &mut Cluster, index: usize, wish: WorkerRequest) -> Option<Work
     cluster.step(index, Input::Work { route: Route(3), work });
     cluster.run(100);
     assert!(cluster.worked.iter().all(|(number, _)| *number == 5));
-    assert!(cluster.worked.len() <= 1, "one answer to one wish");
+    assert!(cluster.worked.len() <= 1, "at most one answer per worker request");
     cluster.worked.pop().map(|(_, answer)| answer)
 }
 
@@ -225,7 +228,7 @@ fn finish(cluster: &mut Cluster, index: usize, attempt: &Attempt) -> Option<Work
 fn worker_side_effects_wait_for_a_claim_and_results_are_confirmed_once_recorded() {
     let (mut cluster, primary, letter) = accepted("worker:press");
     cluster.run(40_000);
-    assert_eq!(cluster.attempts, [], "nobody is pushed what workers pull");
+    assert_eq!(cluster.attempts, [], "side effects for workers are never pushed");
     let backup = (primary + 1) % 3;
     let wish = WorkerRequest::Claim { queue: "press".to_string(), most: 1, lease: Nanos::from_secs(2) };
     assert!(matches!(work(&mut cluster, backup, wish), Some(WorkAnswer::NotPrimary { .. })));
@@ -233,7 +236,7 @@ fn worker_side_effects_wait_for_a_claim_and_results_are_confirmed_once_recorded(
     assert_eq!(work(&mut cluster, primary, other), Some(WorkAnswer::Granted(vec![])));
     let granted = claim(&mut cluster, primary);
     assert_eq!(granted.iter().map(|attempt| (attempt.id, attempt.number)).collect::<Vec<_>>(), [(letter, 1)]);
-    assert_eq!(claim(&mut cluster, primary), [], "it is somebody's");
+    assert_eq!(claim(&mut cluster, primary), [], "the attempt is already leased");
     assert_eq!(finish(&mut cluster, primary, &granted[0]), Some(WorkAnswer::Recorded));
     cluster.run(200);
     let delivered = Letter::Delivered { answer: Blob::from(b"printed".to_vec()) };
@@ -255,7 +258,7 @@ fn an_expired_lease_fails_the_attempt_and_a_late_result_is_stale() {
     let late = finish(&mut cluster, primary, &first);
     assert!(matches!(late, Some(WorkAnswer::Stale { .. })), "{late:?}");
     cluster.run(1000);
-    let second = claim(&mut cluster, primary).pop().expect("it has rested");
+    let second = claim(&mut cluster, primary).pop().expect("the backoff has elapsed");
     assert_eq!((second.id, second.number, second.token), (first.id, 2, first.token));
     let Some(WorkAnswer::Stale { why }) = finish(&mut cluster, primary, &first) else {
         panic!("another attempt is under way");
@@ -265,14 +268,14 @@ fn an_expired_lease_fails_the_attempt_and_a_late_result_is_stale() {
 }
 
 #[test]
-fn the_next_primary_grants_again_under_its_own_token_and_turns_the_old_one_away() {
+fn the_next_primary_regrants_with_its_own_token_and_rejects_the_old_one() {
     let (mut cluster, primary, _) = accepted("worker:press");
     let first = claim(&mut cluster, primary).pop().expect("it is granted");
     cluster.stop(primary);
     cluster.run(3000);
     let next = cluster.primary().expect("another one leads");
     let Some(WorkAnswer::Stale { why }) = finish(&mut cluster, next, &first) else {
-        panic!("its token is out of force");
+        panic!("the old token is stale");
     };
     assert!(why.starts_with(&alloc::format!("token {} is out of force", first.token)), "{why}");
     let second = claim(&mut cluster, next).pop().expect("it is granted again");

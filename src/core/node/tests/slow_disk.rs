@@ -98,7 +98,7 @@ impl Lone {
 }
 
 #[test]
-fn commands_wait_behind_a_flush_until_those_of_any_group_make_a_long_one() {
+fn commands_wait_behind_a_flush_until_all_groups_fill_a_long_one() {
     let mut lone = Lone::leading();
     let before = [BUSY, QUIET].map(|group| lone.status(group).head.get());
     let mut prepared_after = |group, clients| {
@@ -114,11 +114,11 @@ fn commands_wait_behind_a_flush_until_those_of_any_group_make_a_long_one() {
 }
 
 #[test]
-fn a_chunk_that_found_no_space_is_sealed_again_although_nothing_more_is_applied() {
+fn a_chunk_that_found_no_space_is_resealed_without_new_entries() {
     let mut lone = Lone::leading();
     lone.register(BUSY, MANY);
     lone.run(100, |op| !matches!(op, DiskOp::Put { .. }));
-    let put = lone.held.pop_front().expect("a chunk is on its way");
+    let put = lone.held.pop_front().expect("a chunk write is in flight");
     lone.step(Input::Disk(DiskDone { id: put.id(), outcome: DiskOutcome::Full }));
     let GroupStatus { applied, archived, .. } = lone.status(BUSY);
     assert_eq!(archived, Op::GENESIS);

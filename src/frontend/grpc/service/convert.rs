@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_due_by_its_delay_also_when_that_is_none_at_all() {
+    fn a_delay_sets_the_due_time_even_when_zero() {
         let due = |schedule_ts, delay_ms| {
             let (message_id, payload) = ("a".to_owned(), vec![1].into());
             let event = Event { message_id, payload, schedule_ts, delay_ms, ..Event::default() };
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_a_delivery_is_read_back_whatever_its_group_is_called() {
+    fn a_delivery_id_round_trips_for_any_group_name() {
         for group in ["g", "a.b.c", "7", "gruppe ü"] {
             let of = Membership { partition: 1000, group: group.to_owned(), member: MemberId(u128::MAX - 1) };
             let grant = GrantId { op: Op::new(9), seq: u64::MAX };

@@ -249,7 +249,7 @@ mod tests {
     use super::{EventStatus, Mark, Page, read_state};
 
     #[test]
-    fn a_page_is_read_back_and_nonsense_is_named() {
+    fn a_page_token_round_trips_and_an_invalid_one_is_reported() {
         for last in [None, Some(Mark { due_ms: -5, number: u64::MAX - 1 })] {
             let page = Page { place: 3, last };
             assert_eq!(Page::read(&page.show()).ok(), Some(page));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_consumer_group_tells_takes_one() {
+    fn per_group_states_require_a_consumer_group() {
         assert_eq!(read_state("READY", false).ok(), Some(EventStatus::Ready));
         assert_eq!(read_state("DEAD", true).ok(), Some(EventStatus::Dead));
         assert!(read_state("DEAD", false).expect_err("no group").to_string().contains("consumer_group"));

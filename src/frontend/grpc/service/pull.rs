@@ -135,7 +135,7 @@ mod tests {
     use super::{UNENDED, read_page, states};
 
     #[test]
-    fn a_page_goes_on_in_its_state_and_nonsense_is_named() {
+    fn a_page_token_keeps_its_state_and_an_invalid_one_is_reported() {
         let all = states("").expect("all of them");
         assert_eq!(all, UNENDED);
         assert_eq!(read_page("", all).ok(), Some((0, String::new())));

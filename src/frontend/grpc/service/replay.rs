@@ -167,7 +167,7 @@ mod tests {
     const NOW_MS: i64 = 1_800_000_000_000;
 
     #[test]
-    fn what_a_replay_cannot_be_is_refused_by_name() {
+    fn an_invalid_replay_is_refused_with_the_reason() {
         let refused = [
             (ReplayRequest { start_ts: NOW_MS / 1000, ..ReplayRequest::default() }, "like seconds"),
             (ReplayRequest { end_ts: NOW_MS * 1000, ..ReplayRequest::default() }, "like microseconds"),

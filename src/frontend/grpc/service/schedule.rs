@@ -223,7 +223,7 @@ mod tests {
     use super::{behind, read_page};
 
     #[test]
-    fn a_page_goes_on_behind_the_last_event_of_the_one_before() {
+    fn a_page_resumes_after_the_last_event_of_the_previous_one() {
         let last = read_page("5000:7:12").expect("a page").expect("not the first");
         assert_eq!(
             [6, 7, 8].map(|partition| behind(last, partition)),

@@ -41,7 +41,7 @@ mod tests {
     use super::Paired;
 
     #[test]
-    fn a_few_slow_turns_of_the_raw_limit_flatter_nothing() {
+    fn a_few_slow_baseline_rounds_do_not_inflate_the_ratio() {
         let mut limits = [100.0, 10.0, 100.0, 100.0, 10.0, 100.0, 100.0, 10.0, 100.0, 100.0].into_iter();
         let raw = || Ok(limits.next().expect("one more than there are turns"));
         let Paired { figure, raw, ratio } = Paired::measure(9, raw, || Ok(50.0)).expect("nothing fails");

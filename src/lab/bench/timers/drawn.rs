@@ -45,7 +45,7 @@ mod tests {
     use super::Drawn;
 
     #[test]
-    fn what_is_scattered_is_all_there_is() {
+    fn scattering_is_a_permutation() {
         for count in [1, 2, 10, 4096, 6720] {
             let all: BTreeSet<u64> = Drawn::new().scattered(count).collect();
             assert_eq!(all, (0..count).collect());

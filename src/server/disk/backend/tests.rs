@@ -50,7 +50,7 @@ impl Bench {
         while done.len() < count {
             let patience = Timespec::try_from(Duration::from_secs(20)).unwrap();
             let woken = poll(&mut [PollFd::new(&self.wake, PollFlags::IN)], Some(&patience)).unwrap();
-            assert!(woken > 0, "{} of {count} operations completed, and nothing wakes", done.len());
+            assert!(woken > 0, "{} of {count} operations completed, and no wakeup came", done.len());
             self.wake.wait().unwrap();
             self.disk.poll(&mut done);
         }
@@ -144,7 +144,7 @@ fn a_missing_file_is_missing_and_a_short_one_fails() {
 }
 
 #[test]
-fn a_barrier_does_not_vouch_for_a_write_that_failed() {
+fn a_barrier_does_not_cover_a_failed_write() {
     on_both(|disk| {
         assert_eq!(disk.one(write(1, 0, b'x')), DiskOutcome::Missing);
         assert_eq!(disk.one(DiskOp::Barrier { id: DiskOpId(2) }), DiskOutcome::Failed);
@@ -165,7 +165,7 @@ fn more_operations_than_the_bound_wait_for_their_turn() {
 }
 
 #[test]
-fn the_pieces_of_a_write_follow_each_other_wherever_they_lie_and_however_many_they_are() {
+fn vectored_writes_are_contiguous_for_any_number_and_alignment_of_pieces() {
     on_both(|disk| {
         let piece = |index: usize| {
             let (off_the_block, bytes) = (index % 3 * 8, (1 + index % 2) * BLOCK_BYTES);
@@ -249,14 +249,14 @@ fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
                 let read = disk.one(DiskOp::Read { id: DiskOpId(3), file, offset: 0, bytes });
                 let held = DiskOutcome::Read(Blob::from(vec![7; BLOCK_BYTES]));
                 let expected = if chunks.contains(name) { held } else { DiskOutcome::Missing };
-                assert!(read == expected, "{name:?} after {last} went");
+                assert!(read == expected, "{name:?} after removing {last}");
             }
         }
     });
 }
 
 #[test]
-fn a_start_removes_files_that_were_never_finished() {
+fn a_boot_removes_unfinished_files() {
     for backend in granted() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node");

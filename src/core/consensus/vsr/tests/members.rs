@@ -41,13 +41,13 @@ impl Harness {
 }
 
 #[test]
-fn a_group_is_handed_over_once_the_target_holds_the_whole_log_and_nothing_is_prepared_meanwhile() {
+fn a_transfer_pauses_proposals_and_waits_for_the_target_to_catch_up() {
     let (mut primary, ok) = primary();
     let (asked, messages) = primary.hand_over(3);
     assert_eq!((asked, kinds(&messages)), (Ok(()), vec![(3, "prepare")]));
     assert!(!primary.proposes());
     let (_, messages) = primary.hear(2, ok.clone());
-    assert_eq!(kinds(&messages), [], "somebody else holds it");
+    assert_eq!(kinds(&messages), [], "the acknowledgement is not from the target");
     assert_eq!(primary.replica.commit(), CommitIndex::At(Op::new(1)));
     let (_, messages) = primary.hear(3, ok);
     assert_eq!(kinds(&messages), [(2, "hand-over"), (3, "hand-over")]);
@@ -70,7 +70,7 @@ fn hand_over_enters_the_named_view_and_a_stale_one_is_dropped() {
     let genesis = SuffixEntry { header: init(3).genesis(), present: true, nack: false };
     let (view, log_view, commit) = (View::new(3), View::new(1), Op::GENESIS);
     let told = DoViewChange { view, log_view, commit, suffix: vec![genesis] };
-    target.hear(1, VsrMessage::DoViewChange(told)).0.expect("it counts");
+    target.hear(1, VsrMessage::DoViewChange(told)).0.expect("the message is accepted");
     assert_eq!(kinds(&target.sync()), [(1, "start-view"), (2, "start-view")]);
     assert!(target.replica.leads(), "two of three are enough");
 }
@@ -78,9 +78,9 @@ fn hand_over_enters_the_named_view_and_a_stale_one_is_dropped() {
 #[test]
 fn a_transfer_aborts_if_the_target_does_not_catch_up_in_time() {
     let (mut primary, ok) = primary();
-    primary.hand_over(3).0.expect("it hears of node 3");
+    primary.hand_over(3).0.expect("node 3 is reachable");
     primary.wait();
-    assert!(primary.proposes(), "it goes on as if nobody had asked");
+    assert!(primary.proposes(), "the primary resumes after the aborted transfer");
     let (_, messages) = primary.hear(3, ok);
     assert_eq!(kinds(&messages), [], "it is too late");
     primary.heard.insert(NodeId::new(3), Monotonic::from_nanos(primary.now));
@@ -114,13 +114,13 @@ fn a_refused_transfer_gives_the_reason() {
             panic!("no prepare")
         };
         let ok = VsrMessage::PrepareOk { view: View::new(1), from: Op::new(1), to: op, hash: entry.hash() };
-        primary.hear(2, ok).0.expect("it counts");
+        primary.hear(2, ok).0.expect("the message is accepted");
     }
     assert_eq!(primary.hand_over(3).0, Err(NoHandOver::Lags { ops: 21 }));
     primary.heard.clear();
     primary.now += 1_000_000_000;
     assert_eq!(primary.hand_over(2).0, Err(NoHandOver::Silent));
-    assert!(primary.proposes(), "nothing of it keeps the group from its work");
+    assert!(primary.proposes(), "a refused transfer does not block proposals");
 }
 
 fn a_learner() -> Membership {
@@ -144,7 +144,7 @@ fn view_change_messages_from_a_learner_are_ignored() {
     // and the learner's index is beyond them.
     let mut primary = with_a_learner(2);
     let first = primary.replica.views().0;
-    primary.hear(3, VsrMessage::HandOver { view: first.next() }).0.expect("it goes there");
+    primary.hear(3, VsrMessage::HandOver { view: first.next() }).0.expect("the replica enters the view");
     primary.sync();
     let view = primary.replica.views().0;
     assert_eq!(primary.replica.primary(), NodeId::new(2));
@@ -161,7 +161,7 @@ fn view_change_messages_from_a_learner_are_ignored() {
     }
     assert_eq!(primary.hear(4, VsrMessage::HandOver { view: view.next() }).0, Err(Discard::OutOfPlace));
     assert_eq!(primary.replica.views(), (view, first));
-    primary.hear(3, VsrMessage::DoViewChange(told(view))).0.expect("a voter's word counts");
+    primary.hear(3, VsrMessage::DoViewChange(told(view))).0.expect("a voter's message is accepted");
     primary.sync();
     assert!(primary.replica.leads());
 }
@@ -184,7 +184,10 @@ fn a_new_voter_is_silent_until_a_quorum_has_recorded_its_boot() {
     let (kind, time) = (EntryKind::Membership, header.timestamp().next());
     let entry = Entry::next(&header, kind, view, time, Bytes::from(codec::encode(&next)));
     let commit = CommitIndex::At(Op::new(2));
-    learner.hear(1, VsrMessage::Prepare { view, commit, entry: entry.clone() }).0.expect("it follows");
+    learner
+        .hear(1, VsrMessage::Prepare { view, commit, entry: entry.clone() })
+        .0
+        .expect("the prepare is accepted");
     assert_eq!(learner.replica.views(), (first, first));
     assert!(learner.replica.votes() && learner.replica.waits_to_vote());
     assert_eq!(kinds(&learner.sync()), [], "it acknowledges nothing");
@@ -200,12 +203,12 @@ fn a_new_voter_is_silent_until_a_quorum_has_recorded_its_boot() {
     let ((), messages) = learner.step(|replica, ctx| replica.take_part(ctx));
     assert_eq!(kinds(&messages), [(1, "prepare-ok")]);
     assert!(learner.replica.follows());
-    learner.hear(1, prepare()).0.expect("it follows");
+    learner.hear(1, prepare()).0.expect("the prepare is accepted");
     assert_eq!(kinds(&learner.sync()), [(1, "prepare-ok")]);
 }
 
 #[test]
-fn a_sole_voter_asks_learners_for_what_it_lacks() {
+fn a_sole_voter_fetches_missing_entries_from_learners() {
     let founding = Membership::founding(&init(1));
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let members = founding.changed(&change, Op::new(1), NodeId::new(1)).expect("there is room");
@@ -221,7 +224,7 @@ fn the_membership_is_recovered_from_the_journal_without_a_snapshot() {
     let view = voter.replica.views().0;
     let last = |log: &RecoveredLog| VsrNode::last_membership(&init(3), log);
     assert_eq!(last(&RecoveredLog::default()), Membership::founding(&init(3)));
-    voter.hear(1, VsrMessage::HandOver { view: view.next() }).0.expect("it goes there");
+    voter.hear(1, VsrMessage::HandOver { view: view.next() }).0.expect("the replica enters the view");
     let staged = usize_of(voter.journal.last().get());
     let log = log_of(voter.journal.take(staged).collect());
     assert_eq!(last(&log), a_learner());
@@ -269,7 +272,7 @@ fn start_view_change_does_not_displace_a_later_primarys_heartbeat() {
     let (released, complete_to) = (Op::GENESIS, Op::GENESIS);
     let beat = Beat { view: first, leads: true, commit, head, released, complete_to };
     backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
-    backup.hear(2, VsrMessage::StartViewChange { view: first.next() }).0.expect("it is heard");
+    backup.hear(2, VsrMessage::StartViewChange { view: first.next() }).0.expect("the message is accepted");
     enter_epoch_of_a_learner(&mut backup);
     let messages = backup.wait();
     let asks = |(_, message): &(u64, VsrMessage)| matches!(message, VsrMessage::RequestEntries { from, to } if (*from, *to) == (op(2), op(3)));
@@ -294,7 +297,7 @@ fn one_of_two(is_corrupt: bool) -> Harness {
 }
 
 #[test]
-fn the_survivor_of_two_commits_all_that_it_has() {
+fn the_survivor_of_two_commits_its_entire_log() {
     let mut survivor = one_of_two(false);
     let lost = NodeId::new(1);
     assert_eq!(survivor.replica.check_outliving(lost, &mut NoMarks), Ok(()));
@@ -307,10 +310,10 @@ fn the_survivor_of_two_commits_all_that_it_has() {
         let replica = &survivor.replica;
         was_committed_before |= replica.commit() == end && replica.membership().voters.len() == 2;
     }
-    assert!(was_committed_before, "it enters the next epoch once a start would know that this one is over");
+    assert!(was_committed_before, "the next epoch starts only once the end of this one is durable");
     assert!(survivor.replica.leads());
     assert_eq!(survivor.replica.membership().voters, [NodeId::new(2)]);
-    assert_eq!(survivor.replica.commit(), end, "behind all that it had");
+    assert_eq!(survivor.replica.commit(), end, "the commit covers the entire log");
 }
 
 #[test]
@@ -334,7 +337,7 @@ fn leader_of_a_learner() -> Harness {
     primary
         .hear(2, VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash() })
         .0
-        .expect("it counts");
+        .expect("the message is accepted");
     primary.sync();
     primary
 }
@@ -361,7 +364,7 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
     primary.sync();
     for peer in [2, 4] {
         let ok = VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash() };
-        primary.hear(peer, ok).0.expect("it counts");
+        primary.hear(peer, ok).0.expect("the message is accepted");
     }
     let learner = NodeId::new(4);
     let mut asks_when_complete_to = |complete_to| {
@@ -390,12 +393,15 @@ fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
     assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Err(Discard::OutOfPlace));
     assert!(!installs(&mut primary));
 
-    primary.hear(2, VsrMessage::StartViewChange { view: next.first_view.next() }).0.expect("it is heard");
+    primary
+        .hear(2, VsrMessage::StartViewChange { view: next.first_view.next() })
+        .0
+        .expect("the message is accepted");
     assert_eq!(primary.hear(2, VsrMessage::Covered { to }).0, Ok(()));
     assert_eq!(primary.replica.needs_snapshot(), Some((NodeId::new(2), to)));
     assert!(installs(&mut primary));
     assert_eq!(primary.replica.membership(), &next);
-    assert!(!primary.replica.leads(), "its promise is not durable yet");
+    assert!(!primary.replica.leads(), "the hard state is not durable yet");
 }
 
 #[test]

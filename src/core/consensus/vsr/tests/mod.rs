@@ -141,7 +141,7 @@ impl Harness {
 
     /// Advances time past the replica's deadline and fires its timers.
     pub(super) fn wait(&mut self) -> Vec<(u64, VsrMessage)> {
-        let deadline = self.replica.deadline().expect("something is waited for");
+        let deadline = self.replica.deadline().expect("a timer is pending");
         self.now = deadline.as_nanos() + 1;
         self.step(|replica, ctx| replica.on_timeout(ctx)).1
     }
@@ -185,7 +185,7 @@ fn a_primary_does_not_propose_before_its_first_hard_state_is_durable() {
 }
 
 #[test]
-fn a_backup_acknowledges_what_is_durable_and_not_before() {
+fn a_backup_acknowledges_only_durable_entries() {
     let mut backup = Harness::begun(2);
     let entry = follow(&init(3).genesis(), 1);
     let (taken, messages) = backup.hear(1, prepare(1, &entry));
@@ -204,12 +204,12 @@ fn a_quorum_of_durable_copies_commits() {
         panic!("no prepare")
     };
     let ok = VsrMessage::PrepareOk { view: View::new(1), from: op, to: op, hash: entry.hash() };
-    primary.hear(3, ok).0.expect("it counts");
+    primary.hear(3, ok).0.expect("the message is accepted");
     assert_eq!(primary.replica.commit(), CommitIndex::At(op));
 }
 
 #[test]
-fn an_acknowledgement_of_another_entry_counts_for_nothing() {
+fn an_acknowledgement_of_a_different_entry_is_ignored() {
     let mut primary = Harness::begun(1);
     let (op, _) = primary.propose("x");
     primary.sync();
@@ -220,13 +220,13 @@ fn an_acknowledgement_of_another_entry_counts_for_nothing() {
 }
 
 #[test]
-fn prepares_that_overtake_each_other_are_taken_in_order() {
+fn reordered_prepares_are_appended_in_order() {
     let mut backup = Harness::begun(2);
     let first = follow(&init(3).genesis(), 1);
     let second = follow(first.header(), 1);
-    backup.hear(1, prepare(1, &second)).0.expect("it is kept");
+    backup.hear(1, prepare(1, &second)).0.expect("the prepare is buffered");
     assert_eq!(backup.replica.head(), Op::new(0));
-    backup.hear(1, prepare(1, &first)).0.expect("it is taken");
+    backup.hear(1, prepare(1, &first)).0.expect("the prepare is accepted");
     assert_eq!(backup.replica.head(), Op::new(2));
     let messages = backup.sync();
     assert!(
@@ -263,7 +263,7 @@ fn the_start_view_change_that_completes_a_quorum_is_sent_and_repeated() {
     assert_eq!(
         primary.hear(3, request()),
         (Err(Discard::OldView), Vec::new()),
-        "it is not durably there yet"
+        "the new view is not durable yet"
     );
     primary.sync();
     let (dropped, messages) = primary.hear(3, request());
@@ -271,7 +271,7 @@ fn the_start_view_change_that_completes_a_quorum_is_sent_and_repeated() {
 
     let mut other = Harness::begun(3);
     other.wait();
-    other.hear(2, messages[0].1.clone()).0.expect("it is a wish like others");
+    other.hear(2, messages[0].1.clone()).0.expect("StartViewChange is accepted");
     assert_eq!(other.replica.views().0, View::new(2));
 }
 
@@ -279,7 +279,7 @@ fn the_start_view_change_that_completes_a_quorum_is_sent_and_repeated() {
 fn a_new_primary_starts_its_view_once_its_log_view_is_durable() {
     let mut primary = Harness::begun(2);
     primary.wait();
-    primary.hear(3, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
+    primary.hear(3, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("the message is accepted");
     primary.sync();
     let message = vote(2, 1, &[init(3).genesis()], 0);
     let (_, messages) = primary.hear(3, VsrMessage::DoViewChange(message));
@@ -351,12 +351,12 @@ fn consensus_time_rises_although_the_wall_clock_falls() {
 }
 
 #[test]
-fn without_a_majority_of_clocks_there_is_no_time_and_its_primary_gives_up_in_a_while() {
+fn a_primary_without_a_clock_quorum_has_no_time_and_steps_down() {
     let mut primary = Harness::begun(1);
     let no_time = |r: &mut VsrNode, ctx: &mut StepContext<'_>| {
         r.next_timestamp(ctx.now, ctx.clock, ctx.timeouts).is_none()
     };
-    assert!(primary.step(no_time).0, "it has heard of no other clock");
+    assert!(primary.step(no_time).0, "the primary has no sample of another clock");
     let abdicate = Timeouts::default().abdicate.as_nanos();
     let mut judged = |after: u64, knows_time| {
         primary.now += after;
@@ -364,13 +364,13 @@ fn without_a_majority_of_clocks_there_is_no_time_and_its_primary_gives_up_in_a_w
         primary.replica.leads()
     };
     assert!(judged(0, false) && judged(abdicate - 1, false));
-    assert!(judged(1, true), "it knows it again");
+    assert!(judged(1, true), "the clock quorum is back");
     assert!(judged(1, false) && judged(abdicate - 1, false));
     assert!(!judged(1, false));
 }
 
 #[test]
-fn a_primary_whose_disk_completes_nothing_waits_for_it_and_then_gives_up() {
+fn a_primary_with_a_stalled_disk_waits_and_then_steps_down() {
     let mut primary = Harness::begun(1);
     let since = Monotonic::from_nanos(primary.now);
     let timeout = Timeouts::default().disk_patience.as_nanos();
@@ -381,7 +381,11 @@ fn a_primary_whose_disk_completes_nothing_waits_for_it_and_then_gives_up() {
     let (_, messages) = primary.step(|r, ctx| r.judge_own_use(ctx, true, Some(since)));
     assert!(!primary.replica.leads());
     let request = VsrMessage::StartViewChange { view: View::new(2) };
-    assert_eq!(messages, [(2, request.clone()), (3, request)], "what is durable lets it say so");
+    assert_eq!(
+        messages,
+        [(2, request.clone()), (3, request)],
+        "the message needs only state that is already durable"
+    );
 }
 
 /// Builds a `DoViewChange` for `headers`, the first of which is committed. Bit i of `present` is
@@ -496,9 +500,15 @@ fn a_new_primary_catches_up_to_the_commit_before_it_adopts_the_log() {
     // The new primary lags at op 2 and has a slow disk. Both peers hold op 5, and node 1 knows that
     // op 4 is committed.
     primary.wait();
-    primary.hear(3, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
-    primary.hear(1, VsrMessage::DoViewChange(vote(2, 1, &headers[3..], 0b11))).0.expect("it counts");
-    primary.hear(3, VsrMessage::DoViewChange(vote(2, 1, &headers, 0b11111))).0.expect("it counts");
+    primary.hear(3, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("the message is accepted");
+    primary
+        .hear(1, VsrMessage::DoViewChange(vote(2, 1, &headers[3..], 0b11)))
+        .0
+        .expect("the message is accepted");
+    primary
+        .hear(3, VsrMessage::DoViewChange(vote(2, 1, &headers, 0b11111)))
+        .0
+        .expect("the message is accepted");
     // If the log view were written now, a restart would find a log of view 2 that ends at op 2. Ops
     // 3 and 4 would be lost.
     assert_eq!(kinds(&primary.sync()), [(1, "request-entries")]);
@@ -508,12 +518,12 @@ fn a_new_primary_catches_up_to_the_commit_before_it_adopts_the_log() {
         commit: CommitIndex::At(Op::new(4)),
         entries: entries[2..4].to_vec(),
     };
-    primary.hear(1, committed).0.expect("they are taken");
+    primary.hear(1, committed).0.expect("the entries are accepted");
     assert_eq!((primary.replica.views().1, primary.replica.head()), (View::new(2), Op::new(5)));
 }
 
 #[test]
-fn a_write_that_was_overtaken_does_not_make_its_successor_durable() {
+fn a_superseded_write_does_not_make_its_successor_durable() {
     let genesis = init(3).genesis();
     let x = follow(&genesis, 1);
     let mut r = Harness::begun(3); // ordinal 1
@@ -580,7 +590,7 @@ fn start_view_change_is_withdrawn_when_the_primary_is_heard_again() {
         r.heard.insert(NodeId::new(1), Monotonic::from_nanos(r.now));
         said += kinds(&r.step(|x, t| x.on_timeout(t)).1).len();
     }
-    assert_eq!(said, 0, "in a minute of a healthy primary it sent {said} wishes");
+    assert_eq!(said, 0, "the backup sent {said} messages in a minute with a healthy primary");
 }
 
 #[test]

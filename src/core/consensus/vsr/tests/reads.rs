@@ -15,6 +15,6 @@ fn a_request_during_a_round_is_answered_by_the_next_round() {
     );
     assert_eq!(hear(3, VsrMessage::RequestReadIndex { token: 8 }), []);
     assert_eq!(hear(2, confirmed(1)), [(2, "read-index"), (2, "confirm-view"), (3, "confirm-view")]);
-    assert_eq!(hear(3, confirmed(1)), [], "that round began before it asked");
+    assert_eq!(hear(3, confirmed(1)), [], "the round began before the request");
     assert_eq!(hear(2, confirmed(2)), [(3, "read-index")]);
 }

@@ -36,7 +36,7 @@ fn with_faulty_second(entries: &[Entry]) -> Harness {
 }
 
 #[test]
-fn a_faulty_entry_is_neither_held_nor_nacked_and_is_repaired_from_a_peer() {
+fn a_corrupt_entry_is_neither_held_nor_nacked_and_is_repaired_from_a_peer() {
     let entries = first_entries(3);
     let mut backup = with_faulty_second(&entries);
     let told = |harness: &Harness| -> Vec<(u64, bool, bool)> {
@@ -51,7 +51,7 @@ fn a_faulty_entry_is_neither_held_nor_nacked_and_is_repaired_from_a_peer() {
         entries: entries[1..2].to_vec(),
     };
     backup.hear(1, answer).0.expect("it is taken");
-    assert_eq!(told(&backup)[1], (2, false, false), "it is on its way to the disk, and was there before");
+    assert_eq!(told(&backup)[1], (2, false, false), "the entry was present before and is being rewritten");
     backup.sync();
     assert_eq!(told(&backup)[1], (2, true, false));
 }
@@ -76,7 +76,7 @@ fn the_peer_that_sent_missing_entries_is_asked_for_the_rest() {
 }
 
 #[test]
-fn a_faulty_entry_is_not_nacked_after_its_segment_is_gone() {
+fn a_corrupt_entry_is_not_nacked_after_its_segment_is_gone() {
     let entries = first_entries(3);
     let mut backup = with_faulty_second(&entries);
     let written = backup.journal.last();
@@ -100,12 +100,12 @@ fn installing_a_snapshot_applies_the_announced_commit() {
     let (view, head) = (View::new(1), Op::new(4));
     let beat = Beat { view, leads: true, commit, head, released: Op::new(3), complete_to: head };
     backup.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(1), beat));
-    assert_eq!(backup.replica.commit(), CommitIndex::At(Op::new(1)), "op 2 rotted");
+    assert_eq!(backup.replica.commit(), CommitIndex::At(Op::new(1)), "op 2 is corrupt");
     backup.hear(1, VsrMessage::Covered { to: Op::new(3) }).0.expect("it lacks op 2");
     assert_eq!(backup.replica.needs_snapshot(), Some((NodeId::new(1), Op::new(3))));
     let last = *entries[2].header();
     assert!(backup.step(|replica, ctx| replica.install(ctx, last, &founding())).0);
-    assert_eq!(backup.replica.commit(), commit, "the beat was heard, and is not repeated");
+    assert_eq!(backup.replica.commit(), commit, "the heartbeat was received and is not repeated");
     assert_eq!(backup.replica.next_to_apply(), Some(entries[3].clone()));
 }
 
@@ -141,7 +141,7 @@ fn entries_covered_by_a_snapshot_are_present_even_if_corrupt() {
 fn do_view_change_is_not_resent_after_a_snapshot_replaces_the_log() {
     let mut backup = Harness::begun(3);
     backup.wait();
-    backup.hear(2, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("it counts");
+    backup.hear(2, VsrMessage::StartViewChange { view: View::new(2) }).0.expect("the message is accepted");
     assert_eq!(kinds(&backup.sync()), [(2, "do-view-change")]);
     let last = *first_entries(3)[2].header();
     let (is_of_use, mut said) = backup.step(|replica, ctx| replica.install(ctx, last, &founding()));
@@ -162,7 +162,7 @@ fn the_peer_that_sent_backfill_is_asked_for_the_rest_at_once() {
         backup.hear(3, VsrMessage::Entries { log_view, commit, entries: entries.to_vec() }).1
     };
     assert_eq!(hear(&entries[..1]), [(3, VsrMessage::RequestEntries { from: Op::new(2), to: Op::new(3) })]);
-    assert_eq!(hear(&entries[..1]), [], "an answer that comes twice is followed by one question");
+    assert_eq!(hear(&entries[..1]), [], "a duplicate response triggers no second request");
     assert_eq!(hear(&entries[1..]), []);
 }
 
