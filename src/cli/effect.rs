@@ -39,6 +39,7 @@ pub(super) struct EffectArgs {
 }
 
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "one value exists per process")]
 enum EffectVerb {
     /// Lease events of a topic; complete, fail or renew each before its lease expires.
     #[command(after_help = "chronon effect claim jobs workers --count 10 --within 30s --lease 5m")]

@@ -126,7 +126,7 @@ impl FormatArgs {
             // Guessing "this node alone" would make every node of the cluster a cluster of its own.
             voters = peers.keys().copied().filter(|peer| *peer != node).collect();
             anyhow::ensure!(
-                !peers.is_empty() && !(self.join && voters.is_empty()),
+                !(peers.is_empty() || self.join && voters.is_empty()),
                 "the configuration file lists no `peers`: add them, or give --voters (for a single node, \
                  --voters {node})"
             );
