@@ -8,10 +8,11 @@ use std::process::Command;
 use crate::sources::{crate_folders, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 11] = [
+const CRATES: [(&str, &[&str]); 12] = [
     ("core", &[]),
     ("text", &[]),
-    ("sim", &["core", "text"]),
+    ("commit", &[]),
+    ("sim", &["core", "text", "commit"]),
     ("wire", &["core", "text"]),
     ("client", &["core", "text", "wire"]),
     ("server", &["core", "text", "wire"]),
@@ -19,7 +20,7 @@ const CRATES: [(&str, &[&str]); 11] = [
     ("frontend", &["core", "text", "wire", "server", "gateway"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
     ("cli", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab"]),
-    ("chronon", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab", "cli"]),
+    ("chronon", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab", "cli", "commit"]),
 ];
 
 /// The packages that the core may link, directly or indirectly, grouped by the package that needs
@@ -109,7 +110,7 @@ fn the_core_is_built_only_with_listed_packages() {
 #[test]
 fn the_simulator_needs_neither_the_product_nor_a_runtime() {
     let linked = tree("chronon-sim", "normal,build,dev");
-    assert_eq!(Vec::from_iter(own_crates(&linked)), ["core", "sim", "text"]);
+    assert_eq!(Vec::from_iter(own_crates(&linked)), ["commit", "core", "sim", "text"]);
     let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert_eq!(found, Vec::<&str>::new());
 }
