@@ -125,7 +125,8 @@ impl Embedded {
             let _nobody_waits = reply.send(Ok(runtime.stop()));
             match runtime.run_within() {
                 RuntimeError::Stopped => {}
-                error => tracing::error!(%error, "the node has stopped"),
+                error => tracing::error!(%error, "the node embedded in this process has stopped with an error and serves no more \
+                     requests"),
             }
         })?;
         let stop = started.await.map_err(io::Error::other)??;

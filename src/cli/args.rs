@@ -161,7 +161,8 @@ pub(crate) fn parse_group(text: &str) -> Result<GroupId, String> {
 }
 
 pub(crate) fn parse_node_id(text: &str) -> Result<NodeId, String> {
-    parse_node(text.trim()).ok_or_else(|| "a node id is a whole number from 1".to_owned())
+    parse_node(text.trim())
+        .ok_or_else(|| "a node id is a whole number from 1, as `chronon status` lists them".to_owned())
 }
 
 /// Parses and resolves one address of `--nodes`.

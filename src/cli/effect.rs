@@ -168,7 +168,10 @@ fn list(args: &EffectArgs, freshness: FreshnessArgs) -> anyhow::Result<Answer> {
         let (op, view) =
             chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
         let DeadView::List(DeadPage { rows: page, next, count, bytes, dropped }) = view else {
-            anyhow::bail!("the node answered a list query with a single side effect");
+            anyhow::bail!(
+                "unexpected reply: the node answered a list query with a single side effect; check that \
+                 it runs the same Chronon version as this command"
+            );
         };
         rows.extend(page);
         if next.is_none() {
@@ -214,7 +217,10 @@ fn show_one(args: &EffectArgs, id: SideEffectId, freshness: FreshnessArgs) -> an
     let (op, view) =
         chronon_client::query_dead(&args.nodes.client(), args.group, &question, freshness.freshness())?;
     let DeadView::Show(found) = view else {
-        anyhow::bail!("the node answered a query for one side effect with a list");
+        anyhow::bail!(
+            "unexpected reply: the node answered a query for one side effect with a list; check that it \
+             runs the same Chronon version as this command"
+        );
     };
     let Some(Dead { place, since, side_effect, attempts, why, .. }) = found else {
         anyhow::bail!(

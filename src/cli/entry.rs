@@ -74,15 +74,23 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
         why = match chronon_client::look_up(*address, args.nodes.timeout(), look_up) {
             Ok(LookupResult::Entries(entries)) => match entries.first() {
                 Some(entry) => return Ok(show(entry)),
-                None => anyhow!("{address} returned no entry"),
+                None => anyhow!("{address} returned no log entry; try another node with --nodes"),
             },
-            Ok(LookupResult::Later) => anyhow!("{address} has not applied such an entry yet"),
-            Ok(LookupResult::Gone) => anyhow!("{address} no longer retains the entry"),
+            Ok(LookupResult::Later) => anyhow!(
+                "{address} has not applied such an entry yet; `chronon status` shows how far each log has \
+                 got"
+            ),
+            Ok(LookupResult::Gone) => {
+                anyhow!("{address} no longer retains the entry; another node (--nodes) may still have it")
+            }
             Ok(LookupResult::Unreadable) => {
                 anyhow!("{address} is repairing the entry from its peers; try again")
             }
             Ok(LookupResult::Refused) => {
-                anyhow!("{address} has no such group, is not ready, or is overloaded")
+                anyhow!(
+                    "{address} has no such group, is not ready, or is overloaded; check --consensus-group \
+                     against `chronon status`, then try again"
+                )
             }
             Err(error) => error.into(),
         };

@@ -108,7 +108,8 @@ fn work(
         Ok(()) => Ok(()),
         Err(error @ (ClientError::Stale { .. } | ClientError::TimedOut { .. })) => {
             tally.lost += 1;
-            tracing::warn!(%id, number, "the outcome of an attempt may not have been recorded: {error}");
+            tracing::warn!(%id, number, "the outcome of an attempt may not have been recorded, so the side effect may run again: \
+                 {error}");
             Ok(())
         }
         Err(error) => Err(error.into()),
@@ -147,11 +148,14 @@ fn execute(
             match worker.renew(attempt) {
                 Ok(()) => renewed = Instant::now(),
                 Err(ClientError::Stale { what }) => {
-                    tracing::warn!(id = %attempt.id, "lost the lease: {what}");
+                    tracing::warn!(id = %attempt.id, "lost the lease on a side effect, so its command is being killed: {what}");
                     end(&mut child);
                     return Ok(None);
                 }
-                Err(error) => tracing::warn!(id = %attempt.id, "cannot renew the lease: {error}"),
+                Err(error) => {
+                    tracing::warn!(id = %attempt.id, "cannot renew the lease on a side effect; if it expires, another worker may run it: \
+                     {error}")
+                }
             }
         }
         thread::sleep(POLL_INTERVAL);

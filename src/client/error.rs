@@ -10,7 +10,7 @@ use chronon_core::types::Blob;
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The configuration has no node address.
-    #[error("no address of a node was given")]
+    #[error("no address of a node was given; give at least one HOST:PORT")]
     NoAddress,
     /// The connection to a node failed.
     #[error("node at {address}: {what}")]
@@ -30,7 +30,8 @@ pub enum ClientError {
     },
     /// The cluster has evicted the session. The command may or may not have been executed.
     #[error(
-        "the cluster evicted this session because too many newer ones were opened; the command may or may not have been executed"
+        "the cluster evicted this session because too many newer ones were opened; the command may or may \
+         not have been executed, so check its effect before you send it again"
     )]
     Evicted,
     /// The application refused the command, and nothing changed. Read its error with
@@ -66,7 +67,7 @@ pub enum ClientError {
     #[error("{0}")]
     RefusedBuiltin(BuiltinError),
     /// No such group.
-    #[error("group {group}: the cluster has no such group")]
+    #[error("group {group}: the cluster has no such group; `chronon status` lists its consensus groups")]
     UnknownGroup {
         /// The group.
         group: u32,

@@ -360,7 +360,9 @@ pub fn order(config: &ClientConfig, order: AdminRequest) -> Result<Op, ClientErr
                 return Err(ClientError::Declined { what });
             }
             Ok(Some(Answer::Declined { why })) => {
-                return Err(ClientError::Declined { what: format!("group {}: {why}", order.group) });
+                return Err(ClientError::Declined {
+                    what: format!("consensus group {} declined the admin request: {why}", order.group),
+                });
             }
             // This node is the primary, so retry it directly.
             Ok(Some(Answer::NotYet { why })) => {

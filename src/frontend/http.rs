@@ -52,7 +52,8 @@ pub fn start(listener: TcpListener, status: StatusCell, metrics: Metrics, max: u
     let serve = serve(listener, router, max);
     thread::Builder::new().name("http".to_owned()).spawn(move || {
         let Err(error) = runtime.block_on(serve);
-        tracing::error!(%error, "the HTTP server has stopped");
+        tracing::error!(%error, "the HTTP server has stopped, so this node serves no health checks or metrics until it is \
+             restarted");
     })?;
     Ok(())
 }

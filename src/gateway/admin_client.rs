@@ -47,14 +47,20 @@ impl Cluster {
         loop {
             let statuses = self.statuses().await;
             let reports = || statuses.values().flatten();
-            let known = latest_report(reports(), group)
-                .ok_or_else(|| Refused::NotFound(format!("no reachable node has a group {group}")))?;
+            let known = latest_report(reports(), group).ok_or_else(|| {
+                Refused::NotFound(format!(
+                    "no reachable node has a group {group}; `chronon status` lists the consensus groups"
+                ))
+            })?;
             let primary = known.primary.map(NodeId::new);
             if primary == Some(to) && leads(statuses.get(&to), group) {
                 return Ok(());
             }
             if !known.members.iter().any(|member| member.node == to.get() && member.votes) {
-                return Err(Refused::Invalid(format!("group {group} has no voter with node id {to}")));
+                return Err(Refused::Invalid(format!(
+                    "group {group} has no voter with node id {to}; `chronon cluster status` lists the \
+                     voters"
+                )));
             }
             let leader = primary.and_then(|node| Some((node, self.address(node)?)));
             let why = match leader {
@@ -101,8 +107,11 @@ impl Cluster {
     /// Fails if the group is unknown or the primary declines the change.
     pub async fn change(&self, group: GroupId, change: &MembershipChange) -> Result<Option<String>, Refused> {
         let statuses = self.statuses().await;
-        let known = latest_report(statuses.values().flatten(), group)
-            .ok_or_else(|| Refused::NotFound(format!("no reachable node has a group {group}")))?;
+        let known = latest_report(statuses.values().flatten(), group).ok_or_else(|| {
+            Refused::NotFound(format!(
+                "no reachable node has a group {group}; `chronon status` lists the consensus groups"
+            ))
+        })?;
         if members::is_done(known, change) {
             return Ok(None);
         }

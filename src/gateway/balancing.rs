@@ -40,9 +40,13 @@ pub async fn run(topics: Arc<Topics>, status: StatusCell) {
         }
         match topics.cluster.transfer(group, to).await {
             Ok(()) => {
-                tracing::info!(%group, node = %to, "transferred leadership of a group to balance the nodes")
+                tracing::info!(%group, node = %to, "transferred leadership of a consensus group, to spread the primaries evenly over the \
+                     nodes")
             }
-            Err(error) => tracing::debug!(%error, %group, "cannot transfer leadership to balance the nodes"),
+            Err(error) => {
+                tracing::debug!(%error, %group, "cannot transfer leadership of a consensus group, so the primaries stay unevenly spread \
+                 over the nodes for now")
+            }
         }
     }
 }

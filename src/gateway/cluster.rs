@@ -139,7 +139,11 @@ impl Cluster {
 
     /// Executes a command. Returns its op and the application's answer.
     pub async fn command(&self, group: GroupId, body: Blob) -> Result<(Op, Blob), Failure> {
-        let unknown = || Failure::Unavailable(format!("group {group} does not exist in this cluster"));
+        let unknown = || {
+            Failure::Unavailable(format!(
+                "group {group} does not exist in this cluster; `chronon status` lists the consensus groups"
+            ))
+        };
         let pool = self.pool.get(&group).ok_or_else(unknown)?;
         let permit = timeout(REQUEST_TIMEOUT, pool.free.acquire()).await;
         let crowded = |_| {
@@ -205,7 +209,9 @@ impl Cluster {
             match reply.map(|sent| sent.map(|reply| reply.answer)) {
                 Ok(Ok(Answer::Committed { op, outcome })) => return Ok((op, outcome)),
                 Ok(Ok(Answer::TooLong { max })) => {
-                    return Err(Failure::TooLong(format!("the command exceeds the limit of {max} bytes")));
+                    return Err(Failure::TooLong(format!(
+                        "the command exceeds the limit of {max} bytes; send less in one request"
+                    )));
                 }
                 Ok(Ok(Answer::NotPrimary { primary, .. })) if primary != node => {
                     why = format!("node {primary} leads group {group}");
@@ -287,7 +293,9 @@ impl Cluster {
             let why = match timeout(patience + ATTEMPT_TIMEOUT, asked).await {
                 Ok(Ok(QueryAnswer::State { op, body })) => return Ok((op, body)),
                 Ok(Ok(QueryAnswer::TooLong { max })) => {
-                    return Err(Failure::TooLong(format!("the answer is longer than {max} bytes")));
+                    return Err(Failure::TooLong(format!(
+                        "the answer is longer than {max} bytes; ask for less at a time"
+                    )));
                 }
                 Ok(Ok(answer)) => format!("the node answered {answer:?}"),
                 Ok(Err(error)) => error.to_string(),

@@ -133,7 +133,8 @@ impl Consuming {
     pub async fn detach(&self, partition: &Partition, group: String, member: MemberId, begun: GrantId) {
         let detach = EventsCommand::Detach { topic: partition.topic.name.clone(), group, member, begun };
         if let Err(error) = self.topics.command(partition, &detach).await {
-            tracing::debug!(%error, partition = partition.id, "cannot detach a member; its lease will expire");
+            tracing::debug!(%error, partition = partition.id, "cannot remove a departed consumer from its consumer group; it is removed when its lease \
+                 expires");
         }
     }
 
@@ -187,7 +188,7 @@ impl Consuming {
                     tracing::debug!(
                         partition = partition.id,
                         seq = grant.seq,
-                        "skipped a delivery whose lease has already expired"
+                        "skipped a delivery whose lease has already expired; it counts as unacknowledged"
                     );
                     continue;
                 }
@@ -241,7 +242,7 @@ impl Consuming {
                     again.open
                 }
                 Err(error) => {
-                    tracing::debug!(%error, partition = partition.id, "cannot poll for deliveries");
+                    tracing::debug!(%error, partition = partition.id, "cannot poll a partition for a consumer's deliveries; retrying");
                     sleep(PAUSE).await;
                     Vec::new()
                 }
@@ -302,7 +303,10 @@ impl Consuming {
             match self.settling.settle(membership, Vec::new()).await {
                 // The delivery loop attaches again if needed.
                 Ok(_) | Err(Refused::NotAMember) => {}
-                Err(error) => tracing::debug!(%error, "cannot renew a member's lease"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot renew a consumer's membership lease; it leaves its consumer group if the \
+                     lease expires")
+                }
             }
         }
     }

@@ -30,7 +30,10 @@ pub async fn run(topics: Arc<Topics>, group: GroupId, status: StatusCell) {
             match topics.ensure_fate_tracking(group).await {
                 Ok(true) => return,
                 Ok(false) => {}
-                Err(error) => tracing::debug!(%error, %group, "cannot tell which schema is active"),
+                Err(error) => {
+                    tracing::debug!(%error, %group, "cannot tell which schema (version of the commands) the consensus group uses; \
+                     retrying")
+                }
             }
         }
     }
@@ -93,7 +96,10 @@ impl Topics {
             Ok(op) => {
                 tracing::info!(%group, %op, "activated schema {FATES_SCHEMA}, which tracks the fates of events");
             }
-            Err(reason) => tracing::debug!(%group, reason, "schema {FATES_SCHEMA} was not activated"),
+            Err(reason) => {
+                tracing::debug!(%group, reason, "schema {FATES_SCHEMA}, which tracks the fates of events, was not activated; the group \
+                 keeps its current schema for now")
+            }
         }
         // Another gateway may have activated it first.
         self.tracks_fates(group, Freshness::Linearizable).await

@@ -93,7 +93,8 @@ async fn run(
                     break;
                 }
                 Err(error) => {
-                    tracing::debug!(%error, partition = partition.id, "cannot poll a consumer group");
+                    tracing::debug!(%error, partition = partition.id, "cannot poll a consumer group for ready events, so waiting claims may be answered \
+                         late");
                     sleep(PAUSE).await;
                 }
             }

@@ -75,7 +75,10 @@ impl Posting {
         loop {
             match self.wanted().await {
                 Ok(wanted) => self.reconcile(&wanted, &mut throttles, &mut running),
-                Err(error) => tracing::debug!(%error, "cannot read endpoints from the catalog"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot read the webhook endpoints from the catalog, so changes to them do not apply \
+                     yet; retrying")
+                }
             }
             self.report_breakers(&throttles);
             sleep(POLL_INTERVAL).await;
@@ -184,7 +187,7 @@ impl Posting {
                         drop(tokio::spawn(deliver));
                     }
                     Some(Err(error)) => {
-                        tracing::warn!(%error, endpoint = endpoint.name, "posting to an endpoint failed, and will restart");
+                        tracing::warn!(%error, endpoint = endpoint.name, "the task that posts events to an endpoint failed, and will restart");
                     }
                     None => return,
                 },
@@ -193,7 +196,8 @@ impl Posting {
                     match self.consuming.set_credits(&partition, &other).await {
                         Ok(()) => wanted = other,
                         Err(error) => {
-                            tracing::debug!(%error, endpoint = endpoint.name, "cannot change an endpoint's credits");
+                            tracing::debug!(%error, endpoint = endpoint.name, "cannot change the number of deliveries that an endpoint may have in \
+                                 flight; retrying");
                             sleep(POLL_INTERVAL).await;
                         }
                     }
@@ -231,7 +235,10 @@ impl Posting {
             {
                 Ok(Ends { settled, .. }) if settled == [Settled::Done] => {}
                 Ok(_) | Err(Refused::NotAMember) => return,
-                Err(error) => tracing::debug!(%error, "cannot extend the lease of a queued post"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot extend the lease of a queued webhook post; if it expires, the event is \
+                     delivered again")
+                }
             }
         };
         let disposition = match &forwarding {
@@ -249,7 +256,7 @@ impl Posting {
         match self.consuming.settling.settle(&membership, vec![settlement(disposition)]).await {
             Ok(Ends { in_hand, .. }) => forwarding.iter().for_each(|forwarding| forwarding.advance(in_hand)),
             Err(error) => {
-                tracing::debug!(%error, group = membership.group, "cannot settle a post; it will be repeated");
+                tracing::debug!(%error, group = membership.group, "cannot record the outcome of a webhook post; the event will be posted again");
             }
         }
     }

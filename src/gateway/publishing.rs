@@ -69,7 +69,8 @@ impl Publishing {
                 // Any other error would tell the client that nothing was stored.
                 Err(error) => {
                     return Err(Refused::Unavailable(format!(
-                        "only a part of the batch was stored: {error}"
+                        "only a part of the batch was stored; publish it again with the same message ids: \
+                         {error}"
                     )));
                 }
             }

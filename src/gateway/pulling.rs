@@ -126,7 +126,7 @@ impl Pulling {
                 Err(error) if claimed.deliveries.is_empty() => return Err(error),
                 // Return what has been claimed already.
                 Err(error) => {
-                    tracing::debug!(%error, partition = partition.id, "cannot claim from a partition");
+                    tracing::debug!(%error, partition = partition.id, "cannot claim events from a partition; returning only those already claimed");
                     break;
                 }
             }
@@ -240,7 +240,8 @@ impl Pulling {
     async fn give_back(&self, of: &Membership, releases: Vec<Settlement>) {
         // Wait for the commit, so that the worker's next claim finds them.
         if let Err(error) = self.settling.settle(of, releases).await {
-            tracing::warn!(%error, partition = of.partition, "deliveries that a claim did not return stay open until their leases end");
+            tracing::warn!(%error, partition = of.partition, "cannot release deliveries that were claimed but not returned to the worker; no other \
+                 worker gets them until their leases end");
         }
     }
 

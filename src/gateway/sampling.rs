@@ -38,7 +38,10 @@ pub async fn run(topics: Arc<Topics>, metrics: GatewayMetrics) {
                 sample.warn_of_losses(&before);
                 before = sample;
             }
-            Err(error) => tracing::debug!(%error, "cannot update the metrics of topics"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot update the metrics of topics; they keep their previous values until the next \
+                 sample")
+            }
         }
         sleep(EVERY).await;
     }
@@ -140,7 +143,8 @@ impl Sample {
                     group,
                     count,
                     total,
-                    "events expired before the group acknowledged them"
+                    "events expired before the group acknowledged them, and will not be delivered to it \
+                     again"
                 );
             }
         }

@@ -117,7 +117,8 @@ impl Settling {
         let is_filtered = disposition == Disposition::Ack;
         let settlement = Settlement { seq, attempt, granted: op, disposition };
         if let Err(error) = self.enqueue(of, vec![settlement], is_filtered).await {
-            tracing::debug!(%error, partition = of.partition, seq, "cannot settle a filtered or unseen delivery");
+            tracing::debug!(%error, partition = of.partition, seq, "cannot settle a delivery that was filtered out or never reached its consumer; it stays \
+                 open until its lease expires");
         }
     }
 

@@ -22,11 +22,13 @@ pub async fn run(topics: Arc<Topics>, status: StatusCell) {
             Ok(deleting) => {
                 for topic in deleting {
                     if let Err(error) = topics.finish_deletion(&topic).await {
-                        tracing::debug!(%error, topic = topic.name, "cannot finish deleting a topic yet");
+                        tracing::debug!(%error, topic = topic.name, "cannot finish deleting a topic yet; retrying");
                     }
                 }
             }
-            Err(error) => tracing::debug!(%error, "cannot read deleted topics from the catalog"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot read from the catalog which topics are being deleted; retrying")
+            }
         }
     }
 }

@@ -82,7 +82,10 @@ pub enum Refused {
     #[error("not a member of the consumer group any more: subscribe again")]
     NotAMember,
     /// Another subscription has taken over the same subscription id.
-    #[error("another subscription to the consumer group has taken over this subscription_id")]
+    #[error(
+        "another subscription to the consumer group has taken over this subscription_id; give each \
+         consumer its own"
+    )]
     Replaced,
 }
 
@@ -363,7 +366,8 @@ impl Topics {
         opened.map_err(|failure| refused(&failure))?;
         // In a new cluster, this tracks fates from the first event on.
         if let Err(error) = self.ensure_fate_tracking(partition.group).await {
-            tracing::debug!(%error, group = %partition.group, "the activation of schema 2 is left to the leader");
+            tracing::debug!(%error, group = %partition.group, "cannot activate schema 2, which tracks the fates of events; the group's primary will \
+                 retry");
         }
         Ok(())
     }

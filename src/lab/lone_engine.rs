@@ -29,7 +29,7 @@ pub enum LoneEngineError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// The engine halted earlier.
-    #[error("the engine has halted")]
+    #[error("the storage engine halted after an earlier error and accepts no more operations")]
     Halted,
     /// Waiting for the disk failed.
     #[error("cannot wait for the disk: {0}")]

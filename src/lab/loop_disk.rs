@@ -53,7 +53,8 @@ pub enum LoopDiskError {
         cause: io::Error,
     },
     /// The filesystem is still readable after a cut.
-    #[error("{}: the filesystem is still readable after the simulated power cut", .0.display())]
+    #[error("{}: the filesystem is still readable after the simulated power cut, so the cut did not take \
+         effect and the test would prove nothing", .0.display())]
     NotCut(PathBuf),
 }
 

@@ -74,7 +74,7 @@ impl Poster {
     async fn attempt(self: Arc<Self>, group: GroupId, attempt: Attempt) {
         let result = self.post(group, &attempt).await;
         let Attempt { place, number, token, .. } = attempt;
-        tracing::debug!(%group, %place, number, ?result, "attempt at a side effect");
+        tracing::debug!(%group, %place, number, ?result, "finished an attempt to post a side effect to its webhook");
         self.lock().push((group, AttemptDone { place, number, token, result }));
         self.wake.wake();
     }

@@ -109,7 +109,7 @@ impl FromStr for Time {
             None => None,
             Some(TimeZoneAnnotationKind::Named(name)) => Some(zone(name.as_str())?),
             Some(TimeZoneAnnotationKind::Offset(offset)) => Some(TimeZone::fixed(*offset)),
-            Some(_) => return Err(refuse("its zone is of an unknown kind")),
+            Some(_) => return Err(refuse("its time zone is neither an IANA name nor an offset")),
         };
         let civil = pieces.date().to_datetime(pieces.time().unwrap_or(civil::Time::midnight()));
         Ok(Self { text: text.into(), civil, offset, zone })

@@ -84,15 +84,26 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
     (Honoured("The data directory, formatted on first use [default: ./data]"), &[("data-dir", Text)]),
     (Honoured("The address for gRPC [default: :9000]"), &[("grpc-addr", Text)]),
     (Honoured("The address for health checks and metrics [default: :8080]"), &[("http-addr", Text)]),
-    (Honoured("Partitions of a new directory, up to 56 [default: 1]"), &[("partition-count", Integer)]),
-    (Honoured("Drops the warning about ChronosDB's production checks"), &[("dev", Switch)]),
+    (
+        Honoured(
+            "The number of partitions when the data directory is first formatted, up to 56 [default: 1]",
+        ),
+        &[("partition-count", Integer)],
+    ),
+    (
+        Honoured(
+            "Silences the warning that this node runs without the replication, tokens and encryption that \
+         ChronosDB requires in production",
+        ),
+        &[("dev", Switch)],
+    ),
     (
         Honoured("Serve gRPC over TLS"),
         &[("tls-enabled", Switch), ("tls-cert-file", Text), ("tls-key-file", Text)],
     ),
     (Honoured("Require client certificates"), &[("tls-client-auth", Switch), ("tls-ca-file", Text)]),
     (
-        Honoured("Limits of the topics that are created on first use"),
+        Honoured("Deduplication window and retention limits of the topics that are created on first use"),
         &[("dedup-ttl", Integer), ("retention-max-age-hours", Integer), ("retention-max-size-gb", Integer)],
     ),
     (
@@ -121,7 +132,7 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
         ],
     ),
     (
-        NoEffect("Chronon checks no tokens"),
+        NoEffect("Chronon does not support token authentication"),
         &[("auth-jwt-secret", Text), ("auth-jwt-public-key", Text), ("auth-policy-file", Text)],
     ),
     (NoEffect("Chronon does not encrypt its files"), &[("encryption-key-file", Text)]),
@@ -144,21 +155,36 @@ const FLAGS: &[(Treatment, &[(&str, Kind)])] = &[
         ],
     ),
     (
-        NoEffect("each consumer group has its own setting; see `chronon consumers create --help`"),
+        NoEffect(
+            "the ack timeout and retries are set per consumer group, with --ack-timeout, --max-attempts \
+             and --backoff of `chronon consumers create`",
+        ),
         &[("ack-timeout", Duration), ("max-retries", Integer), ("retry-backoff", Duration)],
     ),
     (
-        NoEffect("each subscription sets its own credits with max_buffer_size"),
+        NoEffect(
+            "each subscription limits its own unacknowledged deliveries, with max_buffer_size in its \
+             subscribe request",
+        ),
         &[("max-credits", Integer), ("max-in-flight", Integer)],
     ),
     (
         NoEffect("only webhook endpoints have circuit breakers; see `chronon endpoint set --help`"),
         &[("cb-failure-threshold", Decimal), ("cb-min-attempts", Integer), ("cb-open-duration-ms", Integer)],
     ),
-    (NoEffect("duplicates are found without a Bloom filter"), &[("bloom-capacity", Integer)]),
-    (NoEffect("every acknowledgement is committed to the log"), &[("exactly-once-commits", Switch)]),
     (
-        NoEffect("publishing is limited per topic, by pending events; see `chronon topic alter --help`"),
+        NoEffect("Chronon detects duplicate message ids without a Bloom filter"),
+        &[("bloom-capacity", Integer)],
+    ),
+    (
+        NoEffect("Chronon always commits consumers' acknowledgements to its replicated log"),
+        &[("exactly-once-commits", Switch)],
+    ),
+    (
+        NoEffect(
+            "Chronon limits publishing per topic, by the number of events that are not due yet; see \
+             `chronon topic alter --help`",
+        ),
         &[
             ("max-ready-queue", Integer),
             ("max-timing-wheel-size", Integer),

@@ -84,7 +84,7 @@ fn listen_address(text: &str) -> anyhow::Result<SocketAddr> {
         let any = if v6_only == Ok(false) { Ipv6Addr::UNSPECIFIED.into() } else { [0, 0, 0, 0].into() };
         return Ok(SocketAddr::new(any, port.parse()?));
     }
-    text.to_socket_addrs()?.min_by_key(SocketAddr::is_ipv6).context("the host has no address")
+    text.to_socket_addrs()?.min_by_key(SocketAddr::is_ipv6).context("the host name resolves to no IP address")
 }
 
 /// ChronosDB's defaults.

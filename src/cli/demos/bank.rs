@@ -77,7 +77,10 @@ pub(crate) fn run(args: &BankArgs) -> anyhow::Result<Answer> {
         BankAnswer::Transferred => {
             Answer { text: "transferred".to_owned(), json: json!({ "transferred": true }) }
         }
-        BankAnswer::Balance(_) => anyhow::bail!("the node answered a command with a balance"),
+        BankAnswer::Balance(_) => anyhow::bail!(
+            "unexpected reply: the node answered a bank command with a balance; check that \
+             --consensus-group runs the bank demo"
+        ),
         BankAnswer::Audit { accounts, total } => Answer {
             text: format!("{}, with a total balance of {total}", counted(accounts, "account")),
             json: json!({ "accounts": accounts, "total": total }),

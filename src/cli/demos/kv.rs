@@ -66,7 +66,8 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
             let (op, view) = chronon_client::query(&config, args.group, &question, freshness)?;
             let BuiltinView::Value(value) = view else {
                 anyhow::bail!(
-                    "group {} holds no registers; choose another with --consensus-group",
+                    "group {} holds no registers; choose another with --consensus-group, one that runs \
+                     the key-value demo",
                     args.group
                 );
             };
@@ -82,7 +83,10 @@ pub(crate) fn run(args: &KvArgs) -> anyhow::Result<Answer> {
     };
     let answer = Client::new(args.nodes.client()).register(args.group, &command)?;
     Ok(match answer {
-        RegisterAnswer::Value(_) => anyhow::bail!("the node answered a write with a value"),
+        RegisterAnswer::Value(_) => anyhow::bail!(
+            "unexpected reply: the node answered a write with a value; check that --consensus-group runs \
+             the key-value demo"
+        ),
         RegisterAnswer::Written | RegisterAnswer::Swapped => {
             Answer::line(format!("{key} is set"), json!({ "key": key, "written": true }))
         }

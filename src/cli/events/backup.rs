@@ -70,11 +70,17 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
     let mut file = BackupWriter::create(path).with_context(cannot)?;
     let progress = progress("events written");
     block_on(async {
-        let channel = connect(&args.server).await?.channel().await?;
-        let mut client = ClusterServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let cluster = connect(&args.server).await?;
+        let start = |channel, request| async move {
+            ClusterServiceClient::new(channel)
+                .max_decoding_message_size(ANSWER_BYTES_MAX)
+                .backup(request)
+                .await
+        };
         let request = BackupRequest { topics: args.topics.clone() };
         let to_error = |status: tonic::Status| anyhow::anyhow!("{}", status.message());
-        let mut records = client.backup(request).await.map_err(to_error)?.into_inner();
+        // Only the start of the stream fails over: another node cannot continue a backup.
+        let mut records = cluster.call(request, start).await?;
         let (mut count, mut events) = (0, Latest::default());
         while let Some(record) = records.message().await.map_err(to_error)? {
             file.record(&record.encode_to_vec()).with_context(cannot)?;
@@ -86,7 +92,11 @@ fn write(path: &Path, args: &BackupArgs) -> anyhow::Result<(u64, u64)> {
             }
             progress.set_position(events.count());
         }
-        bail!("the cluster ended the backup early, after {}", counted(count, "record"))
+        bail!(
+            "the cluster ended the backup early, after {}; no backup file was written, so run the command \
+             again",
+            counted(count, "record")
+        )
     })
 }
 
@@ -222,7 +232,7 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
     let mut file = BufReader::new(File::open(path)?);
     let mut hasher = Hasher::default();
     let mut next = |bytes: &mut [u8]| {
-        file.read_exact(bytes).context("the file is truncated")?;
+        file.read_exact(bytes).context("the file is truncated; use a complete copy of the backup")?;
         hasher.update(bytes);
         anyhow::Ok(hasher.finish())
     };
@@ -238,14 +248,23 @@ fn read(path: &Path, mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>) -
         if length == 0 {
             let mut hash = [0; 32];
             next(&mut hash)?;
-            ensure!(hash == *before.as_bytes(), "the file is corrupt: its checksum does not match");
+            ensure!(
+                hash == *before.as_bytes(),
+                "the file is corrupt: its checksum does not match; use another copy of the backup"
+            );
             return Ok(());
         }
-        ensure!(length <= ANSWER_BYTES_MAX, "the file is corrupt: a record claims to have {length} bytes");
+        ensure!(
+            length <= ANSWER_BYTES_MAX,
+            "the file is corrupt: a record claims to have {length} bytes; use another copy of the backup"
+        );
         let mut record = vec![0; length];
         next(&mut record)?;
         let record = BackupRecord::decode(&record[..]);
-        take(record.context("the file is corrupt: a record cannot be decoded")?)?;
+        take(
+            record
+                .context("the file is corrupt: a record cannot be decoded; use another copy of the backup")?,
+        )?;
     }
 }
 

@@ -56,7 +56,10 @@ async fn is_endpoint_only(events: &Events, topic: &str, name: &str) -> anyhow::R
 
 fn or_no_hint(lookup: anyhow::Result<bool>) -> bool {
     lookup.unwrap_or_else(|error| {
-        tracing::debug!("cannot look for an endpoint of that name: {error:#}");
+        tracing::debug!(
+            "cannot check whether the consumer group's name is also an endpoint's, so no hint is shown: \
+             {error:#}"
+        );
         false
     })
 }

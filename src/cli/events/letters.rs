@@ -9,7 +9,8 @@ pub(super) fn check_found(letters: &[String], found: u32) -> anyhow::Result<()> 
     let named = letters.len();
     anyhow::ensure!(
         named <= found as usize,
-        "of the {named} named, {found} were dead letters of this group, and the command applied only to those; see `chronon dlq list`"
+        "of the {named} named, {found} were dead letters of this group, and the command applied only to \
+         those; `chronon dlq list` shows the group's dead letters"
     );
     Ok(())
 }

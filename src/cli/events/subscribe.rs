@@ -84,7 +84,9 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
             if args.ack == Acks::Auto
                 && let Err(error) = delivered.ack().await
             {
-                note(format_args!("the delivery was not acknowledged: {error}"));
+                note(format_args!(
+                    "the delivery was not acknowledged: {error}; the event may be delivered again"
+                ));
             }
         }
         Ok(Answer { text: counted(count, "delivery"), json: json!({ "deliveries": count }) })

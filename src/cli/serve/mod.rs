@@ -218,7 +218,10 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let listeners = Listeners {
         requests: match bind("requests", config.requests) {
             Err(error) if may_move => {
-                tracing::warn!("using a free requests port instead: {error}");
+                tracing::warn!(
+                    "cannot listen on the default requests port, so the node is using a free requests \
+                     port instead: {error}"
+                );
                 bind("requests", SocketAddr::new(config.requests.ip(), 0))?
             }
             bound => bound?,

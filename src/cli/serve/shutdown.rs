@@ -53,7 +53,10 @@ impl Shutdown {
                 "transferring leadership and shutting down; a second signal stops the node at once"
             );
             if !stop.leave(DRAIN_TIMEOUT) {
-                tracing::warn!("no other node took over this node's groups; stopping anyway");
+                tracing::warn!(
+                    "no other node took over as primary of this node's consensus groups; stopping anyway, \
+                     so they are unavailable until they elect one"
+                );
             }
             drop(serving);
             stop.stop();
@@ -66,7 +69,7 @@ impl Shutdown {
             let Some(second) = signals.next() else { return };
             clean_up();
             if let Err(error) = emulate_default_handler(second) {
-                tracing::error!(%error, "the second signal did not end the process");
+                tracing::error!(%error, "the second stop signal did not end the process; use SIGKILL to stop it at once");
             }
         })?;
         Ok(())

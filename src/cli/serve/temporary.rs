@@ -55,7 +55,7 @@ fn remove(path: &Path) {
             // A disk thread has created a file meanwhile.
             Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty && attempt < ATTEMPTS_MAX => {}
             Err(error) => {
-                return tracing::warn!(%error, path = %path.display(), "cannot remove the temporary data");
+                return tracing::warn!(%error, path = %path.display(), "cannot remove the temporary data directory; delete it by hand");
             }
         }
     }

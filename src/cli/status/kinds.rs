@@ -28,7 +28,9 @@ pub(crate) fn of(survey: &Survey) -> Kinds {
     if let Some((address, report)) = survey.own().min_by_key(|(_, report)| !report.ready) {
         let groups = report.groups.iter().map(|group| group.group);
         if let Err(error) = probe(address, groups, &mut kinds) {
-            tracing::debug!("cannot find out the kinds of the groups at {address}: {error:#}");
+            tracing::debug!(
+                "cannot find out which application each consensus group at {address} runs: {error:#}"
+            );
         }
     }
     kinds

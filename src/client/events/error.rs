@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EventsError {
     /// The list of addresses is empty.
-    #[error("no address was given")]
+    #[error("no address was given; give at least one URL, such as http://127.0.0.1:9000")]
     NoAddress,
     /// An address is not a valid URL.
     #[error("{address:?} is not a URL such as http://127.0.0.1:9000")]

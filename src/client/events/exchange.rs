@@ -80,7 +80,7 @@ impl<T> PendingResponse<T> {
         let after = self.gateways.patience();
         let late = |last: &str| EventsError::TimedOut { after, last: last.to_owned() };
         let answer = timeout(after, self.answer).await.map_err(|_| late("no node answered"))?;
-        answer.map_err(|_| late("the stream has ended"))?
+        answer.map_err(|_| late("the stream to the node ended before the answer came"))?
     }
 }
 

@@ -156,13 +156,18 @@ fn permanent_failure(error: &(dyn Error + 'static)) -> Option<String> {
         rustls::Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateRequired => "the server requires a client certificate",
             AlertDescription::UnknownCA => "the server rejects the client certificate: unknown CA",
-            AlertDescription::CertificateExpired => "the client certificate has expired",
-            AlertDescription::CertificateRevoked => "the client certificate is revoked",
+            AlertDescription::CertificateExpired => "the client certificate has expired; renew it",
+            AlertDescription::CertificateRevoked => {
+                "the client certificate is revoked; get a new one from the CA"
+            }
             AlertDescription::BadCertificate
             | AlertDescription::UnsupportedCertificate
             | AlertDescription::CertificateUnknown
             | AlertDescription::AccessDenied
-            | AlertDescription::DecryptError => "the server refuses the client certificate",
+            | AlertDescription::DecryptError => {
+                "the server refuses the client certificate; check that it matches its key and is signed \
+                 by a CA that the server trusts"
+            }
             AlertDescription::HandshakeFailure
             | AlertDescription::ProtocolVersion
             | AlertDescription::NoApplicationProtocol => {

@@ -264,7 +264,7 @@ impl Outage {
 
     fn ends(&mut self) {
         if std::mem::replace(self, Self::None) == Self::Logged {
-            tracing::warn!("the subscription has resumed");
+            tracing::warn!("the subscription has resumed after an interruption");
         }
     }
 }

@@ -70,7 +70,10 @@ pub fn start_with(
     node: NodeHandle,
 ) -> io::Result<Serving> {
     let topics = Topics::new(Cluster::new(map), policy).ok_or_else(|| {
-        io::Error::other("a gateway needs a group of kind `catalog` and one of kind `events`")
+        io::Error::other(
+            "a gateway needs a group of kind `catalog` and one of kind `events`; the groups are chosen by \
+             `chronon format`",
+        )
     })?;
     let (room, status, (controller, draining)) = (node.room, node.status.clone(), drain::channel());
     let gateway = Arc::new(Gateway::new(topics, poster, node, draining.clone()));
@@ -154,7 +157,7 @@ pub fn start_with(
             timeout(CLOSE_TIMEOUT, serve).await.unwrap_or(Ok(()))
         };
         if let Err(error) = runtime.block_on(until_ended) {
-            tracing::error!(%error, "the gRPC server has stopped");
+            tracing::error!(%error, "the gRPC server has stopped, so this node accepts no gRPC clients until it is restarted");
         }
     })?;
     Ok(Serving(Some((end, thread))))

@@ -85,7 +85,8 @@ impl Reloader {
             self.warned = Some(Instant::now());
             let expired = chronon_text::format_time_seconds(expires);
             let certificate = self.server_tls.files.certificate.display();
-            tracing::warn!(expired, %certificate, "the certificate for gRPC has expired: clients refuse it");
+            tracing::warn!(expired, %certificate, "the certificate for gRPC has expired: clients refuse it; replace the file that \
+                 `grpc_certificate` names");
         }
     }
 }

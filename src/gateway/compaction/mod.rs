@@ -71,7 +71,8 @@ impl Compactor {
                     }
                 }
                 Ok(None) => {
-                    tracing::debug!(%group, "skipped archive compaction: too many events are still needed")
+                    tracing::debug!(%group, "skipped archive compaction: too many of the oldest events are still needed for \
+                         it to be worthwhile")
                 }
                 Err(error) => {
                     tracing::debug!(%error, %group, "archive compaction failed, and will be retried")

@@ -52,7 +52,7 @@ impl Planning {
                         let _turn = turn.lock().await;
                         for schedule in &wanting {
                             if let Err(error) = self.plan(group, schedule).await {
-                                tracing::debug!(%error, schedule = schedule.name, "cannot plan a schedule");
+                                tracing::debug!(%error, schedule = schedule.name, "cannot plan the next occurrences of a recurring schedule; retrying");
                             }
                         }
                     }
@@ -60,7 +60,7 @@ impl Planning {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(%error, %group, "cannot poll for schedules");
+                    tracing::debug!(%error, %group, "cannot poll for recurring schedules that need more occurrences planned; retrying");
                     sleep(PAUSE).await;
                 }
             }
@@ -115,7 +115,7 @@ impl Planning {
             });
             if let Some(why) = refusals.next() {
                 let (topic, name, count) = (&schedule.topic, &schedule.name, refusals.count() + 1);
-                tracing::warn!(?topic, schedule = ?name, count, "occurrences were refused and will not fire: {why}");
+                tracing::warn!(?topic, schedule = ?name, count, "occurrences of a recurring schedule were refused and will not fire: {why}");
             }
         }
         Ok(())

@@ -42,7 +42,8 @@ impl Planning {
             } else if reviewed.is_none_or(|at| at.elapsed() >= REVIEW_EVERY) {
                 reviewed = Some(Instant::now());
                 if let Err(error) = self.review_group(group, turn, &mut settled).await {
-                    tracing::debug!(%error, %group, "the plans of schedules could not be reviewed");
+                    tracing::debug!(%error, %group, "cannot check that the planned times of recurring schedules still match their \
+                         rules; the next review retries");
                 }
             }
             sleep(LEADER_POLL).await;
@@ -92,12 +93,14 @@ impl Planning {
             Ok(Verdict::Replace) => {
                 let _turn = turn.lock().await;
                 self.replace(group, schedule).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, ?topic, schedule = ?name, "an outdated plan could not be replaced");
+                    tracing::warn!(%error, ?topic, schedule = ?name, "a recurring schedule's planned times no longer match its rule and could not be \
+                         replaced; it may fire at the old times until a later review succeeds");
                     None
                 })
             }
             Err(error) => {
-                tracing::warn!(%error, ?topic, schedule = ?name, "this node cannot plan a schedule");
+                tracing::warn!(%error, ?topic, schedule = ?name, "this node cannot plan a schedule: it cannot evaluate the recurrence rule, so it \
+                     leaves the planned times unchecked");
                 Some(schedule.revision)
             }
         }
@@ -140,7 +143,7 @@ impl Planning {
         let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);
         let schedule = RecurringView { revision, until_ms, ..seen.clone() };
         self.send_plan(&partition, &schedule, &event, dues, instants.last().copied()).await?;
-        tracing::info!(?topic, schedule = ?name, "replaced planned times that no longer matched the rule");
+        tracing::info!(?topic, schedule = ?name, "replaced planned times of a recurring schedule that no longer matched the rule");
         Ok(Some(revision))
     }
 

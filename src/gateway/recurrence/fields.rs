@@ -148,7 +148,7 @@ fn years(text: &str) -> Result<String, String> {
     let lacks_start = |item: &str| matches!(item.split_once('/'), Some(("*" | "", step)) if step != "1");
     if text.split(',').any(lacks_start) {
         return Err(format!(
-            "schedulers count the years {text:?} from different starts; name one, as in 2028/2"
+            "schedulers count the years {text:?} from different starts; name the first year, as in 2028/2"
         ));
     }
     YEAR.list(text)

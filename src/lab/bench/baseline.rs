@@ -25,7 +25,8 @@ pub(super) fn measure(program: &Path, folder: &Path, window: u32, seconds: u64) 
     let client = ["c", &first.to_string(), &window.to_string(), &seconds.to_string()];
     let output = Command::new(program).args(client).output().with_context(named)?;
     let line = String::from_utf8_lossy(&output.stdout);
-    parse(&line).with_context(|| format!("{}: cannot parse its output {:?}", named(), line.trim()))
+    parse(&line)
+        .with_context(|| format!("baseline program {}: cannot parse its output {:?}", named(), line.trim()))
 }
 
 /// Parses a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.

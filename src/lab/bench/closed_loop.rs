@@ -58,12 +58,14 @@ pub(super) fn measure(
             })
             .collect();
         for thread in threads {
-            let histogram = thread.join().map_err(|_| anyhow::anyhow!("a client's thread panicked"))??;
+            let histogram = thread.join().map_err(|_| {
+                anyhow::anyhow!("a benchmark client's thread panicked, so there is no result")
+            })??;
             total.add(&histogram).context("cannot merge the latency histograms")?;
         }
         anyhow::Ok(())
     })?;
-    Figure::of(&total, span).context("no operation completed during the measurement")
+    Figure::of(&total, span).context("no operation completed during the measurement; raise --seconds")
 }
 
 impl Share {

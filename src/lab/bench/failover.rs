@@ -56,7 +56,7 @@ pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
         histogram.record(u64::try_from(silence.as_micros())?)?;
         cluster.start(primary)?;
         if kill % REPORT_EVERY == 0 {
-            eprintln!("{kill} of {} kills ...", args.kills);
+            eprintln!("{kill} of {} kills of the primary done ...", args.kills);
         }
     }
     let ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1000.0;
@@ -109,10 +109,10 @@ fn silence_after_killing(
     let process = cluster.process(primary).and_then(|id| Pid::from_raw(id.cast_signed()));
     let killed = Instant::now();
     kill_process(
-        process.context("the primary has no process")?,
+        process.context("cannot kill the primary: its process is not running")?,
         if silent { Signal::STOP } else { Signal::KILL },
     )?;
-    write(&mut pool).context("the remaining nodes did not accept a write")?;
+    write(&mut pool).context("the remaining nodes did not accept a write after the primary was killed")?;
     let silence = killed.elapsed();
     cluster.kill(primary);
     Ok(silence)

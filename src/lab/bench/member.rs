@@ -41,10 +41,10 @@ impl Member {
     pub(super) async fn receive(&mut self) -> anyhow::Result<Option<pb::Delivery>> {
         tokio::select! {
             delivery = self.delivered.next() => {
-                Ok(Some(delivery.context("the subscription ended early")??))
+                Ok(Some(delivery.context("the benchmark's subscription ended before all events were delivered")??))
             }
             answer = self.answers.next() => {
-                let answer = answer.context("the acknowledgement stream ended early")??;
+                let answer = answer.context("the node ended the acknowledgement stream before the benchmark finished")??;
                 anyhow::ensure!(answer.success, "an acknowledgement was refused: {}", answer.error);
                 Ok(None)
             }

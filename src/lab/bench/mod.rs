@@ -103,7 +103,7 @@ fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
     cluster.wait_ready(READY_WAIT)?;
     let mut rows = Vec::new();
     for window in &args.windows {
-        eprintln!("{window} in flight ...");
+        eprintln!("measuring with {window} requests in flight ...");
         let yardstick = match &args.yardstick {
             Some(path) => Some(baseline::measure(path, &folder.0, *window, args.seconds)?),
             None => None,

@@ -48,7 +48,10 @@ impl Publisher {
     /// # Errors
     /// The publisher has stopped.
     pub(super) fn taken(&self) -> anyhow::Result<Option<Figure>> {
-        anyhow::ensure!(!self.task.is_finished(), "the fixed-rate publisher stopped early");
+        anyhow::ensure!(
+            !self.task.is_finished(),
+            "the benchmark's fixed-rate publisher stopped before the measurement ended"
+        );
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let figure = Figure::of(&seen.latencies, seen.since.elapsed());
         seen.latencies.reset();
@@ -105,10 +108,10 @@ async fn publish(
             let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
             seen.latencies.record(u64::try_from(latency.as_nanos())?)?;
         }
-        anyhow::bail!("the response stream ended early")
+        anyhow::bail!("the node ended the stream of publish responses before the benchmark finished")
     };
     tokio::select! {
-        _ = sending => anyhow::bail!("the request stream ended early"),
+        _ = sending => anyhow::bail!("the stream of publish requests closed before the benchmark finished"),
         ended = answered => ended,
     }
 }

@@ -111,9 +111,9 @@ async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measu
     let request = ext::CreateTopicRequest { topic: TOPIC.to_owned(), ..ext::CreateTopicRequest::default() };
     topics.create_topic(request).await?;
     let (span, names) = (Duration::from_secs(args.seconds), Arc::new(AtomicU64::new(0)));
-    eprintln!("one by one ...");
+    eprintln!("measuring events published one by one ...");
     let one_by_one = one_by_one(&channels, args.window, span, &names).await?;
-    eprintln!("at a tenth of that ...");
+    eprintln!("measuring publish latency at a tenth of the peak rate ...");
     let tenth = at_a_tenth(&channels[0], one_by_one.per_second / 10.0, span).await?;
     eprintln!("in batches ...");
     let in_batches = in_batches(&channels, args, span, &names).await?;
@@ -264,7 +264,8 @@ async fn gather(
     for task in tasks {
         all.add(&task.await??).context("cannot merge the latency histograms")?;
     }
-    Figure::of(&all, began.elapsed()).context("no operation completed during the measurement")
+    Figure::of(&all, began.elapsed())
+        .context("no operation completed during the measurement; raise --seconds")
 }
 
 fn check(result: Option<&pb::PublishResponse>) -> anyhow::Result<()> {

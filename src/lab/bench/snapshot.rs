@@ -151,7 +151,7 @@ impl Group {
             let done = |executed: &Executed| matches!(executed.outcome, Outcome::Done(_));
             anyhow::ensure!(
                 group.executed.drain(..).all(|executed| done(&executed)),
-                "cannot open an account"
+                "cannot open an account in the bank demo that the benchmark snapshots"
             );
         }
         Ok(group)
@@ -188,7 +188,7 @@ impl Group {
 
     fn apply_entry(&mut self, entry: &Entry) {
         if let Err(halt) = self.executor.apply(entry, &mut self.executed, &mut NoMarks) {
-            panic!("the bank halted: {}", halt.what);
+            panic!("the bank demo that the benchmark snapshots halted: {}", halt.what);
         }
         self.last = *entry.header();
     }

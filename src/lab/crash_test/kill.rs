@@ -64,7 +64,10 @@ impl Kill<'_> {
 }
 
 fn shell(command: &str) -> anyhow::Result<()> {
-    let output = Command::new("sh").args(["-c", command]).output().context("cannot run a shell")?;
+    let output = Command::new("sh")
+        .args(["-c", command])
+        .output()
+        .context("cannot run the shell that kills the node under test")?;
     let said = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "`{command}` failed: {}", said.trim());
     Ok(())

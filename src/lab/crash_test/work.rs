@@ -126,7 +126,9 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
                 RegisterAnswer::Value(value) => {
                     values[session] = value.map(|value| value.as_slice().to_vec())
                 }
-                other => anyhow::bail!("a read was answered by {other:?}"),
+                other => {
+                    anyhow::bail!("the node under test answered a read with an unexpected reply: {other:?}")
+                }
             }
             left -= 1;
         }

@@ -260,7 +260,7 @@ pub(crate) fn outcome(
     match error.kind() {
         io::ErrorKind::NotFound => DiskOutcome::Missing,
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            tracing::error!(file = %path.display(), "cannot {what}: no space is left");
+            tracing::error!(file = %path.display(), "cannot {what}: no space is left on the disk");
             DiskOutcome::Full
         }
         _ => {

@@ -370,7 +370,9 @@ impl RingFiles {
             match ring.close(slot) {
                 Ok(()) => self.free.push(slot),
                 // The slot is leaked and never used again.
-                Err(error) => tracing::warn!(%error, %file, "cannot close a file that was replaced"),
+                Err(error) => {
+                    tracing::warn!(%error, %file, "cannot close a data file that was replaced by a newer one")
+                }
             }
         }
     }

@@ -79,7 +79,7 @@ pub enum DirectoryError {
         found: String,
     },
     /// Another process holds the lock.
-    #[error("data directory {}: another process is using it", .path.display())]
+    #[error("data directory {}: another process is using it; stop that process, or use another directory", .path.display())]
     InUse {
         /// The directory.
         path: PathBuf,

@@ -93,7 +93,10 @@ impl DataDirectory {
             if has_failed {
                 // A sync that follows a failed one may succeed though nothing was written (Rebello
                 // et al., ATC 2020, section 3).
-                return Err(io::Error::other("its folder could not be synced"));
+                return Err(io::Error::other(
+                    "an earlier fsync of the file's folder failed, so the file may not survive a power \
+                     cut",
+                ));
             }
             if synced.insert(folder.to_owned()) {
                 sync_directory(folder).inspect_err(|_| has_failed = true)?;

@@ -73,13 +73,19 @@ impl Default for Counted {
 
 impl Counted {
     fn register(&self, to: &mut Registry) {
-        to.register("view_changes", "Views that replicas of this node have entered", self.views.clone());
+        to.register(
+            "view_changes",
+            "Views (election terms) that this node's replicas have entered, over all consensus groups",
+            self.views.clone(),
+        );
         to.register("disk_faults_found", "Corruptions found on this node's disk", self.found.clone());
         let repaired = "Corruptions on this node's disk that were repaired from memory or from a peer";
         to.register("disk_faults_repaired", repaired, self.repaired.clone());
-        let fenced = "Side-effect results rejected because their fencing token or lease was stale";
+        let fenced = "Results of side-effect attempts that were rejected because the worker's fencing token or \
+             lease was stale";
         to.register("side_effects_fenced", fenced, self.fenced.clone());
-        let failed = "Failed side-effect attempts applied on this node";
+        let failed =
+            "Failed attempts to run a side effect, as recorded in the logs that this node has applied";
         to.register("side_effects_failed", failed, self.failed.clone());
     }
 

@@ -129,21 +129,38 @@ impl GatewayMetrics {
     pub(super) fn register(&self, to: &mut Registry) {
         to.register("published", "Events that clients published, by status", self.published.clone());
         to.register_with_unit("publish", "Latency of publish requests", Unit::Seconds, self.publish.clone());
-        to.register("deliveries", "Deliveries that were handed to consumers", self.deliveries.clone());
-        to.register("redeliveries", "Deliveries after the first attempt", self.redeliveries.clone());
+        to.register(
+            "deliveries",
+            "Deliveries of events that this node sent to consumers",
+            self.deliveries.clone(),
+        );
+        to.register(
+            "redeliveries",
+            "Deliveries that repeat an event after its first delivery attempt",
+            self.redeliveries.clone(),
+        );
         let lateness = "Time from an event's due time to its first delivery, including time spent waiting for a consumer";
         to.register_with_unit("delivery_lateness", lateness, Unit::Seconds, self.lateness.clone());
-        to.register("settlements", "Deliveries that consumers settled, by result", self.settled.clone());
+        to.register(
+            "settlements",
+            "Deliveries that consumers settled (for example, acknowledged or rejected), by result",
+            self.settled.clone(),
+        );
         to.register(
             "members",
-            "Members of consumer groups at this gateway, counted once per partition",
+            "Consumers connected to this node as members of consumer groups, counted once per partition",
             self.members.clone(),
         );
         let mut of_topics = |name, help: &str, gauge: &Family<Labels, Gauge>| {
             to.register(name, format!("{help}, according to this node's replicas"), gauge.clone());
         };
         of_topics("topic_scheduled_events", "Events that are not due yet", &self.scheduled);
-        of_topics("topic_ready_events", "Events that not every consumer group has settled", &self.ready);
+        of_topics(
+            "topic_ready_events",
+            "Events that are due and that not every consumer group has settled (acknowledged or \
+             dead-lettered)",
+            &self.ready,
+        );
         of_topics("topic_message_ids", "Message ids retained for deduplication", &self.message_ids);
         of_topics(
             "topic_dedup_window_seconds",
@@ -152,18 +169,19 @@ impl GatewayMetrics {
         );
         of_topics(
             "consumer_group_lag",
-            "Events that are ready and that the group has not settled",
+            "Events that are due and that the consumer group has not yet settled (acknowledged or \
+             dead-lettered)",
             &self.lag,
         );
         of_topics(
             "consumer_group_open_deliveries",
-            "Deliveries that consumers have received and not settled",
+            "Deliveries that consumers have received and not yet acknowledged or rejected",
             &self.open,
         );
         of_topics("consumer_group_dead_letters", "Dead-lettered deliveries", &self.dead);
         of_topics(
             "consumer_group_expired_events",
-            "Events that had expired before the group had settled them",
+            "Events that expired before the consumer group had acknowledged or dead-lettered them",
             &self.expired,
         );
         to.register(

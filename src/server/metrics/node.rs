@@ -44,26 +44,53 @@ impl NodeMetrics {
         to.register("clocks_disagree", disagree, self.clocks_disagree.clone());
         to.register_with_unit(
             "time_ahead",
-            "Largest lead of a group's log time over the clocks; that time does not advance until they catch up",
+            "Furthest that any consensus group's log timestamps are ahead of the nodes' clocks; the \
+             group's time does not advance until the clocks catch up",
             Unit::Seconds,
             self.time_ahead.clone(),
         );
-        let diverged = "Groups in which another voter computed a different state from the same log";
+        let diverged = "Consensus groups in which another voter computed a different state from the same log";
         to.register("groups_diverged", diverged, self.groups_diverged.clone());
         to.register(
             "groups_differing",
             "Former name of chronon_groups_diverged",
             self.groups_diverged.clone(),
         );
-        to.register("starts", "Starts of the node on this data directory", self.starts.clone());
+        to.register(
+            "starts",
+            "Number of times that the node has started on this data directory",
+            self.starts.clone(),
+        );
         to.register("peers_linked", "Connected peers", self.peers_linked.clone());
-        to.register("group_primary", "1 if the node is the group's primary", self.primary.clone());
-        to.register("group_view", "View of the group's replica", self.view.clone());
-        to.register("group_head_op", "Highest op of the replica's log", self.head.clone());
-        to.register("group_applied_op", "Highest op that the replica has applied", self.applied.clone());
+        to.register(
+            "group_primary",
+            "1 if this node is the primary (leader) of the consensus group",
+            self.primary.clone(),
+        );
+        to.register(
+            "group_view",
+            "View number (election term) of this node's replica of the consensus group",
+            self.view.clone(),
+        );
+        to.register(
+            "group_head_op",
+            "Number of the newest entry (op) in this node's log of the consensus group",
+            self.head.clone(),
+        );
+        to.register(
+            "group_applied_op",
+            "Number of the newest log entry (op) that this node has applied to the consensus group's \
+             state",
+            self.applied.clone(),
+        );
         to.register("group_side_effects", "Unfinished side effects", self.side_effects.clone());
         to.register("group_dead_side_effects", "Dead-lettered side effects", self.dead.clone());
-        to.register("group_halted", "1 if the group is halted on this node", self.halted.clone());
+        to.register(
+            "group_halted",
+            "1 if the consensus group is halted on this node: it has stopped applying its log at an entry \
+             that it cannot execute",
+            self.halted.clone(),
+        );
         to.register_with_unit(
             "group_side_effects_oldest",
             "Age of the oldest unfinished side effect, at most this process's uptime",

@@ -106,7 +106,7 @@ impl Clients {
             tracing::warn!(
                 over = "requests",
                 max = self.max,
-                "the port is full: idle connections are closed"
+                "connection limit reached; the port is full: idle connections are closed"
             );
         }
         true
@@ -141,7 +141,7 @@ impl Clients {
     pub(crate) fn reply(&mut self, route: Route, reply: &Reply) {
         if let Some(client) = self.client(route) {
             let is_packed = client.replies.push(reply, &mut client.connection.outgoing);
-            assert!(is_packed, "the core bounds the replies of applications");
+            assert!(is_packed, "the core limits application replies to a size that fits a frame");
         }
     }
 
@@ -150,7 +150,7 @@ impl Clients {
         if let Some(client) = self.client(route) {
             let answered = Answered { number, answer };
             let is_packed = client.answers.push(&answered, &mut client.connection.outgoing);
-            assert!(is_packed, "the core bounds the answers of applications");
+            assert!(is_packed, "the core limits application query answers to a size that fits a frame");
         }
     }
 

@@ -14,7 +14,7 @@ use mio::{Interest, Registry, Token};
 /// An error that ends a connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
-    #[error("the other side closed it")]
+    #[error("the other side closed the connection")]
     Closed,
     #[error("{0}")]
     Io(#[from] io::Error),

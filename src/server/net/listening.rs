@@ -97,7 +97,11 @@ impl Listening {
         let Some(number) = longest_idle(usages) else { return false };
         open.remove(&number);
         if is_warning_due(&mut self.warned_of_eviction) {
-            tracing::warn!(over = self.what, max = self.max, "the port is full: idle connections are closed");
+            tracing::warn!(
+                over = self.what,
+                max = self.max,
+                "connection limit reached; the port is full: idle connections are closed"
+            );
         }
         true
     }
@@ -197,7 +201,10 @@ impl Accepted {
     /// The socket, unless the connection was evicted. An eviction wakes the task of `context`.
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.evicted.is_terminated() || Pin::new(&mut self.evicted).poll(context).is_ready() {
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "closed while idle on a full port"));
+            return Err(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                "the node closed this idle connection because the port reached its connection limit",
+            ));
         }
         Ok(Pin::new(&mut self.stream))
     }

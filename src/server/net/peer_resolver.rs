@@ -61,7 +61,7 @@ impl Place {
         let addresses: Vec<SocketAddr> = self.0.to_socket_addrs()?.collect();
         // Prefer IPv4: most nodes listen on 0.0.0.0, which does not accept IPv6 connections.
         let address = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());
-        address.copied().ok_or_else(|| std::io::Error::other("the name has no address"))
+        address.copied().ok_or_else(|| std::io::Error::other("the host name resolves to no IP address"))
     }
 }
 

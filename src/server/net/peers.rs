@@ -81,13 +81,22 @@ struct Unidentified {
 enum HelloError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
-    #[error("it belongs to cluster {found:032x}, this node to {own:032x}")]
+    #[error(
+        "it belongs to cluster {found:032x}, this node to {own:032x}; check the addresses in the key \
+         `peers`"
+    )]
     Cluster { found: u128, own: u128 },
-    #[error("it is node {found}; node {expected} was expected there")]
+    #[error("it is node {found}; node {expected} was expected there; check the addresses in the key `peers`")]
     Node { found: NodeId, expected: NodeId },
-    #[error("it expected node {wanted} at this address, but this is node {own}")]
+    #[error(
+        "it expected node {wanted} at this address, but this is node {own}; check the other node's key \
+         `peers`"
+    )]
     Address { wanted: NodeId, own: NodeId },
-    #[error("node {found} is not among the peers of this node's configuration")]
+    #[error(
+        "node {found} is not among the peers of this node's configuration; add it to the key `peers` if \
+         it belongs to the cluster"
+    )]
     Unknown { found: NodeId },
 }
 
@@ -414,7 +423,10 @@ impl Link {
                         continue;
                     }
                     if !packer.push(&Worded(*version, &message), &mut connection.outgoing) {
-                        tracing::error!("a message longer than any frame was dropped");
+                        tracing::error!(
+                            "a message to a peer exceeds the maximum frame size and was dropped, so the \
+                             peer will not receive it"
+                        );
                     }
                 }
                 packer.finish(&mut connection.outgoing);

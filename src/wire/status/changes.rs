@@ -45,8 +45,10 @@ impl StatusReport {
             }
         }
         match (before.cut_off(), self.cut_off()) {
-            (None, Some(why)) => tracing::warn!("this node is cut off: {why}"),
-            (Some(_), None) => tracing::info!("this node is no longer cut off"),
+            (None, Some(why)) => tracing::warn!(
+                "this node is cut off from its cluster, so clients should use another node: {why}"
+            ),
+            (Some(_), None) => tracing::info!("this node is no longer cut off from its cluster"),
             _ => {}
         }
         match (before.is_outvoted(), self.is_outvoted()) {
@@ -86,23 +88,27 @@ impl StatusReport {
                     group = group.group,
                     op = halt.op,
                     event = halt.index,
-                    "the group is halted on this node: {}",
+                    "the group is halted on this node and applies no more log entries: {}",
                     halt.what
                 ),
-                None if was_halted.is_some() => tracing::info!(group = group.group, "the group has resumed"),
+                None if was_halted.is_some() => {
+                    tracing::info!(group = group.group, "the group has resumed applying its log after a halt")
+                }
                 Some(_) | None => {}
             }
             if let Some(op) = group.differs_at.filter(|_| seen.is_none_or(|seen| seen.differs_at.is_none())) {
                 tracing::error!(
                     group = group.group,
                     op,
-                    "replicas have diverged: another voter computed a different state from the same log"
+                    "replicas have diverged: another voter computed a different state from the same log; \
+                     check that all nodes run the same build"
                 );
             }
             if group.keeps_too_much && seen.is_none_or(|seen| !seen.keeps_too_much) {
                 tracing::warn!(
                     group = group.group,
-                    "the group has reached its journal limit and rejects new commands until it retains less"
+                    "the group has reached its journal limit and rejects new commands until it retains \
+                     less of the journal; see docs/operations/recovery.md"
                 );
             }
             let loses_clock = group.lacks_clock && seen.is_some_and(|seen| !seen.lacks_clock);

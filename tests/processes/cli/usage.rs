@@ -267,7 +267,10 @@ fn a_dev_node_needs_no_setup_and_keeps_its_data() {
     let refused = error(&["bank", "transfer", "1", "2", "71", "--nodes", &dev.requests]);
     assert_eq!(refused, "error: account 1 holds 70, which is less than asked for");
     let unknown = error(&["kv", "get", "x", "--group", "9", "--nodes", &dev.requests]);
-    assert_eq!(unknown, "error: group 9: the cluster has no such group");
+    assert_eq!(
+        unknown,
+        "error: group 9: the cluster has no such group; `chronon status` lists its consensus groups"
+    );
     drop(dev);
 
     let dev = Dev::start(&folder);
@@ -322,7 +325,10 @@ fn dead_side_effects_are_listed_redriven_and_discarded() {
         assert!(error(&["effect", verb, "x", "--nodes", &dev.requests]).contains("64 hex digits"));
     }
     let words = error(&["effect", "list", "--group", "9", "--nodes", &dev.requests]);
-    assert_eq!(words, "error: group 9: the cluster has no such group");
+    assert_eq!(
+        words,
+        "error: group 9: the cluster has no such group; `chronon status` lists its consensus groups"
+    );
 }
 
 #[test]

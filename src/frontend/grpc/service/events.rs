@@ -187,11 +187,18 @@ impl EventService for Api {
         request: Request<Streaming<pb::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         let mut requests = request.into_inner();
-        let late =
-            |_| Status::deadline_exceeded(format!("no subscribe request came within {IDLE_TIMEOUT:?}"));
+        let late = |_| {
+            Status::deadline_exceeded(format!(
+                "no subscribe request came within {IDLE_TIMEOUT:?}; send one as the stream's first \
+                 message"
+            ))
+        };
         let wanted = timeout(IDLE_TIMEOUT, requests.message()).await.map_err(late)??;
-        let wanted =
-            wanted.ok_or_else(|| Status::invalid_argument("the stream ended without a subscribe request"))?;
+        let wanted = wanted.ok_or_else(|| {
+            Status::invalid_argument(
+                "the stream ended without a subscribe request; send one as the stream's first message",
+            )
+        })?;
         if wanted.consumer_group.is_empty() {
             return Err(Status::invalid_argument("consumer_group is required"));
         }

@@ -138,7 +138,8 @@ impl Api {
                 Err(Refused::Invalid(why)) if !moved.is_empty() => {
                     let count = moved.len();
                     return Err(Refused::Invalid(format!(
-                        "{count} of this id's events moved, and another did not: {why}"
+                        "{count} of the events with this message id were rescheduled, and another was \
+                         not: {why}"
                     )));
                 }
                 Err(error) => return Err(error),
@@ -164,7 +165,13 @@ impl Api {
         let cancelled: BTreeSet<u64> = match self.0.topics.fates(partition, &query).await {
             Ok(FateView::Cancelled(offsets)) => offsets.into_iter().collect(),
             // The answers are correct without the detail, and other events of a batch are stored.
-            other => return tracing::debug!(?other, "cannot tell whether a duplicate was cancelled"),
+            other => {
+                return tracing::debug!(
+                    ?other,
+                    "cannot tell whether the earlier event with a duplicate's message id was cancelled, so \
+                 the response does not say"
+                );
+            }
         };
         for response in
             duplicates.into_iter().filter(|response| cancelled.contains(&response.offset.unsigned_abs()))
@@ -201,7 +208,8 @@ impl Api {
             {
                 let stored = |error| {
                     Refused::Unavailable(format!(
-                        "the new event is stored, but an old one may be too; retry: {error}"
+                        "the new event is stored, but the event that it replaces may still be scheduled; \
+                         retry: {error}"
                     ))
                 };
                 replaced += self.cancel_in(other, &name).await.map_err(stored)?.len();

@@ -26,7 +26,8 @@ impl Api {
             // ended.
             match self.schedule(&event.topic, &name).await {
                 Ok((_, known)) if recurrence::is_same(&known.rule, &rule) => {
-                    tracing::warn!(schedule = ?name, "a stored rule is kept, but a new one would be refused: {why}");
+                    tracing::warn!(schedule = ?name, "the schedule keeps its stored recurrence rule, but a new schedule with that rule \
+                         would be refused: {why}");
                 }
                 Ok(_) | Err(Refused::NotFound(_)) => return Err(Refused::Invalid(why)),
                 Err(error) => return Err(error),

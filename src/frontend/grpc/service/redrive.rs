@@ -153,7 +153,9 @@ fn pace(rate_per_s: u32) -> (usize, Duration) {
 }
 
 async fn report(reports: &Reports, progress: RedriveProgress) -> Result<(), Refused> {
-    reports.send(Ok(progress)).await.map_err(|_| Refused::Unavailable("the client is gone".to_owned()))
+    reports.send(Ok(progress)).await.map_err(|_| {
+        Refused::Unavailable("the client has disconnected, so the redrive of dead letters stops".to_owned())
+    })
 }
 
 /// Maximum number of letters in one command and one report.

@@ -42,7 +42,7 @@ fn parse(timeout: &str) -> Option<Duration> {
 }
 
 fn exceeded() -> Status {
-    Status::deadline_exceeded("the call's deadline has passed")
+    Status::deadline_exceeded("the call's deadline has passed; retry with a longer deadline")
 }
 
 /// A response body that ends at a deadline. tonic's frames hold whole messages, so none is cut.

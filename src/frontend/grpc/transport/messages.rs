@@ -75,7 +75,8 @@ impl Messages {
             } else {
                 timeout(IDLE_TIMEOUT, body.frame()).await.map_err(|_| {
                     Status::deadline_exceeded(format!(
-                        "the request is incomplete after {IDLE_TIMEOUT:?} of silence"
+                        "the request is incomplete after {IDLE_TIMEOUT:?} of silence from the client; \
+                         send it again"
                     ))
                 })?
             };
@@ -84,7 +85,12 @@ impl Messages {
                 Some(Ok(frame)) => self.received = frame.into_data().unwrap_or_default(),
                 Some(Err(error)) => return Err(Status::from_error(error.into())),
                 None if self.partial.is_empty() => return Ok(None),
-                None => return Err(Status::internal("the request ends within a message")),
+                None => {
+                    return Err(Status::internal(
+                        "the request ends within a message: the client closed the stream before it had sent \
+                     the whole gRPC message",
+                    ));
+                }
             }
         }
     }

@@ -76,7 +76,7 @@ async fn measure(args: &EffectsArgs, servers: Vec<String>) -> anyhow::Result<Mea
     eprintln!("plain posts ...");
     let plain = plain_posts(args, &sink).await?;
     sink.tally()?;
-    eprintln!("through an endpoint ...");
+    eprintln!("measuring events that are published and then posted by a webhook endpoint ...");
     let publisher = events.publisher();
     let publish = async |name: &str| {
         publisher.publish(NewEvent::new(TOPIC, PAYLOAD).named(name)).await?.published().await?;
@@ -115,7 +115,9 @@ async fn plain_posts(args: &EffectsArgs, sink: &Sink) -> anyhow::Result<Figure> 
         match poster.post(post).await {
             Posted::Done(_) => Ok(()),
             Posted::Failed { why, .. } | Posted::Refused { why, .. } => {
-                anyhow::bail!("a plain post failed: {why}")
+                anyhow::bail!(
+                    "a direct HTTP POST to the receiver (the baseline, without Chronon) failed: {why}"
+                )
             }
         }
     };
@@ -132,7 +134,12 @@ async fn in_flight(
     let one = async |name: String| {
         let (arrival, sent_at) = (sink.announce(&name), Instant::now());
         send(&name).await?;
-        let lost = || format!("event {name} was accepted, but did not arrive within {TIMEOUT:?}");
+        let lost = || {
+            format!(
+                "event {name} was accepted, but did not arrive at the benchmark's webhook receiver within \
+                 {TIMEOUT:?}"
+            )
+        };
         anyhow::Ok(timeout(TIMEOUT, arrival).await.with_context(lost)?? - sent_at)
     };
     // An unmeasured warm-up: connections open, and the nodes discover the endpoint.
@@ -167,7 +174,8 @@ fn shown(window: u32, measured: &Measured, machine: HostLoad) -> Report {
     let ratio = posted.per_second / plain.per_second;
     let text = format!(
         "Three local nodes, events of {} bytes, {window} in flight, timed until they reach the receiver, which shares a thread with the sender.\n\
-         {table}\nThe endpoint reaches {ratio:.2} of the rate of plain posts. All {keys} events arrived, each with its own idempotency key; repeated posts: {repeats}.\n\
+         {table}\nPlain posts are the baseline: HTTP POSTs sent directly to the receiver, without Chronon.\n\
+         The endpoint reaches {ratio:.2} of the rate of plain posts. All {keys} events arrived, each with its own idempotency key; repeated posts: {repeats}.\n\
          {machine}",
         PAYLOAD.len()
     );

@@ -33,7 +33,7 @@ pub(super) struct Tally {
 /// A violation that would make a receiver process an event twice or not at all.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(super) enum Violation {
-    #[error("event {0:?} was posted but never published")]
+    #[error("the webhook receiver got event {0:?}, which was never published")]
     Unknown(String),
     #[error("event {0:?} was posted with two different idempotency keys")]
     TwoKeys(String),

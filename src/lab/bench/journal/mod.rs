@@ -78,7 +78,8 @@ pub fn run(args: &JournalArgs) -> anyhow::Result<Report> {
     let machine = watch.end(&folder.0)?;
     let json = json!({ "rows": rows.iter().map(Row::as_json).collect::<Vec<_>>(), "machine": machine });
     let text = format!(
-        "The journal and the raw disk were measured alternately; all figures are medians.\n{}\n{machine}",
+        "The journal and the raw disk (the same I/O without Chronon) were measured alternately; all \
+         figures are medians.\n{}\n{machine}",
         table(&rows)
     );
     Ok(Report { text, json })

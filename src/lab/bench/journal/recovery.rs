@@ -74,15 +74,16 @@ pub fn take(turn: &Turn) -> anyhow::Result<Report> {
 }
 
 fn rate_of(turn: &mut Command) -> anyhow::Result<f64> {
-    let output = turn.output().context("cannot start a new process")?;
+    let output = turn.output().context("cannot start the process that measures journal recovery")?;
     let said = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(
         output.status.success(),
-        "the child process ended with {}: {}",
+        "the process that measures journal recovery ended with {}: {}",
         output.status,
         said.trim()
     );
-    serde_json::from_slice(&output.stdout).context("the child process printed no result")
+    serde_json::from_slice(&output.stdout)
+        .context("the process that measures journal recovery printed no result")
 }
 
 fn start(backend: Backend, directory: &Path, bytes: u64) -> anyhow::Result<f64> {

@@ -92,7 +92,7 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     let fired = pending - group.pending()?;
     anyhow::ensure!(
         fired == (entries * u64::from(ALARMS_MAX)).min(pending),
-        "{fired} of {pending} have fired"
+        "only {fired} of {pending} timers have fired"
     );
     let each = |total: Duration, count: u64| total / u32::try_from(count.max(1)).unwrap_or(u32::MAX);
     let changes = batches(changed).map(|batch| batch.end - batch.start).sum::<u64>().max(1);

@@ -11,7 +11,10 @@ impl Resident {
         let text = std::fs::read_to_string(STATUS).with_context(|| format!("cannot read {STATUS}"))?;
         let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-        Ok(Self(kib.with_context(|| format!("{STATUS} has no VmRSS in kB"))? << 10))
+        Ok(Self(
+            kib.with_context(|| format!("cannot measure memory use: {STATUS} has no VmRSS line in kB"))?
+                << 10,
+        ))
     }
 
     /// Returns the growth since `before`, in bytes.

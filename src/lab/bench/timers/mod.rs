@@ -46,14 +46,14 @@ pub struct TimersArgs {
 
 pub fn run(args: &TimersArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
-    eprintln!("{} timers in the timer index ...", args.timers);
+    eprintln!("measuring {} timers in the timer index alone ...", args.timers);
     let (alone, kept) = alone::measure(args.timers)?;
     // Run the cluster before gigabytes are freed. While a hypervisor reclaims that memory, the disk
     // can stall for 200 ms.
     let watch = Watch::begin(&folder.0)?;
     let fired = nodes::measure(args, &folder.0)?;
     let machine = watch.end(&folder.0)?;
-    eprintln!("{} timers in one replica's state ...", args.timers);
+    eprintln!("measuring {} timers in one replica's full state ...", args.timers);
     let applied = applied::measure(args.timers)?;
     drop(kept);
     let text = format!("{}\n\n{}\n{machine}", in_replica(args, &alone, &applied), in_nodes(args, &fired));

@@ -77,7 +77,7 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
     publisher.taken()?;
     tokio::time::sleep(Duration::from_secs(args.seconds.min(5))).await;
     let publisher_before = publisher.taken()?;
-    eprintln!("firing {} per second ...", args.rate);
+    eprintln!("measuring a cluster that fires {} timers per second ...", args.rate);
     let fires = u64::from(args.rate) * args.seconds;
     let members = Members::subscribe(&channels, fires);
     let first = now_ms() + lead_ms(fires, accepted);
@@ -87,12 +87,12 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
     publisher.taken()?;
     let lateness = members.all_delivered(Duration::from_secs(args.seconds)).await?;
     let publisher_meanwhile = publisher.taken()?;
-    eprintln!("{} due in one second ...", args.burst);
+    eprintln!("measuring a burst of {} timers that are due within one second ...", args.burst);
     let first = now_ms() + lead_ms(args.burst, accepted);
     schedule(&channels, BURST, args.burst, move |number| first + number % 1000).await?;
     anyhow::ensure!(
         ready(&mut topics).await? == 0 || now_ms() >= first,
-        "an event was ready before it was due"
+        "Chronon fired a timer early: an event was ready before it was due"
     );
     until(first).await?;
     publisher.taken()?;
@@ -168,7 +168,7 @@ impl Members {
         for task in self.tasks {
             let ended = tokio::time::timeout(patience, task).await;
             let (count, all) = (self.count.load(Ordering::Relaxed), self.all);
-            let seen = ended.with_context(|| format!("{count} of {all} events were delivered"))???;
+            let seen = ended.with_context(|| format!("only {count} of {all} events were delivered"))???;
             lateness.add(&seen).context("cannot merge the latency histograms")?;
         }
         Figure::of(&lateness, span).context("nothing was delivered")
@@ -186,7 +186,7 @@ async fn consume(channel: Channel, count: Arc<AtomicU64>, all: u64) -> anyhow::R
             Err(_) => continue,
         };
         let Some(delivery) = received else { continue };
-        let event = delivery.event.context("a delivery without an event")?;
+        let event = delivery.event.context("the node sent a delivery without an event")?;
         let due = Duration::from_millis(u64::try_from(event.schedule_ts)?);
         let late = SystemTime::now().duration_since(UNIX_EPOCH)?.checked_sub(due);
         let late = late.with_context(|| format!("{} was delivered before it was due", event.message_id))?;

@@ -365,7 +365,9 @@ impl RecordSink {
     async fn write(&mut self, what: What) -> Result<(), Refused> {
         self.records += 1;
         let told = self.out.send(Ok(BackupRecord { what: Some(what) })).await;
-        told.map_err(|_| Refused::Unavailable("the backup client has disconnected".to_owned()))
+        told.map_err(|_| {
+            Refused::Unavailable("the backup client has disconnected, so the backup is abandoned".to_owned())
+        })
     }
 }
 

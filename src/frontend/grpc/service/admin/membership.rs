@@ -61,7 +61,9 @@ impl Api {
         if let NodeChange::Leave { node } | NodeChange::Replace { node, .. } = request
             && !is_member(*node)
         {
-            return Err(Refused::NotFound(format!("node {node} is a member of no group")));
+            return Err(Refused::NotFound(format!(
+                "node {node} is a member of no group; `chronon cluster status` lists the members"
+            )));
         }
         for (group, changes) in changes {
             for change in changes {

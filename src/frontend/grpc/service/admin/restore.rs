@@ -67,7 +67,8 @@ impl Api {
             match record.what {
                 None => {
                     return Err(Status::invalid_argument(format!(
-                        "record {count} of the backup is empty or of an unknown kind"
+                        "record {count} of the backup is empty or of an unknown kind; restore with the \
+                         Chronon version that wrote the backup, or a newer one"
                     )));
                 }
                 Some(What::Event(event)) => restoration.event(event).await?,
@@ -87,7 +88,10 @@ impl Api {
             }
             count += 1;
         }
-        Err(Status::data_loss(format!("the backup is truncated after {count} records")))
+        Err(Status::data_loss(format!(
+            "the backup is truncated after {count} records, so the restore is incomplete; delete the \
+             restored topics, and restore a complete backup"
+        )))
     }
 }
 

@@ -57,7 +57,13 @@ impl RaftService for Api {
                 Some(id) => Some(self.0.topics.select(id).await?.group),
                 None => self.0.topics.cluster.groups_of("events").first().copied(),
             };
-            let unknown = || Refused::Unavailable("the node has not recovered yet".to_owned());
+            let unknown = || {
+                Refused::Unavailable(
+                    "the node has not recovered yet: it is still loading its data after a start; retry \
+                 shortly"
+                        .to_owned(),
+                )
+            };
             let report = group.and_then(|group| self.group_report(group)).ok_or_else(unknown)?;
             Ok(raft_status(self.0.topics.cluster.local().get(), &report))
         };
