@@ -107,10 +107,13 @@ fn violation_text(model: &str, history: &History, violation: &Violation, colours
         failed.process
     );
     text += &match (count, evidence.is_smallest) {
-        (1, _) => "this operation alone shows it:\n".to_owned(),
-        (_, true) => format!("{count} operations show it, and all are needed:\n"),
+        (1, _) => "this operation alone shows the violation:\n".to_owned(),
+        (_, true) => format!("{count} operations show the violation, and all are needed:\n"),
         (_, false) => {
-            format!("{count} operations show it; the search limit was reached, so fewer may suffice:\n")
+            format!(
+                "{count} operations show the violation; the search limit was reached, so fewer may \
+                 suffice:\n"
+            )
         }
     };
     if evidence.since.is_some() {
@@ -215,7 +218,7 @@ mod tests {
         assert!(text.starts_with(
             "not linearizable as a mutex, key \"m\": nothing explains acquire: ok of process 1"
         ));
-        assert!(text.contains("2 operations show it, and all are needed"), "{text}");
+        assert!(text.contains("2 operations show the violation, and all are needed"), "{text}");
         assert!(text.contains("possible states just before that response: held"), "{text}");
     }
 
@@ -257,7 +260,7 @@ mod tests {
         let writes = calls(&[("write", "3"); 6]);
         let text = told("cas-register", &(lost(2) + &lost(3) + &writes + &calls(&[("read", "77")])));
         assert!(text.contains("nothing explains read -> 77"), "{text}");
-        assert!(text.contains("2 operations show it, and all are needed"), "{text}");
+        assert!(text.contains("2 operations show the violation, and all are needed"), "{text}");
     }
 
     /// Builds a history of 16 unanswered transfers and one read. Every even sum has exactly one

@@ -135,14 +135,18 @@ where
             })
         );
     } else {
-        let cut = if cut_short { "; some crashes had too many possible disk states to try all" } else { "" };
+        let cut = if cut_short {
+            "; some crashes had too many possible disk states to try all of them"
+        } else {
+            ""
+        };
         println!(
             "{} after crashes, each run to its end, in {wall:.1} s{cut}",
             plural(states, "different state")
         );
     }
     if stop.load(Ordering::Relaxed) && exit == held {
-        eprintln!("{}: stopped before the end", program());
+        eprintln!("{}: stopped before the end, so some crashes were not tried", program());
         return Ok(INTERRUPTED);
     }
     Ok(exit)

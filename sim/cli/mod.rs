@@ -332,7 +332,7 @@ fn print_record(record: &Record, json: bool) {
         println!("  replay: {}", record.replay);
     }
     if let Some(stall) = &record.stall {
-        println!("  stalled, which beyond_budget allows: {stall}");
+        println!("  the cluster stalled, which beyond_budget allows: {stall}");
     }
     record.deviations.iter().take(DEVIATIONS_SHOWN).for_each(|deviation| println!("  {deviation}"));
     let more = record.deviations.len().saturating_sub(DEVIATIONS_SHOWN);

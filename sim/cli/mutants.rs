@@ -114,7 +114,8 @@ fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict
     }
     if past.header != header {
         return Err(format!(
-            "{}: these verdicts are from another source tree or budget (--seeds {}, --for {}{}{}); use another --out directory",
+            "{}: these mutant verdicts are from another source tree or budget (--seeds {}, --for \
+             {}{}{}); use another --out directory",
             past.path.display(),
             past.header.seeds,
             show_span(past.header.time_ns),
@@ -157,7 +158,7 @@ fn judge_all(
         };
         progress.suspend(|| {
             if !json && !equivalents && verdict.equivalent {
-                println!("equivalent mutants, which must not be found:");
+                println!("equivalent mutants (harmless code changes), which must not be found:");
             }
             if json {
                 println!("{}", serde_json::to_string(&verdict).expect("plain data is always JSON"));

@@ -27,7 +27,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("CaughtUpToVote", "a new voter durably holds the log up to the entry that made it a member"),
     (
         "ChainMatch",
-        "each entry contains the hash of the previous one, so one hash identifies a whole log prefix",
+        "each log entry contains the hash of the previous one, so one hash identifies a whole log \
+         prefix",
     ),
     ("Codec", "decoding an encoded message gives the original message"),
     ("CommittedImmutable", "the entry committed at an op never changes"),
@@ -36,7 +37,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "ConfigEqualsLog",
         "every replica goes through the memberships that its group's log records, in log order",
     ),
-    ("CreditRespected", "no consumer has more open deliveries than it has credits or has claimed"),
+    (
+        "CreditRespected",
+        "no consumer has more unacknowledged deliveries than its flow-control credits allow, or than \
+         it asked for",
+    ),
     (
         "DeadKept",
         "a dead-lettered side effect is listed with its last result until it is redriven or dropped",
@@ -46,15 +51,18 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a message id is accepted once per deduplication window, and a duplicate returns the original's \
          offset",
     ),
-    ("DurableMonotone", "the view and log view stored on a disk never decrease"),
+    ("DurableMonotone", "the view numbers (view and log view) stored on a disk never decrease"),
     ("EffectEventually", "every committed side effect either takes effect or is reported as dead-lettered"),
     ("EffectFromCommit", "a side effect is executed only after the entry that emitted it is committed"),
     ("EffectOnce", "a side effect takes effect once at a receiver that deduplicates by idempotency key"),
-    ("EndRecorded", "an attempt's result is in the log before the worker is told that it is recorded"),
+    (
+        "EndRecorded",
+        "the result of a side-effect attempt is in the log before the worker is told that it is recorded",
+    ),
     ("ErrorKeepsState", "a command that the application rejects leaves its state unchanged"),
     (
         "EvictDeterministic",
-        "all replicas evict sessions in the same order, and an evicted session executes nothing",
+        "all replicas evict client sessions in the same order, and an evicted session executes nothing",
     ),
     (
         "ExpiryHolds",
@@ -68,27 +76,32 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "FenceMonotone",
-        "only the primary of a view uses that view's fencing token, and no sink accepts a token lower \
-         than an earlier one",
+        "only the primary of a view uses that view's fencing token, and no receiver of side effects \
+         accepts a token lower than an earlier one",
     ),
-    ("FireBounded", "a wake-up entry makes all due events ready, in order, up to the limit per entry"),
-    ("FireOnce", "an event becomes ready once, at one position in the ready sequence"),
+    (
+        "FireBounded",
+        "a timer wake-up in the log makes all due events ready for delivery, in order, up to the limit \
+         per log entry",
+    ),
+    ("FireOnce", "an event becomes ready for delivery once, at one position in its topic's delivery order"),
     (
         "FloorContiguous",
-        "a consumer group's floor advances only past events that are settled or dead-lettered",
+        "a consumer group's floor (its oldest unfinished position) advances only past events that are \
+         acknowledged or dead-lettered",
     ),
-    ("FlushPrefix", "a flush is acknowledged only when every earlier flush is durable"),
+    ("FlushPrefix", "a journal flush is acknowledged only when every earlier flush is durable"),
     (
         "ForwardedOnce",
         "an event is forwarded from one topic to another exactly once, however long that takes",
     ),
     ("FullDiskPrefix", "a full disk neither halts the node nor changes durable data"),
-    ("GrantedOnce", "an attempt is granted to one worker, once per fencing token"),
+    ("GrantedOnce", "a side-effect attempt is assigned to one worker, once per fencing token"),
     ("HandedOverWhole", "the target of a leadership transfer holds the old primary's entire log"),
     (
         "GenerationHolds",
-        "after a seek or a deletion of a consumer group, its earlier deliveries are void and it starts \
-         at the new position; a deleted topic never reappears",
+        "after a seek or a deletion of a consumer group, its earlier deliveries can no longer be \
+         acknowledged and it starts at the new position; a deleted topic never reappears",
     ),
     (
         "Heals",
@@ -100,19 +113,34 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "KeptInOrder",
         "retained events are listed in the order in which they became ready, from any position or time",
     ),
-    ("KeyOrder", "each ordering key has at most one open delivery, and no event overtakes an earlier one"),
+    (
+        "KeyOrder",
+        "each ordering key has at most one unacknowledged delivery, and no event overtakes an earlier \
+         one with the same key",
+    ),
     ("KeyStable", "all attempts at a side effect share one idempotency key, which no other side effect has"),
     ("LeaderComplete", "a new view starts with a log that holds every entry committed before"),
-    ("LearnerNeverCounts", "a learner never becomes primary and never sends DoViewChange"),
+    (
+        "LearnerNeverCounts",
+        "a learner (non-voting replica) never becomes primary and never sends DoViewChange",
+    ),
     ("Linearizable", "each operation takes effect at one instant between its request and its reply"),
-    ("LogView", "the log view never exceeds the view, and equals it outside a view change"),
+    (
+        "LogView",
+        "a replica's log view (the last view whose log it adopted) never exceeds the view, and equals \
+         it outside a view change",
+    ),
     ("ManifestFresh", "a node boots from its newest durable manifest"),
-    ("NackSound", "a replica never nacks an entry that it once held and lost to corruption"),
-    ("NeverEarly", "no event is ready before its time, in consensus time"),
+    (
+        "NackSound",
+        "a replica never reports that it never had (nacks) a log entry that it once held and lost to \
+         corruption",
+    ),
+    ("NeverEarly", "no event is ready for delivery before its due time, measured by the log's timestamps"),
     ("NeverPanics", "the application never panics on a command or query"),
     ("NeverSilent", "every accepted event is in exactly one state, which a query can report"),
     ("NoCommittedTruncate", "no replica truncates a copy of an entry that a commit depends on"),
-    ("NoGap", "a disk holds every entry up to the commit recorded in its hard state"),
+    ("NoGap", "a disk holds every log entry up to the commit number that is stored on it"),
     (
         "NoStartAfterAck",
         "a node never retries a side effect that it knows has ended, unless an operator redrives it",
@@ -137,8 +165,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("PauseHolds", "a consumer group receives no deliveries while it or its topic is paused"),
     (
         "PlannedOnce",
-        "each occurrence of a recurring schedule is planned once and withdrawn with its schedule, and \
-         the next plan is requested in time",
+        "each occurrence of a recurring schedule is created once and cancelled with its schedule, and \
+         the next batch of occurrences is requested in time",
     ),
     ("ReadAsOf", "every query, stale or not, returns the state as of the op that it reports"),
     ("ReadFresh", "a linearizable query reflects everything that was acknowledged before it began"),
@@ -146,12 +174,16 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("RestoreKeepsState", "a state restored from a snapshot behaves like the state that wrote the snapshot"),
     (
         "RetainedReadable",
-        "a retained archive entry can be read by op and by time, exactly as it was committed",
+        "a retained archived log entry can be read by op and by time, exactly as it was committed",
     ),
     ("RotNotTruncated", "recovery never drops an acknowledged entry, even if the journal is corrupt"),
-    ("RotRepaired", "a running node rewrites every entry that it finds corrupt"),
+    ("RotRepaired", "a running node rewrites every log entry on its disk that it finds corrupt"),
     ("SameReply", "a retried request gets the first answer again, byte for byte"),
-    ("SchemaKnown", "a schema is activated only when every node in the group supports it"),
+    (
+        "SchemaKnown",
+        "a new version of the application's data format (schema) is activated only when every node in \
+         the group supports it",
+    ),
     (
         "SendImpliesDurable",
         "a replica makes its state durable before it sends a message that depends on that state",
@@ -163,17 +195,22 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "SpaceReturned",
-        "a node deletes unreferenced chunks, and reports a full disk only while it lacks space",
+        "a node deletes unreferenced archive chunks, and reports a full disk only while it lacks space",
     ),
     (
         "StallNamed",
-        "a group that stalls after faults beyond the fault budget names an entry that no voter holds",
+        "a group that stalls after more faults than the design tolerates reports a log entry that no \
+         voter holds",
     ),
     ("StateSafety", "replicas that applied the same op are in the same state"),
     ("TerminalStays", "a delivery stays in its final state, unless an operator redrives or discards it"),
-    ("TimeBounded", "an entry's timestamp agrees with a majority of its group's clocks"),
-    ("TimeMonotone", "each entry has a later timestamp than the previous one, even across views"),
-    ("UnbegunIsFree", "a delivery that is released before processing starts uses no attempt"),
+    ("TimeBounded", "a log entry's timestamp agrees with the clocks of a majority of its group's voters"),
+    ("TimeMonotone", "each log entry has a later timestamp than the previous one, even across views"),
+    (
+        "UnbegunIsFree",
+        "a delivery that a consumer hands back before processing it does not count against the attempt \
+         limit",
+    ),
     ("FateIsTrue", "the reported status of each event and delivery matches what happened to it"),
     ("PayloadKept", "the archive never deletes the payload of a scheduled, ready or retained event"),
     (
@@ -182,7 +219,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          leadership transfer",
     ),
     ("ViewChangeStable", "a replica reports the same log in every DoViewChange for one view"),
-    ("WakeupMovesOn", "a wake-up either changes the state or is followed by a later wake-up time"),
+    (
+        "WakeupMovesOn",
+        "a timer wake-up either changes the application's state or is followed by a later wake-up time",
+    ),
     ("Workload", "replies and final states pass the workload's own checks"),
     ("not deterministic", "the same seed always produces the same run"),
 ];

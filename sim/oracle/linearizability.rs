@@ -1,4 +1,4 @@
-//! Checks that each group's client history is linearizable (`Linearizable`, 11).
+//! Checks that each group's client history is linearizable (`Linearizable`, invariant 11).
 //!
 //! The whole history is checked once, at the end of the run: registers key by key, and a bank as
 //! one object. An operation without a reply stays pending. The oracle first tries the order of the

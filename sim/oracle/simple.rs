@@ -117,8 +117,8 @@ impl AckedSurvives {
         (acked.sessions <= acked.sessions_max / 4).then(|| {
             let Acked { sessions, sessions_max, .. } = acked;
             let what = format!(
-                "expected no eviction with only {sessions} of {sessions_max} sessions registered, but an \
-                 acknowledged session is gone"
+                "expected no eviction with only {sessions} of {sessions_max} sessions registered, but \
+                 a client session whose registration was acknowledged is gone"
             );
             Violation::new("AckedSurvives", what).of(group)
         })
@@ -304,7 +304,7 @@ impl Bounded {
                 self.compared += 1;
                 let (bytes, max) = (entry.payload().len() as u64, u64::from(self.limits.batch_bytes_max));
                 (bytes > max).then(|| {
-                    format!("expected entries of at most {max} bytes, but op {} has {bytes}", entry.op())
+                    format!("expected log entries of at most {max} bytes, but op {} has {bytes}", entry.op())
                 })
             }
             VsrMessage::Entries { entries, .. } => {

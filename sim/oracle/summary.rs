@@ -18,12 +18,12 @@ pub(crate) fn effect(node: NodeId, effect: &Effect) -> String {
         Effect::Answer { .. } => format!("a query result from node {node} to a reader"),
         Effect::Execute { attempt, .. } => {
             format!(
-                "attempt {} of side effect {} from node {node} to its sink",
+                "attempt {} of side effect {} from node {node} to its receiver",
                 attempt.number, attempt.place
             )
         }
         Effect::Worked { .. } => format!("a reply from node {node} to a worker"),
-        Effect::Found { .. } => format!("a lookup result from node {node} to a reader"),
+        Effect::Found { .. } => format!("a log lookup result from node {node} to a reader"),
         Effect::Meet { node: peer, .. } => format!("a request to connect node {node} to node {peer}"),
         Effect::Halt(reason) => format!("a halt of node {node} ({reason})"),
     }
@@ -58,7 +58,7 @@ pub(crate) fn attempt_result(result: &AttemptResult) -> String {
 
 fn disk_op(op: &DiskOp) -> String {
     match op {
-        DiskOp::Allocate { file, .. } => format!("an allocation of {file}"),
+        DiskOp::Allocate { file, .. } => format!("a disk allocation of {file}"),
         DiskOp::Put { file, .. } | DiskOp::Write { file, .. } => format!("a write of {file}"),
         DiskOp::Read { file, .. } => format!("a read of {file}"),
         DiskOp::Barrier { .. } => "an fsync barrier".to_owned(),

@@ -122,10 +122,15 @@ impl fmt::Display for MarkTally {
 
 fn entries(value: &Value) -> Result<Vec<(Mark, u64)>, String> {
     let known: BTreeMap<&str, Mark> = Mark::ALL.iter().map(|mark| (mark.text(), *mark)).collect();
-    let object: &Map<String, Value> = value.as_object().ok_or("the marks are not an object of counts")?;
+    let object: &Map<String, Value> =
+        value.as_object().ok_or("the coverage marks are not an object of counts")?;
     let entry = |(text, count): (&String, &Value)| {
-        let mark = known.get(text.as_str()).ok_or_else(|| format!("`{text}` is not a mark of this build"))?;
-        let count = count.as_u64().ok_or_else(|| format!("`{text}` has {count}, which is not a count"))?;
+        let mark = known
+            .get(text.as_str())
+            .ok_or_else(|| format!("`{text}` is not a coverage mark of this build"))?;
+        let count = count
+            .as_u64()
+            .ok_or_else(|| format!("coverage mark `{text}` has {count}, which is not a count"))?;
         Ok((*mark, count))
     };
     object.iter().map(entry).collect()

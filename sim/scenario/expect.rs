@@ -88,7 +88,7 @@ impl Expect {
             ("halts_min", "halts after data loss", tally.halts, self.halts_min),
             (
                 "entry_commands_min",
-                "commands in the longest entry",
+                "commands in the largest log entry",
                 tally.entry_commands_max,
                 self.entry_commands_min,
             ),
@@ -110,7 +110,10 @@ impl Expect {
             let word = verdict.word();
             let found = tally.attempts.get(word).copied().unwrap_or_default();
             if found < *least {
-                let what = format!("{found} attempts `{word}` where the scenario expects at least {least}");
+                let what = format!(
+                    "{found} side-effect attempts with outcome `{word}` where the scenario expects at \
+                     least {least}"
+                );
                 note(&format!("attempts_min.{word}"), what);
             }
         }
@@ -118,16 +121,19 @@ impl Expect {
             let word = fate.word();
             let found = tally.fates.get(word).copied().unwrap_or_default();
             if found < *least {
-                let what = format!("{found} times `{word}` where the scenario expects at least {least}");
+                let what = format!(
+                    "{found} events or deliveries with outcome `{word}` where the scenario expects at \
+                     least {least}"
+                );
                 note(&format!("fates_min.{word}"), what);
             }
         }
         let is_reached = |text: &&&str| report.marks.reached().any(|(mark, _)| mark.text() == **text);
         for text in self.marks.iter().filter(|text| !is_reached(text)) {
-            note(text, format!("no node reached the mark `{text}`, which the scenario expects"));
+            note(text, format!("no node reached the coverage mark `{text}`, which the scenario expects"));
         }
         for text in self.never.iter().filter(|text| is_reached(text)) {
-            note(text, format!("a node reached the mark `{text}`, which the scenario rules out"));
+            note(text, format!("a node reached the coverage mark `{text}`, which the scenario rules out"));
         }
         unmet
     }

@@ -92,12 +92,15 @@ impl Index {
 
     fn parse(text: &str) -> Result<Self, Located> {
         if text.len() as u64 > INDEX_BYTES_MAX {
-            return Err(Located::nowhere(format!("an index may have at most {INDEX_BYTES_MAX} bytes")));
+            return Err(Located::nowhere(format!(
+                "a scenario index file may have at most {INDEX_BYTES_MAX} bytes"
+            )));
         }
         let index: Self = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         for path in index.folders.iter().chain(index.moved.values()) {
             if !path.get_ref().components().all(|part| matches!(part, Component::Normal(_))) {
-                let what = "the path must be relative to the index's folder, without `.` or `..`";
+                let what =
+                    "the path must be relative to the scenario index file's folder, without `.` or `..`";
                 return Err(Located::at(path.span(), what.to_owned()));
             }
         }

@@ -163,7 +163,10 @@ fn forks(shapes: &[ForkShape]) -> Result<Vec<Fork>, Located> {
     for ForkShape { at, branch } in shapes {
         let fork = Fork { at: WorldTime::from_nanos(at.get_ref().0), branch: *branch };
         if forks.last().is_some_and(|last| last.at >= fork.at) {
-            return Err(Located::at(at.span(), "each fork must be later than the previous one".to_owned()));
+            return Err(Located::at(
+                at.span(),
+                "each [[fork]] must be later than the previous one".to_owned(),
+            ));
         }
         forks.push(fork);
     }

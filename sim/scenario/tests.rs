@@ -129,7 +129,7 @@ fn an_unreached_mark_fails_the_run_and_an_unknown_mark_is_refused() {
     };
     assert_eq!(run("engine: idle journal notes its last barrier"), None);
     let missed = run("engine: no space is left").expect("the disk was never full");
-    assert!(missed.contains("no node reached the mark `engine: no space is left`"), "{missed}");
+    assert!(missed.contains("no node reached the coverage mark `engine: no space is left`"), "{missed}");
     let error = refuse(&format!("{HEAD}{}", expecting("engine: nonsense")));
     assert!(error.starts_with("a.toml:9:10: there is no mark `engine: nonsense`"), "{error}");
 }
@@ -163,7 +163,7 @@ fn a_mark_that_a_scenario_rules_out_fails_a_run() {
     let reached =
         ruling_out("engine: idle journal notes its last barrier").expect("every run reaches the mark");
     assert!(
-        reached.contains("a node reached the mark `engine: idle journal notes its last barrier`"),
+        reached.contains("a node reached the coverage mark `engine: idle journal notes its last barrier`"),
         "{reached}"
     );
     let error = refuse(&format!("{HEAD}[expect]\nnever = [\"engine: nonsense\"]\n"));
@@ -183,7 +183,7 @@ fn the_longest_entry_is_measured_in_commands() {
     };
     let (one, alone) = of_clients(1);
     let alone = alone.expect("a client has one request at a time");
-    assert!(one == 1 && alone.contains("1 commands in the longest entry"), "{alone}");
+    assert!(one == 1 && alone.contains("1 commands in the largest log entry"), "{alone}");
     let (several, together) = of_clients(12);
     assert!((2..=12).contains(&several) && together.is_none(), "{several}, {together:?}");
 }
@@ -281,7 +281,7 @@ fn invalid_syntax_and_impossible_clusters_are_refused() {
         (
             "name = \"a\"\nlength = \"9s\"\n[cluster]\nnodes = 3\n[[fork]]\nat = \"2s\"\nbranch = 1\n\
              [[fork]]\nat = \"2s\"\nbranch = 2\n",
-            "a.toml:9:6: each fork must be later than the previous one",
+            "a.toml:9:6: each [[fork]] must be later than the previous one",
         ),
         ("name = \"a\"\nseed = \"0xzz\"\nlength = \"1s\"\n[cluster]\nnodes = 3\n", "`0xzz` is not a seed"),
     ];
@@ -330,17 +330,19 @@ fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
     };
     let wipe = |at, node| format!("wipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}");
     let (told, counts) = run(&[&wipe(5, 1), &wipe(7, 2)]);
-    assert_eq!(told, "wipe node 2, down 1s: spared, 1 disk was lost already and disks_lost_max is 1");
+    let expected = "wipe node 2, down 1s: spared, 1 disk was lost already and disks_lost_max is 1, so this \
+                    disk was left intact";
+    assert_eq!(told, expected);
     assert_eq!(counts, [1, 1]);
     for (fault, why, counts) in [
         (
             "disk_rollback = { at = \"5s\", node = 1, for = \"1m\", down = \"1s\" }",
-            "the run ended before",
+            "the run ended before the fault could take effect",
             [0, 1],
         ),
         (
             "crash_at_disk_op = { at = \"5s\", node = 1, nth = 999999, down = \"1s\" }",
-            "no such disk operation came in time",
+            "no such disk operation came in time to trigger the fault",
             [0, 1],
         ),
         (
@@ -351,7 +353,7 @@ fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
         ("crash_at_disk_op = { at = \"5s\", node = 1, nth = 9, down = \"1s\" }", "", [1, 0]),
         (
             "pause = { at = \"5s\", node = 1, for = \"1m\" }",
-            "cut short, all faults end at 20.000000000s",
+            "the fault was cut short, all faults end at 20.000000000s",
             [1, 0],
         ),
     ] {
@@ -372,8 +374,8 @@ fn redirected_corruption_is_reported_with_the_flush_and_the_reason() {
                 [[fault]]\ncorruption = { at = \"5s\", node = 1, how = \"block\", nth = 1 }\n";
     let report = run(text);
     let [rot] = report.deviations.as_slice() else { panic!("{:?}", report.deviations) };
-    let told = "the fault budget protects flush 38 because too few other voters are sure to keep its \
-                entries; flush 36 was corrupted instead";
+    let told = "the fault budget protects journal flush 38 because too few other voters are sure to keep its \
+                entries for a repair; flush 36 was corrupted instead";
     assert!(!rot.is_spared && rot.why == told, "{rot}");
     let beyond = run(&format!("beyond_budget = true\n{text}"));
     assert!(beyond.deviations.is_empty(), "{:?}", beyond.deviations);
@@ -384,8 +386,8 @@ fn disks_of_a_majority_are_lost_only_beyond_the_budget() {
     let wipe = |at, node| format!("[[fault]]\nwipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}\n");
     let report = run(&format!("disks_lost_max = 2\n{HEAD}{}{}", wipe(5, 1), wipe(7, 2)));
     assert_eq!(report.cause, None);
-    let told =
-        "wipe node 2, down 1s: spared, group 1 would have no quorum left, which takes `beyond_budget = true`";
+    let told = "wipe node 2, down 1s: spared, group 1 would have no quorum left without this disk, so it was left \
+         intact; set `beyond_budget = true` to allow the loss";
     assert_eq!(report.deviations[0].to_string(), told);
 }
 
@@ -406,7 +408,8 @@ fn a_change_that_needed_no_request_is_reported() {
         idle.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     // The other nodes have left node 2's view, and node 2 does not know that yet.
-    let told = "change lead{node=2} of group 1 at 5.000000000s: not asked for, node 2 took itself for the primary at 5.000000000s";
+    let told = "change lead{node=2} of group 1 at 5.000000000s: the leadership transfer was not requested, \
+         because node 2 considered itself the primary at 5.000000000s";
     assert_eq!(idle(&format!("{pause}{}", lead(2))), [told]);
     assert!(idle(&lead(1)).is_empty());
 }
@@ -442,7 +445,7 @@ fn a_stall_beyond_the_budget_passes_and_names_its_cause() {
     let report = scenario.judge(standard::simulation().run(scenario.config.clone(), None));
     assert_eq!(report.cause, None);
     let stall = report.stall.expect("one of three voters is left");
-    assert_eq!(stall, "group 1: quorum: too many of its nodes have halted or lost their disks");
+    assert_eq!(stall, "group 1: quorum: too many of the group's nodes have halted or lost their disks");
 }
 
 #[test]

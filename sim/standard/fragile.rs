@@ -94,8 +94,8 @@ pub(super) fn judge(answer: &[u8]) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "expected one migration under schema 2 and none before, but the weight is {weight:?} under \
-         schema {schema}"
+        "expected the test application to migrate its state once under schema 2 and none before, but \
+         its `weight` field is {weight:?} under schema {schema}"
     ))
 }
 

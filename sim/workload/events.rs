@@ -168,7 +168,7 @@ impl EventClients {
                 }
                 if settlements.len() != results.len() {
                     return Err(format!(
-                        "expected one result per settlement, {}, but got {}",
+                        "expected one result per ack or nack, {} in all, but got {}",
                         settlements.len(),
                         results.len()
                     ));

@@ -313,8 +313,9 @@ impl BuiltinWorkload {
 
 impl BuiltinWorkload {
     fn check_post(&mut self, group: GroupId, answer: &[u8]) -> Result<(), String> {
-        let PostAnswer::Sent { letter } = codec::decode(answer)
-            .map_err(|error| format!("expected a post group's reply to decode, but it does not: {error}"))?;
+        let PostAnswer::Sent { letter } = codec::decode(answer).map_err(|error| {
+            format!("expected the reply of the `post` test application to decode, but it does not: {error}")
+        })?;
         self.letters.entry(group).or_default().push(letter);
         Ok(())
     }
@@ -340,12 +341,14 @@ fn letter(asking: Asking, draw: &mut Draw) -> PostCommand {
 
 fn no_letter_is_under_way(state: &BuiltinState) -> Result<(), String> {
     let BuiltinState::Post(post) = state else {
-        return Err("expected the state of a post group, but it is of another kind".to_owned());
+        return Err(
+            "expected the state of the `post` test application, but the group runs another kind".to_owned()
+        );
     };
     match post.letters().find(|(_, letter)| **letter == Letter::UnderWay) {
         Some((id, _)) => Err(format!(
-            "expected letter {id:?} to have ended, because no side effect is pending, but it is still \
-             under way"
+            "expected the side effect of test letter {id:?} to have ended, because no side effect is \
+             pending, but it is still under way"
         )),
         None => Ok(()),
     }

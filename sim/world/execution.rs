@@ -1,8 +1,8 @@
 //! A reference execution of each group's committed log, which checks the application's contract.
 //!
-//! It checks `ApplyPure` (61), `ErrorKeepsState`, `RestoreKeepsState`, `WakeupMovesOn` and
-//! `PanicHalts`, and `ReplyOnlyCommitted` for replies to admin requests. The first replica to apply
-//! an op supplies the entry. Then:
+//! It checks `ApplyPure` (invariant 61), `ErrorKeepsState`, `RestoreKeepsState`, `WakeupMovesOn`
+//! and `PanicHalts`, and `ReplyOnlyCommitted` for replies to admin requests. The first replica to
+//! apply an op supplies the entry. Then:
 //!
 //! * Each event is applied to two equal states. The replies, side effects and new states must be
 //!   equal. One application instance applies both, so any data that it hides outside the state
@@ -139,8 +139,9 @@ impl<A: ChrApplication> Execution<A> {
             if let Err(halt) = self.executor.apply(&entry, &mut Vec::new(), &mut NoMarks) {
                 let Halt { place, what, .. } = &halt;
                 let applied = format!(
-                    "expected the replica to halt at event {} of op {}, but it applied that event, which \
-                     fails in the reference execution: {what}",
+                    "expected the replica to halt at event {} of op {}, but it applied that event, \
+                     which fails in the reference execution (the simulator's own replay of the log): \
+                     {what}",
                     place.index, place.op
                 );
                 let broken = self.executor.state().found.panic_of_restored(&halt);
@@ -178,8 +179,8 @@ impl<A: ChrApplication> Execution<A> {
         self.shown += 1;
         (*executed != status.applied_digest).then(|| {
             let what = format!(
-                "expected digest {executed:?} at op {}, as in the reference execution of the log, but \
-                 the replica has {:?}",
+                "expected state digest {executed:?} at op {}, as in the simulator's own replay of the \
+                 log, but the replica has {:?}",
                 status.applied, status.applied_digest
             );
             Violation::new("ApplyPure", what).at(node).of(status.group)
@@ -288,8 +289,8 @@ impl<A: ChrApplication> Execution<A> {
         let is_same = saved(application, state) == saved(application, &self.executor.state().one);
         (!is_same).then(|| {
             let what = format!(
-                "expected the replica's state at op {applied} to equal the reference execution's, but it \
-                 differs"
+                "expected the replica's state at op {applied} to equal that of the simulator's own \
+                 replay of the log, but it differs"
             );
             Violation::new("ApplyPure", what).at(node).of(self.executor.init().group)
         })
@@ -338,8 +339,8 @@ impl<A: ChrApplication> DoubleApply<A> {
             found.note("WakeupMovesOn", ctx.index(), || {
                 let now = ctx.timestamp();
                 format!(
-                    "expected the wake-up at {now} to change the state or its timer, but nothing changed \
-                     and the next one is due at {next}, so it repeats forever"
+                    "expected the timer wake-up at {now} to change the state or its timer, but nothing \
+                     changed and the next one is due at {next}, so it repeats forever"
                 )
             });
         }
@@ -366,7 +367,7 @@ impl<A: ChrApplication> DoubleApply<A> {
         } else if answer.0 && ctx.emitted() != again.emitted() {
             format!("emits different side effects: {}", emitted_difference(ctx.emitted(), again.emitted()))
         } else if wakeups[0] != wakeups[1] {
-            format!("sets the next wake-up to {:?} instead of {:?}", wakeups[1], wakeups[0])
+            format!("sets the next timer wake-up to {:?} instead of {:?}", wakeups[1], wakeups[0])
         } else if let Some((slices, restored)) = slices.filter(|(slices, restored)| slices != restored) {
             format!("leads to another state, whose snapshot has {}", difference(&slices, &restored))
         } else {
@@ -453,8 +454,8 @@ fn difference(one: &[Chunk], other: &[Chunk]) -> String {
 /// Describes how an encoded result differs from the expected one.
 fn reply_difference(expected: &(bool, Bytes), actual: &(bool, Bytes)) -> String {
     match (expected.0, actual.0) {
-        (true, false) => "it is a rejection instead of a success".to_owned(),
-        (false, true) => "it is a success instead of a rejection".to_owned(),
+        (true, false) => "the reply is a rejection instead of a success".to_owned(),
+        (false, true) => "the reply is a success instead of a rejection".to_owned(),
         _ => format!("it has {}", difference(&[expected.1.to_vec()], &[actual.1.to_vec()])),
     }
 }
@@ -468,7 +469,7 @@ fn emitted_difference(expected: &[SideEffect], actual: &[SideEffect]) -> String 
         Some((index, (one, _))) => {
             format!("side effect {index}, for {:?}, has another body or retry policy", one.target())
         }
-        None => format!("their number is {} instead of {}", actual.len(), expected.len()),
+        None => format!("the number of side effects is {} instead of {}", actual.len(), expected.len()),
     }
 }
 
@@ -502,8 +503,8 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
             if saved(application, one) != saved(application, other) {
                 found.note("ErrorKeepsState", index, || {
                     format!(
-                        "expected a rejection to leave the state unchanged, but {} was rejected and \
-                         changed it",
+                        "expected a rejected command to leave the application's state unchanged, but \
+                         {} was rejected and changed it",
                         short(event)
                     )
                 });

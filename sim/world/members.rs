@@ -117,7 +117,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             known.compared += 1;
             if *shown != membership {
                 let what = format!(
-                    "expected one membership per epoch, but the replica reports {} after a report of {}",
+                    "expected one membership per epoch (configuration number), but the replica reports \
+                     {} after a report of {}",
                     describe(&membership),
                     describe(shown)
                 );
@@ -127,8 +128,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         if epoch != known.shown.len() {
             let what = format!(
-                "expected epochs to be entered in order, but the replica entered epoch {epoch} before \
-                 any entered the previous one"
+                "expected membership epochs to be entered in order, but the replica entered epoch \
+                 {epoch} before any entered the previous one"
             );
             self.oracles.report(Violation::new("ConfigEqualsLog", what).at(node).of(id));
             return;
@@ -208,15 +209,24 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if let Wanted::Lead(node) = what
             && (self.is_lost(*node) || self.has_halted(*node))
         {
-            return Some(format!("not done, node {node} has halted or lost its disk"));
+            return Some(format!(
+                "the leadership transfer was not done, node {node} has halted or lost its disk"
+            ));
         }
         let was_asked = self.memberships[group].asked == Some(place);
         (!was_asked).then(|| match what {
             // It may be a stale primary.
             Wanted::Lead(node) => {
-                format!("not asked for, node {node} took itself for the primary at {}", self.now)
+                format!(
+                    "the leadership transfer was not requested, because node {node} considered itself \
+                     the primary at {}",
+                    self.now
+                )
             }
-            Wanted::Members(_) => format!("not asked for, it was so already at {}", self.now),
+            Wanted::Members(_) => format!(
+                "the change was not requested, because the group already had that membership at {}",
+                self.now
+            ),
         })
     }
 
@@ -226,7 +236,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         for (init, known) in self.config.groups.iter().zip(&self.memberships) {
             let due =
                 self.config.changes_of(init.group).skip(known.done).filter(|change| change.at <= self.now);
-            let why = "not done when the run ended";
+            let why = "the change was not done when the run ended";
             idle.extend(due.map(|change| IdleChange { change: change.clone(), why: why.to_owned() }));
         }
         idle
@@ -269,7 +279,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return None;
         }
         if self.has_halted(*node) {
-            return Some(format!("change: {what} is not done, the node has halted"));
+            return Some(format!("change: {what} is not done, the node to promote has halted"));
         }
         let rot = self.rot_of_only_voter(init)?;
         Some(format!("change: {what} is not done, {rot} of the archive is corrupt on the only voter"))

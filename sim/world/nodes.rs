@@ -320,8 +320,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let later = self.changed.iter().find(|status| status.schema > Schema::FIRST);
         if let Some(status) = later.filter(|_| machine.speaks == ProtocolVersion::V1) {
             let what = format!(
-                "expected schema {} to wait until every build supports it, but it is active on a build \
-                 of protocol version 1",
+                "expected schema {} to stay inactive until every node's build supports it, but it is \
+                 active on a build of protocol version 1",
                 status.schema
             );
             self.oracles.report(Violation::new("SchemaKnown", what).at(machine.node).of(status.group));

@@ -54,7 +54,9 @@ impl Readers {
         let ((node, _), (group, reading)) = self.last.first_key_value()?;
         Some(match reading {
             Reading::Entry(at) => format!("node {node} does not find {at} of group {group}"),
-            Reading::State(_) | Reading::Dead => format!("node {node} does not answer for group {group}"),
+            Reading::State(_) | Reading::Dead => {
+                format!("node {node} does not answer queries for group {group}")
+            }
         })
     }
 }

@@ -266,7 +266,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut first: Option<(NodeId, GroupStatus)> = None;
         let mut primaries = 0;
         if self.has_lost_quorum(init) {
-            return Some("quorum: too many of its nodes have halted or lost their disks".to_owned());
+            return Some("quorum: too many of the group's nodes have halted or lost their disks".to_owned());
         }
         // Within the fault budget a halt fails the run. Beyond it, the other nodes continue.
         if let Some(wanted) = self.wanted_change(init) {
@@ -298,8 +298,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             if let Some(EventPlace { op, index }) = status.halted {
                 return Some(format!(
-                    "skip: node {voter} is halted at event {index} of op {op}, which no operator has \
-                     skipped"
+                    "skip: node {voter} is halted by an application panic at event {index} of op {op}, \
+                     which no operator has skipped"
                 ));
             }
             if status.side_effects > 0 {
@@ -316,14 +316,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             if own != (other.view, other.log_view, other.commit, other.head, other.applied) {
                 let theirs = short(&other);
                 return Some(format!(
-                    "entry: node {voter} is at {}, node {} at {theirs}",
+                    "entry: the replicas have not converged: node {voter} is at {}, node {} at {theirs}",
                     short(&status),
                     first.0
                 ));
             }
             if status.applied_digest != other.applied_digest {
                 return Some(format!(
-                    "state: node {voter} and node {} differ at {}",
+                    "state: node {voter} and node {} have different application states at {}",
                     first.0,
                     short(&status)
                 ));
@@ -373,7 +373,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 if let Some((wakeups, last)) = execution.wakeups() {
                     let _ = write!(
                         cause,
-                        "group {}: its application was woken {wakeups} times, the last time at op {last}; ",
+                        "group {}: its application was woken by its timer {wakeups} times, the last \
+                         time at op {last}; ",
                         init.group
                     );
                 }

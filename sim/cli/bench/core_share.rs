@@ -94,7 +94,9 @@ fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, Str
         let input = match given {
             Given::Input(input) => input,
             Given::Bytes { from, bytes } => {
-                let message = decode(&bytes).map_err(|error| format!("a message of node {from}: {error}"))?;
+                let message = decode(&bytes).map_err(|error| {
+                    format!("cannot replay a message of node {from} for the benchmark: {error}")
+                })?;
                 Input::Message { from, message }
             }
         };
@@ -110,7 +112,8 @@ fn replay(config: &WorldConfig, recorded: Vec<Recorded>) -> Result<Duration, Str
         let found = effects.len();
         if found != expected {
             return Err(format!(
-                "a step of node {node} has {found} effects in the replay, but had {expected}"
+                "the benchmark's replay diverged: a step of node {node} has {found} effects in the \
+                 replay, but had {expected}"
             ));
         }
         effects.clear();

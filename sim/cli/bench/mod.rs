@@ -92,8 +92,8 @@ fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
         println!("{steps} steps, {requests:.0} requests a simulated second, all oracles on");
         let percent = |share: CoreShare| 100.0 * share.fraction();
         println!(
-            "the nodes themselves take {:.0}% of the time here, {:.0}% in seeds 1 to {share_seeds} of a swarm; the rest is the \
-             simulator's",
+            "the nodes' own code takes {:.0}% of the time here, {:.0}% in seeds 1 to {share_seeds} of \
+             a swarm; the rest is the simulator's",
             percent(quiet),
             percent(seeds),
         );
@@ -127,7 +127,7 @@ fn shares(
     let mut progress = Progress::new("seeds", Some(last_seed));
     let measured = (1..=last_seed).try_for_each(|seed| {
         seeds.add(&simulation.config_of_seed(seed), rounds).map_err(|what| format!("seed {seed}: {what}"))?;
-        progress.advance("measuring the nodes' share of the time".to_owned());
+        progress.advance("measuring how much of the run time the nodes' own code takes".to_owned());
         Ok::<(), String>(())
     });
     progress.finish();
@@ -156,7 +156,7 @@ fn forks_a_second(config: &WorldConfig) -> Result<f64, String> {
         fork.step();
         steps += fork.steps();
     }
-    assert!(steps >= world.steps(), "a fork continues from its fork step");
+    assert!(steps >= world.steps(), "a forked run must continue from the step at which it was forked");
     Ok(f64::from(FORKS) / began.elapsed().as_secs_f64())
 }
 

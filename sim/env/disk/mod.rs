@@ -66,7 +66,7 @@ impl Misread {
     /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(misread, _)| *misread == self);
-        known.expect("every variant has a name").1
+        known.expect("every variant of this enum must be listed in its table of names").1
     }
 }
 
@@ -443,7 +443,10 @@ impl SimDisk {
 
     fn put(&mut self, file: FileId, data: &[u8]) {
         self.allocate(file, data.len() as u64);
-        assert!(self.durable.put(file, 0, data), "the data of a Put must be a multiple of the block size");
+        assert!(
+            self.durable.put(file, 0, data),
+            "the data of a whole-file write (Put) must be a multiple of the block size"
+        );
     }
 
     /// Leaves the file of an interrupted allocation missing, unchanged or zeroed.

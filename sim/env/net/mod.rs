@@ -137,7 +137,7 @@ impl MessageKind {
     /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(kind, _)| *kind == self);
-        known.expect("every variant has a name").1
+        known.expect("every variant of this enum must be listed in its table of names").1
     }
 }
 

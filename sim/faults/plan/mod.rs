@@ -261,7 +261,7 @@ impl Damage {
     /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(damage, _)| *damage == self);
-        known.expect("every variant has a name").1
+        known.expect("every variant of this enum must be listed in its table of names").1
     }
 }
 
@@ -395,20 +395,27 @@ impl FaultKind {
     pub const WORDS: [(&'static str, &'static str); 22] = [
         ("crash", "a process crashes and restarts from what survived on its disk"),
         ("crash_at_disk_op", "a process crashes right after it submits a given disk operation"),
-        ("install", "a process drains and restarts as a build with another protocol version"),
+        ("install", "a process shuts down gracefully and restarts as a build with another protocol version"),
         ("power_loss", "every process crashes at once"),
         ("pause", "a process is suspended, then receives its inputs late"),
-        ("cut", "links drop every message: symmetric, one-way or partial partitions, clients included"),
-        ("lossy", "links lose a share of their messages"),
-        ("clog", "links hold messages back, then deliver them"),
-        ("echo", "links replay old messages"),
-        ("drop", "messages of one kind are dropped"),
+        (
+            "cut",
+            "network links drop every message: symmetric, one-way or partial partitions, clients included",
+        ),
+        ("lossy", "network links lose a fraction of their messages"),
+        ("clog", "network links hold messages back, then deliver them"),
+        ("echo", "network links deliver old messages again"),
+        ("drop", "network messages of one kind are dropped"),
         ("disk_stall", "a disk completes no operations for a while"),
-        ("disk_error", "a disk operation fails: a write, a barrier, a read or an allocation"),
-        ("rot", "a journal flush is corrupted, lost, overwritten by another, or unreadable"),
+        ("disk_error", "a disk operation fails: a write, an fsync barrier, a read or a file allocation"),
+        (
+            "rot",
+            "a flush (one write batch) in the journal on disk is corrupted, lost, overwritten by \
+             another, or unreadable",
+        ),
         ("disk_full", "a disk runs out of space"),
-        ("misread", "one read returns wrong data"),
-        ("rot_manifest", "a copy of the manifest is corrupted or unreadable"),
+        ("misread", "one disk read returns wrong data"),
+        ("rot_manifest", "an on-disk copy of a node's manifest is corrupted or unreadable"),
         ("rot_snapshot", "a snapshot is corrupted, lost, overwritten or unreadable"),
         ("rot_archive", "an archive chunk is corrupted, lost, overwritten or unreadable"),
         ("wipe", "a disk is wiped and reformatted"),
@@ -425,13 +432,27 @@ impl fmt::Display for FaultKind {
             Self::Crash { node, down_ns } => write!(f, "{word} node {node}, down {}", show_span(*down_ns)),
             Self::CrashAtDiskOp { node, nth, aim, down_ns } | Self::DiskError { node, nth, aim, down_ns } => {
                 let of = aim.word().map_or_else(String::new, |file| format!(" on a {file}"));
-                write!(f, "{word} node {node}, op {nth}{of} from now, down {}", show_span(*down_ns))
+                write!(
+                    f,
+                    "{word} node {node}, at disk operation {nth}{of} from now, down {}",
+                    show_span(*down_ns)
+                )
             }
             Self::Install { node, protocol, down_ns } => {
-                write!(f, "{word} node {node}, protocol {}, down {}", protocol.number(), show_span(*down_ns))
+                write!(
+                    f,
+                    "{word} node {node}, restarts with protocol version {}, down {}",
+                    protocol.number(),
+                    show_span(*down_ns)
+                )
             }
             Self::PowerLoss { down_ns, apart_ns } => {
-                write!(f, "{word} down {}, back {} apart", show_span(*down_ns), show_span(*apart_ns))
+                write!(
+                    f,
+                    "{word} of all nodes, down {}, restarting {} apart",
+                    show_span(*down_ns),
+                    show_span(*apart_ns)
+                )
             }
             Self::Pause { node, for_ns }
             | Self::DiskStall { node, for_ns }
@@ -442,32 +463,54 @@ impl fmt::Display for FaultKind {
                 write!(f, "{word}{} for {}", Links(links), show_span(*for_ns))
             }
             Self::Lossy { links, loss_ppm, for_ns } => {
-                write!(f, "{word} {loss_ppm} ppm{} for {}", Links(links), show_span(*for_ns))
+                write!(
+                    f,
+                    "{word} links lose {loss_ppm} ppm of messages{} for {}",
+                    Links(links),
+                    show_span(*for_ns)
+                )
             }
             Self::Drop { rule, for_ns } => write!(f, "{word} {rule} for {}", show_span(*for_ns)),
             Self::Rot { node, how, nth } => {
-                write!(f, "{word} node {node}, {}, durable flush {nth} from the newest", how.word())
+                write!(
+                    f,
+                    "{word} node {node}, damage: {}, in durable journal flush {nth} from the newest",
+                    how.word()
+                )
             }
             Self::DiskFull { node, room, for_ns } => {
-                write!(f, "{word} node {node}, {room} bytes left, for {}", show_span(*for_ns))
+                write!(f, "{word} node {node}, its disk has {room} bytes left, for {}", show_span(*for_ns))
             }
             Self::Misread { node, nth, aim, gives } => {
                 let of = aim.word().map_or_else(String::new, |file| format!(" of a {file}"));
-                write!(f, "{word} node {node}, read {nth}{of} from now, {}", gives.word())
+                write!(
+                    f,
+                    "{word} node {node}, disk read {nth}{of} from now returns wrong data: {}",
+                    gives.word()
+                )
             }
             Self::RotManifest { node, copy, how } => {
-                write!(f, "{word} node {node}, copy {copy}, {}", how.word())
+                write!(f, "{word} node {node}, manifest copy {copy}, damage: {}", how.word())
             }
             Self::RotSnapshot { node, how, nth } => {
-                write!(f, "{word} node {node}, {}, eligible snapshot {nth}", how.word())
+                write!(
+                    f,
+                    "{word} node {node}, damage: {}, in snapshot {nth} of those that may be corrupted",
+                    how.word()
+                )
             }
             Self::RotArchive { node, how, nth } => {
-                write!(f, "{word} node {node}, {}, eligible chunk {nth} from the newest", how.word())
+                write!(
+                    f,
+                    "{word} node {node}, damage: {}, in archive chunk {nth} from the newest that may \
+                     be corrupted",
+                    how.word()
+                )
             }
             Self::Wipe { node, down_ns } => write!(f, "{word} node {node}, down {}", show_span(*down_ns)),
             Self::PutBack { node, for_ns, down_ns } => {
                 let (ago, down) = (show_span(*for_ns), show_span(*down_ns));
-                write!(f, "{word} node {node} after {ago}, down {down}")
+                write!(f, "{word} node {node}, its disk is rolled back after {ago}, down {down}")
             }
             Self::ClockJump { node, by_ns } => write!(
                 f,

@@ -1,4 +1,5 @@
-//! Checks that a primary stops claiming its view once it has abdicated (`AbdicateQuiet`, 23).
+//! Checks that a primary stops claiming its view once it has abdicated (`AbdicateQuiet`, invariant
+//! 23).
 //!
 //! After a replica sends StartViewChange for a later view, its heartbeats must not say that it
 //! leads the old one. Such heartbeats would keep the backups from changing views.
@@ -32,8 +33,9 @@ impl Oracle for AbdicateQuiet {
                         if self.led.insert((*node, said.group), (said.view, false)) == Some((said.view, true))
                         {
                             let what = format!(
-                                "expected the replica to stop claiming view {} after it sent \
-                                 StartViewChange, but its heartbeat says that it still leads that view",
+                                "expected the replica to stop claiming view {} after it stepped down \
+                                 by sending StartViewChange, but its heartbeat says that it still \
+                                 leads that view",
                                 said.view
                             );
                             found.push(Violation::new("AbdicateQuiet", what).at(*node).of(said.group));

@@ -1,4 +1,5 @@
-//! Checks the timestamps of log entries: `TimeMonotone` (59) and `TimeBounded` (60).
+//! Checks the timestamps of log entries: `TimeMonotone` (invariant 59) and `TimeBounded` (invariant
+//! 60).
 //!
 //! The oracle reads each node's wall clock at every input, and the timestamp of every entry that a
 //! primary creates. A timestamp must be later than the previous one, and within the tolerance of a
@@ -208,8 +209,8 @@ impl ClusterTime {
         if late < majority && !follows || early < majority {
             let (side, clocks) = if early < majority { ("behind", early) } else { ("ahead of", late) };
             let what = format!(
-                "expected a majority of clocks to agree with the timestamp of op {}, but it is {side} \
-                 them: only {clocks} of {} are within the tolerance",
+                "expected a majority of the voters' clocks to agree with the timestamp of op {}, but \
+                 it is {side} them: only {clocks} of {} are within the tolerance",
                 entry.op(),
                 voters.len()
             );

@@ -1,5 +1,5 @@
 //! Checks that a node whose disk was wiped or rolled back stays silent under its old id
-//! (`AmnesiacMute`, 21).
+//! (`AmnesiacMute`, invariant 21).
 //!
 //! The node may send heartbeats without group information, to learn whether its peers recognize it.
 //! Once a peer has reported the rollback, the node must send nothing at all. Once one process has
@@ -38,9 +38,11 @@ impl AmnesiacMute {
             // A forbidden effect yields `Some`, with any detail that its kind does not convey.
             let what = match effect {
                 Effect::Send { message: Message::Heartbeat(beat), .. } if beat.groups.is_empty() => {
-                    has_learned.then_some(" after it had detected the loss")
+                    has_learned.then_some(" after it had detected the loss of its data")
                 }
-                Effect::Send { message: Message::Heartbeat(_), .. } => Some(" that reports on groups"),
+                Effect::Send { message: Message::Heartbeat(_), .. } => {
+                    Some(" that reports the status of its replicas")
+                }
                 Effect::Send { .. } => Some(""),
                 Effect::Reply { reply, .. } if matches!(reply.answer, Answer::Committed { .. }) => {
                     Some(" that confirms a commit")
@@ -50,7 +52,7 @@ impl AmnesiacMute {
                 Effect::Worked {
                     answer: WorkAnswer::Granted(_) | WorkAnswer::Renewed | WorkAnswer::Recorded,
                     ..
-                } => Some(" that grants, renews or records an attempt"),
+                } => Some(" that grants, renews or records a side-effect attempt"),
                 Effect::Reply { .. }
                 | Effect::Answer { .. }
                 | Effect::Disk(_)
@@ -87,10 +89,10 @@ impl Oracle for AmnesiacMute {
                 lost.has_learned = status.amnesia.is_some();
                 if status.phase == Phase::Running && !std::mem::replace(&mut lost.has_started, true) {
                     if lost.is_written && !lost.has_learned {
-                        let what =
-                            "expected the node to remember its disk rollback after a restart, but it has \
-                             forgotten what an earlier boot read from this disk"
-                                .to_owned();
+                        let what = "expected the node to remember its disk rollback after a restart, but it \
+                             has forgotten what an earlier boot read from this disk, and could rejoin \
+                             with stale data"
+                            .to_owned();
                         found.push(Violation::new("AmnesiacMute", what).at(*node));
                     }
                     lost.is_written |= lost.has_learned;

@@ -1,5 +1,5 @@
 //! Checks that a linearizable query reflects everything that was acknowledged before it began
-//! (`ReadFresh`, 35).
+//! (`ReadFresh`, invariant 35).
 
 use std::collections::BTreeMap;
 

@@ -195,8 +195,8 @@ impl Replication {
             let entered = status.log_view.epoch() > View::new(hard_state.view).epoch();
             if status.view.get() < hard_state.view || !(as_promised || moved_on || entered) {
                 let what = format!(
-                    "expected the node to boot from its newest durable hard state, but it booted in view \
-                     {} with log view {}, and its disk holds {hard_state}",
+                    "expected the node to boot from its newest durable hard state (view and log view), \
+                     but it booted in view {} with log view {}, and its disk holds {hard_state}",
                     status.view, status.log_view
                 );
                 self.broken.push(Broken::new("OrdinalWins", what).of(status.group));
@@ -218,8 +218,9 @@ impl Replication {
         if status.log_view > status.view || (normal && status.log_view != status.view) {
             let (view, log_view, role) = (status.view, status.log_view, status.role);
             let what = format!(
-                "expected the log view to equal the view, or at most to trail it during a view change, \
-                 but the replica is in view {view} with log view {log_view} in role {role:?}"
+                "expected the log view (the last view whose log the replica adopted) to equal the \
+                 view, or at most to trail it during a view change, but the replica is in view {view} \
+                 with log view {log_view} in role {role:?}"
             );
             self.broken.push(Broken::new("LogView", what).of(status.group));
         }
@@ -316,8 +317,8 @@ impl Replication {
             let held = log.and_then(|log| log.entry(since)).map(|entry| entry.hash);
             if since == 0 || held != model.group.committed(since) {
                 let what = format!(
-                    "expected a new voter to have caught up, but node {voter} is promoted at op {} while \
-                     its disk lacks op {since}, which made it a member",
+                    "expected a new voter to have caught up with the log, but node {voter} is promoted \
+                     at op {} while its disk lacks op {since}, which made it a member",
                     membership.at
                 );
                 self.broken.push(Broken::new("CaughtUpToVote", what).of(id));

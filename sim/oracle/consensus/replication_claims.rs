@@ -1,5 +1,6 @@
 //! Checks that a replica makes its state durable before it sends a message that depends on it:
-//! `SendImpliesDurable` (9), `ViewChangeStable` (16) and `NoStraddle` (17).
+//! `SendImpliesDurable` (invariant 9), `ViewChangeStable` (invariant 16) and `NoStraddle`
+//! (invariant 17).
 
 use chronon_core::consensus::{DoViewChange, VsrMessage};
 use chronon_core::node::{GroupBeat, Heartbeat};
@@ -204,8 +205,8 @@ fn check_corrupt_entry(
 ) -> Result<(), Broken> {
     let says = |what: &str| {
         format!(
-            "expected a corrupt entry to be neither present nor nacked, but the DoViewChange for view {} \
-             reports corrupt op {op} as {what}",
+            "expected a corrupt entry to be reported as neither present nor absent (nacked), but the \
+             DoViewChange for view {} reports corrupt op {op} as {what}",
             message.view
         )
     };
@@ -290,7 +291,7 @@ impl SentMessages {
         };
         if before.log_view != now.log_view {
             return unstable(format!(
-                "one has log view {} and the next has log view {}",
+                "one message has log view {} and the next has log view {}",
                 before.log_view, now.log_view
             ));
         }
@@ -300,13 +301,13 @@ impl SentMessages {
         if headers(&before) != headers(&now) {
             let same = headers(&before).into_iter().zip(headers(&now)).take_while(|(a, b)| a == b).count();
             let op = now.slots.get(same).or(before.slots.get(same)).map_or(0, |slot| slot.0);
-            return unstable(format!("their headers differ from op {op} on"));
+            return unstable(format!("their log entry headers differ from op {op} on"));
         }
         let faulty = |op| durable.and_then(|log| log.entry(op)).is_some_and(Durable::may_be_faulty);
         let mut slots = before.slots.iter().zip(&now.slots);
         let gone = slots.find(|(then, now)| then.2 && !now.2 && !faulty(now.0));
         if let Some(((op, hash, _), _)) = gone {
-            return unstable(format!("op {op} ({hash:?}) is present in one and missing in the next"));
+            return unstable(format!("op {op} ({hash:?}) is present in one message and missing in the next"));
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
-//! Reconstructs a group's committed log and checks it: `CommittedOnQuorum` (3),
-//! `CommittedImmutable` (2), `LeaderComplete` (6), `ChainMatch` (7), `Intersect` (10) and
-//! `NoCommittedTruncate` (28).
+//! Reconstructs a group's committed log and checks it: `CommittedOnQuorum` (invariant 3),
+//! `CommittedImmutable` (invariant 2), `LeaderComplete` (invariant 6), `ChainMatch` (invariant 7),
+//! `Intersect` (invariant 10) and `NoCommittedTruncate` (invariant 28).
 //!
 //! An op counts as committed when a primary first reports it so. The committed entry is the one
 //! that this primary sent in its view. A sole voter sends nothing, so its entry is taken from its
@@ -451,8 +451,8 @@ impl Group {
             op.checked_sub(1).and_then(|below| self.at(below)).map_or(self.genesis, |entry| entry.hash);
         if seen.parent != below {
             let what = format!(
-                "expected each entry to name its predecessor, but op {op} ({hash:?}) has parent {:?} and \
-                 op {} is {below:?}",
+                "expected each log entry to hold the hash of its predecessor, but op {op} ({hash:?}) \
+                 has parent {:?} and op {} is {below:?}",
                 seen.parent,
                 op - 1
             );

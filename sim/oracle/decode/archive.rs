@@ -46,12 +46,12 @@ pub(crate) fn last_op(file: &[u8]) -> Result<u64, String> {
 pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     let head = Fields(file);
     if head.array::<8>(0)? != MAGIC {
-        return Err("the file does not start with CHRNARCH".to_owned());
+        return Err("the archive chunk file does not start with CHRNARCH".to_owned());
     }
     let hash = head.hash(8)?;
-    let hashed = file.get(40..BLOCK).ok_or("the file is too short for a header")?;
+    let hashed = file.get(40..BLOCK).ok_or("the archive chunk file is too short for a header")?;
     if blake3::hash(hashed).as_bytes() != hash.as_bytes() {
-        return Err("the header does not match its hash".to_owned());
+        return Err("the archive chunk's header does not match its hash".to_owned());
     }
     let (group, count, number) = (GroupId::new(head.u32(40)?), head.usize(44)?, head.u64(48)?);
     let (first, parent, last, index_hash) = (head.u64(56)?, head.hash(64)?, head.hash(96)?, head.hash(128)?);
@@ -59,9 +59,10 @@ pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     let name = |at: usize| Ok::<_, String>((head.u64(at)?, head.hash(at + 32)?));
     let earlier = (0..names).map(|nth| name(176 + 64 * nth)).collect::<Result<_, _>>()?;
     let index_end = BLOCK + 16 * count;
-    let index = file.get(BLOCK..index_end).ok_or("the index runs past the end of the file")?;
+    let index =
+        file.get(BLOCK..index_end).ok_or("the archive chunk's index runs past the end of the file")?;
     if blake3::hash(index).as_bytes() != index_hash.as_bytes() {
-        return Err("the index does not match the hash in the header".to_owned());
+        return Err("the archive chunk's index does not match the hash in the header".to_owned());
     }
 
     let (mut at, mut below) = (index_end, parent);
@@ -69,25 +70,28 @@ pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     for nth in 0..count {
         let op = first + nth as u64;
         let (time, from) = (head.u64(BLOCK + 16 * nth)?, head.u64(BLOCK + 16 * nth + 8)?);
-        let layout = file.get(at..at + HEADER).ok_or("an entry header runs past the end of the file")?;
+        let layout =
+            file.get(at..at + HEADER).ok_or("an entry header runs past the end of the archive chunk file")?;
         let header = Fields(layout);
         let (hash, payload_bytes) = (header.hash(0)?, header.usize(156)?);
         let payload = file
             .get(at + HEADER..at + HEADER + payload_bytes)
-            .ok_or("a payload runs past the end of the file")?;
+            .ok_or("a payload runs past the end of the archive chunk file")?;
         let is_intact = blake3::hash(&layout[32..]).as_bytes() == hash.as_bytes();
         let is_there = blake3::hash(payload).as_bytes() == header.hash(64)?.as_bytes();
         let is_hole = payload.iter().all(|byte| *byte == 0);
         let is_next = (header.u64(136)?, header.u64(144)?, header.hash(32)?) == (op, time, below);
         if !(is_intact && is_next && from == at as u64 && (is_there || is_hole)) {
-            return Err(format!("the entry for op {op} is corrupt, misplaced or out of sequence"));
+            return Err(format!("the archived entry for op {op} is corrupt, misplaced or out of sequence"));
         }
         let bytes = (HEADER + payload_bytes) as u64;
         entries.push(Archived { op, hash, time, bytes });
         (at, below) = (at + bytes as usize, hash);
     }
     if below != last || at.next_multiple_of(BLOCK) != file.len() || file[at..].iter().any(|byte| *byte != 0) {
-        return Err("the file does not end with the last entry that its header names".to_owned());
+        return Err(
+            "the archive chunk file does not end with the last entry that its header names".to_owned()
+        );
     }
     Ok(Chunk { hash, group, number, parent, entries, earlier })
 }

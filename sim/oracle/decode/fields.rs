@@ -9,7 +9,9 @@ impl<'a> Fields<'a> {
     #[inline]
     pub(crate) fn array<const N: usize>(&self, at: usize) -> Result<&'a [u8; N], String> {
         let rest = self.0.get(at..).and_then(|rest| rest.first_chunk());
-        rest.ok_or_else(|| format!("the data ends before byte {}", at + N))
+        rest.ok_or_else(|| {
+            format!("the on-disk structure is truncated: the data ends before byte {}", at + N)
+        })
     }
 
     pub(crate) fn u32(&self, at: usize) -> Result<u32, String> {

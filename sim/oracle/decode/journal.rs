@@ -146,33 +146,37 @@ pub(crate) fn read(
         b"CHRNSEAL" => return Ok(None),
         b"CHRNFLSH" => {}
         other => {
-            return Err(format!("it starts with the unknown magic {:?}", String::from_utf8_lossy(other)));
+            return Err(format!(
+                "the flush starts with the unknown magic {:?}",
+                String::from_utf8_lossy(other)
+            ));
         }
     }
     let generation = head.u64(8)?;
     let hash = head.hash(16)?;
     let (length, head_bytes, body_bytes) = (head.usize(112)?, head.usize(116)?, head.usize(120)?);
     if length != data.len() || !length.is_multiple_of(BLOCK) {
-        return Err(format!("its length field is {length} and its size is {} bytes", data.len()));
+        return Err(format!("the flush's length field is {length} and its size is {} bytes", data.len()));
     }
     if !(FIXED..=length).contains(&head_bytes) || body_bytes > length - head_bytes {
         return Err(format!(
-            "a header of {head_bytes} bytes and a body of {body_bytes} do not fit in {length}"
+            "a header of {head_bytes} bytes and a body of {body_bytes} do not fit in a flush of \
+             {length} bytes"
         ));
     }
     if blake3::hash(&data[48..CHECKED_FROM]).as_bytes() != hash.as_bytes() {
-        return Err("its hash is wrong".to_owned());
+        return Err("the flush does not match its hash".to_owned());
     }
     if crc32c::crc32c(&data[CHECKED_FROM..head_bytes]) != head.u32(108)? {
-        return Err("its header checksum is wrong".to_owned());
+        return Err("the flush's header checksum is wrong".to_owned());
     }
     if head.u64(48)? != generation {
-        return Err("the two copies of its generation differ".to_owned());
+        return Err("the two copies of the segment generation number in the flush differ".to_owned());
     }
     let body = head_bytes..head_bytes + body_bytes;
     let (commits, records) = (head.usize(124)?, head.usize(128)?);
     if head.usize(104)? as u64 * BLOCK as u64 != offset {
-        return Err(format!("its header places it at another block, {}", head.usize(104)?));
+        return Err(format!("the flush's header places it at another block, {}", head.usize(104)?));
     }
     let mut line = FIXED + commits * COMMIT;
     let mut flush = Flush {
@@ -191,7 +195,7 @@ pub(crate) fn read(
         let (record, bytes) = read_line(data, line, &body, &flush.records, verified)?;
         let begins = body.start + head.usize(line + 16)?;
         if data.get(said_to..begins).is_some_and(|between| between.iter().any(|byte| *byte != 0)) {
-            return Err(format!("the padding before byte {begins} is not zero"));
+            return Err(format!("the flush's padding before byte {begins} is not zero"));
         }
         if said_to < begins {
             flush.between.push(said_to..begins);
@@ -216,7 +220,7 @@ fn read_line(
     let (group, ordinal) = (GroupId::new(head.u32(at + 4)?), head.u64(at + 8)?);
     let (offset, length) = (head.usize(at + 16)?, head.usize(at + 20)?);
     if offset.checked_add(length).is_none_or(|end| end > body.len()) {
-        return Err(format!("the record with ordinal {ordinal} lies outside the body"));
+        return Err(format!("the record with ordinal {ordinal} lies outside the flush's body"));
     }
     let place = body.start + offset..body.start + offset + length;
     let rest = at + LINE;
@@ -224,7 +228,10 @@ fn read_line(
         1 => {
             let entry = read_entry(data, rest, place, verified)?;
             if head.u32(rest + 152)? != group.get() {
-                return Err(format!("the directory wrongly assigns op {} to group {group}", entry.op));
+                return Err(format!(
+                    "the flush's record directory wrongly assigns op {} to group {group}",
+                    entry.op
+                ));
             }
             (RecordKind::Entry(entry), LINE + ENTRY_HEADER)
         }
@@ -243,8 +250,9 @@ fn read_line(
         }
         4 => {
             let header = data.get(rest..rest + ENTRY_HEADER);
-            let header =
-                header.ok_or_else(|| format!("the data ends before byte {}", rest + ENTRY_HEADER))?;
+            let header = header.ok_or_else(|| {
+                format!("the journal record is truncated: the data ends before byte {}", rest + ENTRY_HEADER)
+            })?;
             let (fields, hash) = (Fields(header), Fields(header).hash(0)?);
             if blake3::hash(&header[32..]).as_bytes() != hash.as_bytes() {
                 return Err(format!("the lost-entry record with ordinal {ordinal} does not match its hash"));
@@ -252,7 +260,7 @@ fn read_line(
             let (op, parent) = (fields.u64(136)?, fields.hash(32)?);
             (RecordKind::FaultyEntry { op, hash, parent }, LINE + ENTRY_HEADER)
         }
-        other => return Err(format!("the record with ordinal {ordinal} has unknown kind {other}")),
+        other => return Err(format!("the journal record with ordinal {ordinal} has unknown kind {other}")),
     };
     Ok((Some(Record { group, ordinal, kind }), line))
 }
@@ -264,9 +272,9 @@ fn read_entry(
     place: Range<usize>,
     verified: &mut VerifiedEntries,
 ) -> Result<EntryRecord, String> {
-    let bytes = data
-        .get(at..at + ENTRY_HEADER)
-        .ok_or_else(|| format!("the data ends before byte {}", at + ENTRY_HEADER))?;
+    let bytes = data.get(at..at + ENTRY_HEADER).ok_or_else(|| {
+        format!("the journal record is truncated: the data ends before byte {}", at + ENTRY_HEADER)
+    })?;
     let header = Fields(bytes);
     let (hash, parent, payload_hash) = (header.hash(0)?, header.hash(32)?, header.hash(64)?);
     let op = header.u64(136)?;
@@ -282,7 +290,7 @@ fn read_entry(
         if blake3::hash(&bytes[32..]).as_bytes() != hash.as_bytes()
             || blake3::hash(&payload).as_bytes() != payload_hash.as_bytes()
         {
-            return Err(format!("the entry for op {op} does not match its hash"));
+            return Err(format!("the journal entry for op {op} does not match its hash"));
         }
         *known = VerifiedEntry { header: data.slice(at..at + ENTRY_HEADER), payload: payload.clone() };
     }

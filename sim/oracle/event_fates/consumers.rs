@@ -105,8 +105,8 @@ impl Consumers {
         compared.credit += 1;
         if granted > count {
             let what = format!(
-                "expected {member:?} to get no more deliveries than the {count} that it claimed, but it \
-                 got {granted}"
+                "expected consumer {member:?} to get no more deliveries than the {count} that it asked \
+                 for, but it got {granted}"
             );
             return Err(Broken::new("CreditRespected", what));
         }
@@ -227,8 +227,8 @@ impl Consumers {
         compared.paused += 1;
         if self.pauses.hold(grant.op) {
             let what = format!(
-                "expected no delivery while the consumer group is paused, but event {seq} was granted at \
-                 op {}, during a pause",
+                "expected no delivery while the consumer group is paused, but event {seq} was \
+                 delivered at op {}, during a pause",
                 grant.op
             );
             return Err(Broken::new("PauseHolds", what));
@@ -236,22 +236,23 @@ impl Consumers {
         compared.generation += 1;
         if grant.op > self.since && seq < self.start && !self.is_revived(seq) {
             let what = format!(
-                "expected no delivery from before a seek's position, but event {seq} was granted at op \
-                 {} after a seek to {} at op {}",
+                "expected no delivery from before a seek's position, but event {seq} was delivered at \
+                 op {} after a seek to {} at op {}",
                 grant.op, self.start, self.since
             );
             return Err(Broken::new("GenerationHolds", what));
         }
         if self.had.contains(&seq) && !self.is_revived(seq) {
             let what = format!(
-                "expected event {seq} not to be delivered, because it was settled before its backup, but \
-                 it was delivered after the restore"
+                "expected event {seq} not to be delivered, because the consumer group had finished it \
+                 before the backup, but it was delivered after the restore"
             );
             return Err(Broken::new("TerminalStays", what));
         }
         if let Some(most) = self.attempts_max.filter(|most| *most > 0 && attempt > *most) {
             let what = format!(
-                "expected event {seq} to stop at attempt {most}, but attempt {attempt} was delivered"
+                "expected deliveries of event {seq} to stop at attempt {most}, but attempt {attempt} \
+                 was delivered"
             );
             return Err(Broken::new("TerminalStays", what));
         }
@@ -262,8 +263,8 @@ impl Consumers {
             && !self.is_revived(seq)
         {
             let what = format!(
-                "expected attempt {before} of event {seq} to be repeated after its release at op {op}, \
-                 but attempt {attempt} was delivered"
+                "expected delivery attempt {before} of event {seq} to be repeated, because the \
+                 consumer handed it back unprocessed at op {op}, but attempt {attempt} was delivered"
             );
             return Err(Broken::new("UnbegunIsFree", what));
         }
@@ -333,31 +334,32 @@ impl Consumers {
         compared.generation += 1;
         if granted < self.since {
             let what = format!(
-                "expected the seek or deletion at op {} to void attempt {attempt} of event {seq}, \
-                 granted at op {granted}, but its settlement was accepted",
+                "expected the consumer group's seek or deletion at op {} to invalidate attempt \
+                 {attempt} of event {seq}, delivered at op {granted}, but the consumer's ack or nack \
+                 of that delivery was accepted",
                 self.since
             );
             return Err(Broken::new("GenerationHolds", what));
         }
         if self.said.cover(GrantId { op: granted, seq }) {
             let what = format!(
-                "expected no settlement of event {seq}, granted at op {granted}, after the group \
-                 reported it finished, but one was accepted"
+                "expected no ack or nack of event {seq}, delivered at op {granted}, to be accepted \
+                 after the consumer group reported the event finished, but one was accepted"
             );
             return Err(Broken::new("ForwardedOnce", what));
         }
         compared.owner_only += 1;
         if let Some((op, _)) = self.released.get(&seq).filter(|(op, _)| *op > granted) {
             let what = format!(
-                "expected the release at op {op} to void the grant of event {seq} from op {granted}, but \
-                 its settlement was accepted"
+                "expected a delivery that was handed back at op {op} to be closed, but the consumer's \
+                 later ack or nack of it was accepted (event {seq}, delivered at op {granted})"
             );
             return Err(Broken::new("OwnerOnly", what));
         }
         if let Some((grant, ..)) = self.granted.get(&seq).filter(|(grant, ..)| grant.op > granted) {
             let what = format!(
-                "expected the grant of event {seq} at op {} to void the one from op {granted}, but a \
-                 settlement of the old grant was accepted",
+                "expected the redelivery of event {seq} at op {} to invalidate the delivery from op \
+                 {granted}, but an ack or nack of the old delivery was accepted",
                 grant.op
             );
             return Err(Broken::new("OwnerOnly", what));
@@ -367,8 +369,8 @@ impl Consumers {
         }
         if self.ended.contains(&(seq, attempt)) {
             let what = format!(
-                "expected attempt {attempt} of event {seq} to be settled once, but a second settlement \
-                 was accepted"
+                "expected delivery attempt {attempt} of event {seq} to be acked or nacked once, but a \
+                 second ack or nack was accepted"
             );
             return Err(Broken::new("TerminalStays", what));
         }
@@ -378,8 +380,8 @@ impl Consumers {
                     || *open == attempt && *owner != member && !self.unbegun.contains(&(seq, attempt)) =>
             {
                 let what = format!(
-                    "expected only {owner:?} to settle event {seq}, with its open attempt {open}, but \
-                     {member:?} settled attempt {attempt}"
+                    "expected only consumer {owner:?} to ack or nack event {seq}, as the holder of \
+                     delivery attempt {open}, but {member:?} did so for attempt {attempt}"
                 );
                 Err(Broken::new("OwnerOnly", what))
             }
@@ -404,8 +406,8 @@ impl Consumers {
             && !may_follow(before, state)
         {
             let what = format!(
-                "expected the delivery of event {seq} only to move forward, but it went from {before:?} \
-                 to {state:?}"
+                "expected the delivery of event {seq} never to return to an earlier state, but it went \
+                 from {before:?} to {state:?}"
             );
             return Err(Broken::new("TerminalStays", what));
         }
@@ -423,8 +425,8 @@ impl Consumers {
         let has_expired = *state == DeliveryState::Expired;
         if !goes_on && !is_over && !has_expired {
             let what = format!(
-                "expected unsettled attempt {attempt} of event {seq} to stay open until {until}, but it \
-                 is {state:?}"
+                "expected unacknowledged delivery attempt {attempt} of event {seq} to stay with its \
+                 consumer until {until}, but it is {state:?}"
             );
             return Err(Broken::new("OwnerOnly", what));
         }
@@ -459,8 +461,8 @@ impl Consumers {
         }
         if view.floor < self.start {
             let what = format!(
-                "expected the floor to respect a seek, but consumer group {} has its floor at {} after a \
-                 seek to {}",
+                "expected a seek to move the floor (oldest unfinished position), but consumer group {} \
+                 has its floor at {} after a seek to {}",
                 view.name, view.floor, self.start
             );
             return Err(Broken::new("GenerationHolds", what));
@@ -474,15 +476,16 @@ impl Consumers {
         if self.dropped_before + self.dropped.len() as u64 > view.dead_dropped {
             let what = format!(
                 "expected each finished event to be acknowledged or counted as a dropped dead letter, \
-                 but consumer group {} finished {:?} unacknowledged and its count is {}",
+                 but consumer group {} finished {:?} unacknowledged and its count of dropped dead \
+                 letters is {}",
                 view.name, self.dropped, view.dead_dropped
             );
             return Err(Broken::new("NeverSilent", what));
         }
         if self.members.len() as u64 != u64::from(view.members) {
             let what = format!(
-                "expected only members with a live lease, but consumer group {} reports a member count \
-                 of {} instead of {}",
+                "expected only consumers with an unexpired lease to be counted, but consumer group {} \
+                 reports a member count of {} instead of {}",
                 view.name,
                 view.members,
                 self.members.len()
@@ -510,7 +513,7 @@ pub(super) fn check_keys(
             && let Some(earlier) = waiting.get(key)
         {
             let what = format!(
-                "expected event {earlier} of ordering key {key} to be settled first in consumer group \
+                "expected event {earlier} of ordering key {key} to be finished first in consumer group \
                  {group}, but the later event {seq} is {state:?}"
             );
             return Err(Broken::new("KeyOrder", what));

@@ -307,8 +307,8 @@ impl Ledger {
             return Ok(());
         }
         let what = format!(
-            "expected the wake-up at op {} (time {now}) to fire the timer due at {at}, but it stopped \
-             below its limit, with a ready count of {became_ready}",
+            "expected the timer wake-up at op {} (time {now}) to fire the timer due at {at}, but it \
+             stopped below its batch limit, after making {became_ready} events ready",
             entry.op()
         );
         Err(Broken::new("FireBounded", what))

@@ -140,8 +140,8 @@ impl Model {
             ExtendedCommand::Recur { topic, schedule, revision, .. } => {
                 if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
                     let what = format!(
-                        "expected a change of schedule {schedule} for revision {revision:?} to be \
-                         rejected, but it was accepted at (revision, paused) {before:?}"
+                        "expected a change of schedule {schedule} that requires revision {revision:?} \
+                         to be rejected, but it was accepted at (revision, paused) {before:?}"
                     );
                     return Err(Broken::new("PlannedOnce", what));
                 }
@@ -180,8 +180,8 @@ impl Model {
                 if let Some((closed, is_open)) = self.closed.get_mut(&topic) {
                     if *closed >= id {
                         let what = format!(
-                            "expected topic {topic} to stay deleted up to id {closed}, but it was opened \
-                             with id {id}"
+                            "expected topic {topic} to stay deleted for all topic ids up to {closed}, \
+                             but it was opened again with id {id}"
                         );
                         return Err(Broken::new("GenerationHolds", what));
                     }
@@ -471,7 +471,9 @@ impl Model {
         let EventsView::Recurring(unplanned) = ask(EventsQuery::Unplanned) else {
             return Err(Broken::new(
                 "PlannedOnce",
-                "expected a list of the schedules that need planning, but the query returned none".to_owned(),
+                "expected a list of the recurring schedules that need new occurrences, but the query \
+                 returned none"
+                    .to_owned(),
             ));
         };
         self.plans.audit(&unplanned, times.woken, compared)

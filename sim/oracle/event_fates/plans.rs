@@ -1,5 +1,8 @@
-//! A reference model of recurring schedules: how far each is planned, and when it needs its next
-//! plan.
+//! Checks that each occurrence of a recurring (cron) schedule is created exactly once and in time
+//! (`PlannedOnce`).
+//!
+//! Occurrences are published ahead of time in batches, called plans. This reference model tracks
+//! the time up to which each schedule has occurrences, and when it must request the next batch.
 
 use std::collections::BTreeMap;
 
@@ -90,9 +93,10 @@ impl Plans {
                         Err(Broken::new(
                             "PlannedOnce",
                             format!(
-                                "expected a plan to continue an active schedule, but one for {schedule} \
-                                 after {after_ms} ms at revision {revision} was accepted while the \
-                                 schedule's (revision, planned until, paused) is {other:?}"
+                                "expected new occurrences only where an active recurring schedule left \
+                                 off, but a batch for {schedule} after {after_ms} ms at revision \
+                                 {revision} was accepted while the schedule's (revision, planned \
+                                 until, paused) is {other:?}"
                             ),
                         ))
                     }
@@ -137,8 +141,8 @@ impl Plans {
                 let (expected, actual) =
                     if must { ("to request", "does not") } else { ("not to request", "does") };
                 let what = format!(
-                    "expected schedule {name} of topic {topic} {expected} a plan at time {woken}, but it \
-                     {actual}"
+                    "expected recurring schedule {name} of topic {topic} {expected} its next batch of \
+                     occurrences at time {woken}, but it {actual}"
                 );
                 return Err(Broken::new("PlannedOnce", what));
             }
@@ -154,8 +158,8 @@ impl Schedule {
         match self.planned.iter().find(stays) {
             Some((offset, due)) => {
                 let what = format!(
-                    "expected the change of schedule {name} at {now} to withdraw occurrence {offset}, \
-                     due at {due}, but it remains scheduled"
+                    "expected the change of recurring schedule {name} at {now} to cancel occurrence \
+                     {offset}, due at {due}, but it remains scheduled"
                 );
                 Err(Broken::new("PlannedOnce", what))
             }

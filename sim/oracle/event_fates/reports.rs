@@ -207,7 +207,7 @@ impl History {
                     Some(report) if event.is_tracked => {
                         compared.fate_is_true += 1;
                         let checked = self.check(event, report, (topic, now));
-                        let expected = "expected its status to match the log";
+                        let expected = "expected the event's reported status to match the log";
                         checked.map_err(|why| {
                             untrue(format!("{event_name:?}, event {offset}: {expected}, but it {why}"))
                         })?;

@@ -167,7 +167,7 @@ impl Topic {
         if let Some(offset) = taken {
             if offset != self.accepted {
                 let what = format!(
-                    "expected a restored message id to get offset {}, but it got {offset}",
+                    "expected a message id restored from a backup to get offset {}, but it got {offset}",
                     self.accepted
                 );
                 return Err(Broken::new("FireOnce", what));
@@ -183,7 +183,8 @@ impl Topic {
             return Err(Broken::new(
                 "DedupHolds",
                 format!(
-                    "expected the unused message id with hash {:?} to be restored, but it was rejected",
+                    "expected the unused message id with hash {:?} to be restored from the backup, but \
+                     it was rejected",
                     past.name
                 ),
             ));
@@ -211,22 +212,22 @@ impl Topic {
             let granted = times.get(&delivery.grant.op).copied().unwrap_or_default();
             if granted < due {
                 let what =
-                    format!("expected event {offset} to wait until {due}, but it was granted at {granted}");
+                    format!("expected event {offset} to wait until {due}, but it was delivered at {granted}");
                 return Err(Broken::new("NeverEarly", what));
             }
             compared.expiry += 1;
             if let Some(expires) = self.expires.get(&offset).filter(|expires| **expires <= granted) {
                 let what = format!(
                     "expected no delivery of event {offset} after its expiry at {expires}, but it was \
-                     granted at {granted}"
+                     delivered at {granted}"
                 );
                 return Err(Broken::new("ExpiryHolds", what));
             }
             compared.paused += 1;
             if self.pauses.hold(delivery.grant.op) {
                 let what = format!(
-                    "expected no delivery while the topic is paused, but event {offset} was granted at \
-                     op {}, during a pause",
+                    "expected no delivery while the topic is paused, but event {offset} was delivered \
+                     at op {}, during a pause",
                     delivery.grant.op
                 );
                 return Err(Broken::new("PauseHolds", what));
@@ -258,8 +259,9 @@ impl Topic {
             (*self.ready.entry(seq).or_insert(offset), *self.seqs.entry(offset).or_insert(seq));
         if (of_seq, of_offset) != (offset, seq) {
             let what = format!(
-                "expected one ready position per event, but event {offset} is at position {seq}; earlier \
-                 it was at {of_offset}, and position {seq} held event {of_seq}"
+                "expected each event to have one position in the delivery order, but event {offset} is \
+                 at position {seq}; earlier it was at {of_offset}, and position {seq} held event \
+                 {of_seq}"
             );
             return Err(Broken::new("FireOnce", what));
         }
@@ -361,7 +363,7 @@ impl Topic {
         match known.seen.iter().find(is_for) {
             Some((group, state)) if !self.config.expires_unsettled => {
                 let what = format!(
-                    "expected event {} to be retained until consumer group {group} settled it, but it \
+                    "expected event {} to be retained until consumer group {group} finished it, but it \
                      was deleted in state {state:?}",
                     known.offset
                 );
@@ -390,7 +392,7 @@ impl Topic {
             let stored = self.carried.get(&row.seq).or_else(|| self.stored.get(&row.offset));
             if stored != Some(&row.stored) {
                 return broken(format!(
-                    "expected event {} at log position {stored:?}, but it is listed at {:?}",
+                    "expected retained event {} at log position {stored:?}, but it is listed at {:?}",
                     row.offset, row.stored
                 ));
             }
@@ -404,8 +406,8 @@ impl Topic {
         if let Some(pair) = rows.windows(2).find(|pair| pair[0].seq >= pair[1].seq || pair[0].at > pair[1].at)
         {
             return broken(format!(
-                "expected retained events in ready order, but position {} (ready at {}) is listed before \
-                 position {} (ready at {})",
+                "expected retained events in the order in which they became ready, but position {} \
+                 (ready at {}) is listed before position {} (ready at {})",
                 pair[0].seq, pair[0].at, pair[1].seq, pair[1].at
             ));
         }
@@ -517,8 +519,8 @@ impl Topic {
         }
         if view.state == EventState::Scheduled && due <= woken {
             let what = format!(
-                "expected {event:?} to become ready at {due}, but it is still scheduled after a wake-up \
-                 at {woken}"
+                "expected {event:?} to become ready at {due}, but it is still scheduled after a timer \
+                 wake-up at {woken}"
             );
             return Err(Broken::new("NeverSilent", what));
         }
@@ -582,8 +584,9 @@ impl Topic {
                 let in_hand = is_in_progress(state) || *state == DeliveryState::Buffered;
                 if seq < view.floor && in_hand && !revived {
                     let what = format!(
-                        "expected all events below the floor to be finished, but consumer group {} has \
-                         its floor at {} and event {seq} is {state:?}",
+                        "expected all events below the floor (oldest unfinished position) to be \
+                         finished, but consumer group {} has its floor at {} and event {seq} is \
+                         {state:?}",
                         view.name, view.floor
                     );
                     return Err(Broken::new("FloorContiguous", what));
@@ -597,8 +600,8 @@ impl Topic {
                 let most = group.open_max(member);
                 if count > most {
                     let what = format!(
-                        "expected the open deliveries of {member:?} in consumer group {} to stay within \
-                         {most}, but it has {count}",
+                        "expected the unacknowledged deliveries of consumer {member:?} in consumer \
+                         group {} to stay within {most}, but it has {count}",
                         view.name
                     );
                     return Err(Broken::new("CreditRespected", what));

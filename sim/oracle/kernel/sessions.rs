@@ -1,5 +1,6 @@
-//! Checks client sessions against committed entries and replies: `ApplyOnce` (46), `SameReply`
-//! (47), `EvictDeterministic` (48) and `ReplyOnlyCommitted` (49).
+//! Checks client sessions against committed entries and replies: `ApplyOnce` (invariant 46),
+//! `SameReply` (invariant 47), `EvictDeterministic` (invariant 48) and `ReplyOnlyCommitted`
+//! (invariant 49).
 //!
 //! A retried command may be in the log more than once. The log determines the single op at which it
 //! is executed. Every reply must name that op and carry the same outcome.

@@ -255,8 +255,8 @@ impl GroupModel {
         compared.fence += 1;
         if own.role != Role::Primary || token.0 != own.view.get() {
             let what = format!(
-                "expected side effect {place} to be executed by the primary of view {}, its fencing \
-                 token, but this node is not that primary",
+                "expected side effect {place} to be executed by the primary of view {} (the view is \
+                 its fencing token), but this node is not that primary",
                 token.0
             );
             return Err(Violation::new("FenceMonotone", what));
@@ -319,8 +319,8 @@ impl GroupModel {
             return Ok(());
         }
         let what = format!(
-            "expected attempt {number} of side effect {place} to be granted once under token {token}, \
-             but it was granted twice"
+            "expected attempt {number} of side effect {place} to be assigned to a worker once under \
+             fencing token {token}, but it was granted twice"
         );
         Err(Violation::new("GrantedOnce", what))
     }
@@ -346,7 +346,7 @@ impl GroupModel {
         let result = summary::attempt_result(result);
         let what = format!(
             "expected the log to hold {result} for attempt {number} of side effect {place} once the \
-             worker was told so, but it holds {noted}"
+             worker was told that it is recorded, but it holds {noted}"
         );
         Err(Violation::new("EndRecorded", what))
     }
@@ -361,7 +361,8 @@ impl GroupModel {
         let place = attempt.place;
         let Some(seen) = self.letters.get_mut(&attempt.id) else {
             let what = format!(
-                "expected a node to start side effect {place} before it reached its sink, but none did"
+                "expected a node to start side effect {place} before it reached its receiver, but none \
+                 did"
             );
             return Err(Violation::new("EffectFromCommit", what));
         };
@@ -372,8 +373,8 @@ impl GroupModel {
             if attempt.token < self.accepted {
                 let (token, later) = (attempt.token, self.accepted);
                 let what = format!(
-                    "expected the sink to reject tokens below {later}, but it accepted side effect \
-                     {place} under token {token}"
+                    "expected the receiver to reject fencing tokens below {later}, but it accepted \
+                     side effect {place} under token {token}"
                 );
                 return Err(Violation::new("FenceMonotone", what));
             }
@@ -408,8 +409,8 @@ impl GroupModel {
         }
         let seen = progress(self.letters.get(&letter));
         let what = format!(
-            "expected letter {letter:?} to be {expected:?} as of op {op}, but it is reported as \
-             {shown:?} ({seen})"
+            "expected the side effect of test letter {letter:?} to be {expected:?} as of op {op}, but \
+             it is reported as {shown:?} ({seen})"
         );
         Err(Violation::new("EffectEventually", what))
     }

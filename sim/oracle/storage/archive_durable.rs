@@ -84,8 +84,8 @@ impl Oracle for ArchiveDurable {
                         self.compared += 1;
                         if !chunk.is_durable && number >= archive.gone_below {
                             let what = format!(
-                                "expected chunk {number} to be durable before the node reported op \
-                                 {reaches} as archived, but it is not"
+                                "expected archive chunk {number} to be durable before the node \
+                                 reported op {reaches} as archived, but it is not"
                             );
                             found.push(Violation::new("ArchiveDurable", what).at(*node).of(status.group));
                         }

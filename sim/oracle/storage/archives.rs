@@ -2,9 +2,9 @@
 //!
 //! * `ArchiveAgree`: a chunk is identical on every disk, holds only committed entries, continues
 //!   the previous chunk, and ends at the configured size.
-//! * `RetainedReadable` (68): a lookup returns the committed entry. An entry may be gone only if
-//!   the archive has reached its chunk limit, or if the application keeps no history and needs only
-//!   later entries.
+//! * `RetainedReadable` (invariant 68): a lookup returns the committed entry. An entry may be gone
+//!   only if the archive has reached its chunk limit, or if the application keeps no history and
+//!   needs only later entries.
 
 use std::collections::BTreeMap;
 
@@ -65,9 +65,9 @@ impl Archives {
         // A copy with zeros in place of a lost payload still has the same hash.
         let chunk = archive::read(file.as_slice())?;
         match self.chunks.get(&(group, number)) {
-            Some(seen) if seen.hash != chunk.hash => {
-                Err(format!("expected chunk {number} to be identical on every disk, but this copy differs"))
-            }
+            Some(seen) if seen.hash != chunk.hash => Err(format!(
+                "expected archive chunk {number} to be identical on every disk, but this copy differs"
+            )),
             Some(_) => Ok(()),
             None => {
                 self.judge((group, number), &chunk)?;
@@ -81,8 +81,8 @@ impl Archives {
     fn judge(&mut self, (group, number): (GroupId, u64), chunk: &Chunk) -> Result<(), String> {
         if (chunk.group, chunk.number) != (group, number) {
             return Err(format!(
-                "expected the file of chunk {number} to hold that chunk, but it holds chunk {} of group \
-                 {}",
+                "expected the file of archive chunk {number} to hold that chunk, but it holds chunk {} \
+                 of group {}",
                 chunk.number, chunk.group
             ));
         }
@@ -90,20 +90,20 @@ impl Archives {
             self.archiving.get(&group).copied().flatten().map_or(0, |init| u64::from(init.chunk_bytes));
         let bytes: u64 = chunk.entries.iter().map(|entry| entry.bytes).sum();
         let (Some(first), Some(last)) = (chunk.entries.first(), chunk.entries.last()) else {
-            return Err(format!("expected chunk {number} to hold entries, but it is empty"));
+            return Err(format!("expected archive chunk {number} to hold entries, but it is empty"));
         };
         if limit == 0 || bytes < limit || bytes - last.bytes >= limit {
             return Err(format!(
-                "expected chunk {number} to end with the entry that reaches {limit} bytes, but it has \
-                 {bytes} bytes, of which the last entry has {}",
+                "expected archive chunk {number} to end with the entry that reaches its size limit of \
+                 {limit} bytes, but it has {bytes} bytes, of which the last entry has {}",
                 last.bytes
             ));
         }
         for (earlier, hash) in &chunk.earlier {
             if self.chunks.get(&(group, *earlier)).is_some_and(|known| known.hash != *hash) {
                 return Err(format!(
-                    "expected chunk {number} to hold the hash of chunk {earlier}, but it holds another \
-                     hash"
+                    "expected archive chunk {number} to hold the hash of chunk {earlier}, but it holds \
+                     another hash"
                 ));
             }
         }
@@ -116,7 +116,8 @@ impl Archives {
         }
         if numbers != expected {
             return Err(format!(
-                "expected chunk {number} to link to chunks {expected:?}, but it links to {numbers:?}"
+                "expected archive chunk {number} to link to chunks {expected:?}, but it links to \
+                 {numbers:?}"
             ));
         }
         let below = number.checked_sub(1).and_then(|below| self.chunks.get(&(group, below)));
@@ -125,16 +126,16 @@ impl Archives {
             let known = log.entries.get(&below.last).map(|(hash, _)| *hash);
             if first.op != below.last + 1 || known.is_some_and(|known| known != chunk.parent) {
                 return Err(format!(
-                    "expected chunk {number} to continue the previous chunk, which ends at op {}, but it \
-                     does not",
+                    "expected archive chunk {number} to continue the previous chunk, which ends at op \
+                     {}, but it does not",
                     below.last
                 ));
             }
         }
         if last.op > log.commit {
             return Err(format!(
-                "expected only committed entries in chunk {number}, but it ends at op {} and the commit \
-                 is at op {}",
+                "expected only committed entries in archive chunk {number}, but it ends at op {} and \
+                 the commit is at op {}",
                 last.op, log.commit
             ));
         }
@@ -150,8 +151,8 @@ impl Archives {
             LookupResult::Entries(entries) => log.check_lookup(group, sought, entries),
             LookupResult::Later => match log.op_at(at) {
                 Some(op) if op <= applied => Err(format!(
-                    "expected a lookup of {at} to find op {op}, because op {applied} was applied, but \
-                     the node reports it as not yet written"
+                    "expected a log lookup of {at} to find op {op}, because op {applied} was applied, \
+                     but the node reports it as not yet written"
                 )),
                 _ => Ok(()),
             },
@@ -169,9 +170,9 @@ impl Archives {
                         });
                         if kept {
                             Err(format!(
-                                "expected a lookup of {at} to find op {op}, but the node reports it as \
-                                 deleted; the newest chunk is {newest} and the archive's chunk limit is \
-                                 {chunks_max}"
+                                "expected a log lookup of {at} to find op {op}, but the node reports \
+                                 it as deleted; the newest chunk is {newest} and the archive's chunk \
+                                 limit is {chunks_max}"
                             ))
                         } else {
                             Ok(())
@@ -193,7 +194,9 @@ impl Log {
         if known == (hash, time) {
             Ok(())
         } else {
-            Err(format!("expected one entry for op {op}, but two different ones were archived or returned"))
+            Err(format!(
+                "expected one log entry for op {op}, but two different ones were archived or returned"
+            ))
         }
     }
 
@@ -203,7 +206,7 @@ impl Log {
         let LogLookup { at, room } = sought;
         let Some(first) = entries.first() else {
             return Err(format!(
-                "expected a successful lookup of {at} to return entries, but it returned none"
+                "expected a successful log lookup of {at} to return entries, but it returned none"
             ));
         };
         let (op, time) = (first.op().get(), first.header().timestamp().as_nanos());
@@ -216,29 +219,29 @@ impl Log {
         };
         if !is_the_one {
             return Err(format!(
-                "expected a lookup of {at} to start at that entry, but it returned op {op} with \
+                "expected a log lookup of {at} to start at that entry, but it returned op {op} with \
                  timestamp {time}"
             ));
         }
         let behind: u64 = entries.iter().skip(1).map(|entry| archived_bytes(entry.header())).sum();
         if behind > u64::from(room) {
             return Err(format!(
-                "expected a lookup of {at} to return at most {room} bytes after its first entry, but it \
-                 returned {behind}"
+                "expected a log lookup of {at} to return at most {room} bytes after its first entry, \
+                 but it returned {behind}"
             ));
         }
         for (entry, op) in entries.iter().zip(op..) {
             let header = entry.header();
             if Hash::of(entry.payload()) != header.payload_hash() {
                 return Err(format!(
-                    "expected a lookup of {at} to return committed data, but the payload of op {op} does \
-                     not match its hash"
+                    "expected a log lookup of {at} to return committed data, but the payload of op \
+                     {op} does not match its hash"
                 ));
             }
             if header.group() != group || header.op().get() != op || op > self.commit {
                 return Err(format!(
-                    "expected a lookup of {at} to continue with this group's committed op {op}, but its \
-                     op {} is out of sequence, uncommitted or from another group",
+                    "expected a log lookup of {at} to continue with this group's committed op {op}, \
+                     but its op {} is out of sequence, uncommitted or from another group",
                     header.op()
                 ));
             }

@@ -1,4 +1,5 @@
-//! Checks that a node boots from its newest durable manifest, or a later one (`ManifestFresh`, 38).
+//! Checks that a node boots from its newest durable manifest, or a later one (`ManifestFresh`,
+//! invariant 38).
 //!
 //! Each boot writes a manifest whose sequence number is one more than that of the manifest it
 //! opened. A manifest counts as durable once its writer has read it back and does not then write it

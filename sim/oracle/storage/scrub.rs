@@ -155,8 +155,8 @@ impl Oracle for RotRepaired {
                         }
                         self.compared += 1;
                         let what = format!(
-                            "expected the node to rewrite corrupt op {op} after reading it twice, the \
-                             second time at {read_at}, but it never did"
+                            "expected the node to repair corrupt op {op} after reading it from disk \
+                             twice, the second time at {read_at}, but it never did"
                         );
                         found.push(Violation::new("RotRepaired", what).at(*node).of(*group));
                     }

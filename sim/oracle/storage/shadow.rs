@@ -8,10 +8,10 @@
 //!
 //! The shadow checks the invariants that one disk can show:
 //!
-//! * `FlushPrefix` (35a) and `DurableMonotone` (8).
-//! * `NoGap` (44): no entry is missing up to the commit in a hard state, because its headers begin
-//!   there.
-//! * Ordinals only increase, which `OrdinalWins` (35b) depends on.
+//! * `FlushPrefix` (invariant 35a) and `DurableMonotone` (invariant 8).
+//! * `NoGap` (invariant 44): no entry is missing up to the commit in a hard state, because its
+//!   headers begin there.
+//! * Ordinals only increase, which `OrdinalWins` (invariant 35b) depends on.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -343,8 +343,9 @@ impl DiskShadow {
         }
         if written_in > generation && offset > 0 && offset < durable_end {
             let what = format!(
-                "expected generation {written_in} of {file} to start after the {durable_end} durable \
-                 bytes of generation {generation}, but it starts at offset {offset}"
+                "expected generation (reuse count) {written_in} of {file} to start after the \
+                 {durable_end} durable bytes of generation {generation}, but it starts at offset \
+                 {offset}"
             );
             broken.push(Broken::new("FlushPrefix", what));
         }
@@ -359,7 +360,7 @@ impl DiskShadow {
         let flush = match journal::read(data, offset, verified) {
             Ok(flush) => flush?,
             Err(what) => {
-                let what = format!("expected a valid flush at offset {offset} of {file}, but {what}");
+                let what = format!("expected a valid journal flush at offset {offset} of {file}, but {what}");
                 broken.push(Broken::new("FlushPrefix", what));
                 return None;
             }
@@ -382,8 +383,8 @@ impl DiskShadow {
         let (last, hash) = self.last.or(self.durable).unwrap_or((0, Hash::ZERO));
         if number != last + 1 || flush.previous != hash {
             let what = format!(
-                "expected flush {number} to continue flush {last}, but its number or its previous hash \
-                 does not match"
+                "expected journal flush {number} to continue flush {last}, but its number or its \
+                 previous hash does not match"
             );
             broken.push(Broken::new("FlushPrefix", what));
         }
@@ -391,8 +392,8 @@ impl DiskShadow {
         if flush.barrier > durable {
             let (barrier, generation) = (flush.barrier, flush.generation);
             let what = format!(
-                "expected flush {number} of generation {generation} to claim durability only up to flush \
-                 {durable}, but it claims flush {barrier}"
+                "expected journal flush {number} of generation {generation} to claim durability only \
+                 up to flush {durable}, but it claims flush {barrier}"
             );
             broken.push(Broken::new("FlushPrefix", what));
         }
@@ -400,8 +401,8 @@ impl DiskShadow {
         for Record { group, ordinal, .. } in &flush.records {
             if *ordinal <= last {
                 let what = format!(
-                    "expected ordinals to increase, but flush {number} has ordinal {ordinal} after \
-                     {last}"
+                    "expected the sequence numbers (ordinals) of journal records to increase, but \
+                     flush {number} has ordinal {ordinal} after {last}"
                 );
                 broken.push(Broken::new("OrdinalWins", what).of(*group));
             }
@@ -497,7 +498,7 @@ impl DiskShadow {
                     if log.entry(*op).is_none_or(|known| known.hash != *hash || known.is_intact()) {
                         let what = format!(
                             "expected only corrupt entries to be recorded as lost, but op {op} \
-                             ({hash:?}) was, although no fault corrupted it"
+                             ({hash:?}) was recorded so, although no fault corrupted it"
                         );
                         broken.push(Broken::new("DurableMonotone", what).of(record.group));
                     }
@@ -515,16 +516,16 @@ impl DiskShadow {
                     self.compared.no_gap += 1;
                     if let Some(gap) = log.first_gap_to(*commit) {
                         let what = format!(
-                            "expected all ops up to commit {commit} to be durable before the hard state \
-                             for {hard_state}, but op {gap} is missing"
+                            "expected all ops up to commit {commit} to be durable before the node \
+                             stores that commit number with {hard_state}, but op {gap} is missing"
                         );
                         broken.push(Broken::new("NoGap", what).of(record.group));
                     }
                     let before = log.durable_state();
                     if hard_state.view < before.view || hard_state.log_view < before.log_view {
                         let what = format!(
-                            "expected the durable hard state never to go back, but {before} was replaced \
-                             by {hard_state}"
+                            "expected the durable hard state (view and log view) never to go back, but \
+                             {before} was replaced by {hard_state}"
                         );
                         broken.push(Broken::new("DurableMonotone", what).of(record.group));
                     }

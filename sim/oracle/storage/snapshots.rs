@@ -1,11 +1,11 @@
 //! Checks that snapshots are atomic and identical across replicas.
 //!
-//! * `SnapshotAtomic` (43): a snapshot that a manifest names is complete and readable, unless a
-//!   fault corrupted it. A boot reads every such snapshot, so a node that must fetch one from a
-//!   peer has failed to read it. A replica's snapshot op never decreases: the replica has
+//! * `SnapshotAtomic` (invariant 43): a snapshot that a manifest names is complete and readable,
+//!   unless a fault corrupted it. A boot reads every such snapshot, so a node that must fetch one
+//!   from a peer has failed to read it. A replica's snapshot op never decreases: the replica has
 //!   acknowledged more than an older snapshot covers.
-//! * `SnapshotAgree` (24): all snapshots of a group at one op are identical, because a transfer may
-//!   take chunks from any peer.
+//! * `SnapshotAgree` (invariant 24): all snapshots of a group at one op are identical, because a
+//!   transfer may take chunks from any peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,8 +62,8 @@ impl Oracle for SnapshotAtomic {
                     let most = self.saved.entry((*node, shown.group)).or_default();
                     if shown.saved < *most {
                         let what = format!(
-                            "expected the snapshot op never to decrease, but it went from op {most} to \
-                             op {}",
+                            "expected the op of the node's current snapshot never to decrease, but it \
+                             went from op {most} to op {}",
                             shown.saved
                         );
                         found.push(Violation::new("SnapshotAtomic", what).at(*node).of(shown.group));

@@ -119,7 +119,7 @@ impl SpaceReturned {
         self.compared += 1;
         if status.full && at.since(disk.excused_at) > SLACK_NS {
             let what = format!(
-                "expected the node to accept writes again, but it reports a full disk although no \
+                "expected the node to accept writes again, but it reports a full disk although no disk \
                  allocation has failed since {}",
                 disk.excused_at
             );
@@ -139,8 +139,8 @@ impl SpaceReturned {
             let mut chunks = disk.chunks.range((group, 0)..=(group, u64::MAX));
             if let Some(((_, number), last)) = chunks.find(|(_, last)| **last < below.get()) {
                 let what = format!(
-                    "expected chunk {number}, which ends at op {last}, to be deleted because no op below \
-                     {below} has been referenced since {since}, but it is still on disk"
+                    "expected archive chunk {number}, which ends at op {last}, to be deleted because \
+                     no op below {below} has been referenced since {since}, but it is still on disk"
                 );
                 found.push(Violation::new("SpaceReturned", what).at(node).of(group));
             }

@@ -97,6 +97,6 @@ fn the_violation_names_the_kind_sender_and_receiver_of_the_message() {
     assert_eq!(
         found[0].what,
         "expected the node to stay silent after its disk was wiped or rolled back, but it emitted a \
-         heartbeat message from node 2 to node 1 that reports on groups"
+         heartbeat message from node 2 to node 1 that reports the status of its replicas"
     );
 }

@@ -247,10 +247,11 @@ impl fmt::Display for Explanation {
         if matches!(cause, Cause::NotDeterministic { .. }) {
             return write!(
                 f,
-                "\nThe parts that the failure needs cannot be determined: the run is not deterministic"
+                "\nThe parts of the run that the failure needs cannot be determined: the run is not \
+                 deterministic"
             );
         }
-        writeln!(f, "\nThe parts that the failure needs, found by removing each in turn:")?;
+        writeln!(f, "\nThe parts of the run that the failure needs, found by removing each in turn:")?;
         for part in &self.parts {
             writeln!(f, "  {:<12} {}", part.need.word(), part.what)?;
         }

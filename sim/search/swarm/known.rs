@@ -76,7 +76,9 @@ impl Known {
             toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let marks = mark.into_iter().map(|MarkShape { text, why }| {
             let known = Mark::ALL.iter().find(|mark| mark.text() == text.get_ref());
-            let what = || format!("`{}` is not a mark: the `list` command prints all marks", text.get_ref());
+            let what = || {
+                format!("`{}` is not a coverage mark: the `list` command prints all marks", text.get_ref())
+            };
             known.map(|mark| (*mark, why)).ok_or_else(|| Located::at(text.span(), what()))
         });
         Ok(Self { failures, marks: marks.collect::<Result<_, _>>()? })

@@ -118,7 +118,7 @@ impl<'a> News<'a> {
         let vain = self
             .excused_in_vain
             .iter()
-            .map(|mark| format!("reached, although listed as unreachable: {}", mark.text()));
+            .map(|mark| format!("coverage mark reached, although listed as unreachable: {}", mark.text()));
         old.chain(gone).chain(missing).chain(vain).chain(self.merged.missing()).collect()
     }
 }

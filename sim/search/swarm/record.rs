@@ -129,7 +129,8 @@ impl Record {
         let told = [&record.kind, &record.site, &record.cause].map(Option::is_some);
         if told != [record.exit != ALL_HELD; 3] {
             let what = format!(
-                "exit {}: a failure needs kind, site and cause, and a passing run has none of them",
+                "invalid result with exit {}: a failure needs kind, site and cause, and a passing run \
+                 has none of them",
                 record.exit
             );
             return Err((1, what));

@@ -165,7 +165,8 @@ impl fmt::Display for Summary {
         let few = self.committed.iter().filter(|committed| **committed < OPERATIONS_MIN).count();
         writeln!(
             f,
-            "{several} of {} seeds run several groups; {few} commit fewer than {OPERATIONS_MIN}",
+            "{several} of {} seeds run several replication groups; {few} commit fewer than \
+             {OPERATIONS_MIN} operations",
             self.runs
         )?;
         let Tally { view_changes, crashes, starts, messages, lost, duplicated, echoed, .. } = &self.tally;

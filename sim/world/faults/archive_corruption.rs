@@ -45,7 +45,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             (chosen, count) = (Some(chunk), count + 1);
         }
         let Some((group, number, data)) = chosen.cloned() else {
-            return Injection::Skipped("no archive chunk has an intact copy on another member".to_owned());
+            return Injection::Skipped(
+                "nothing was corrupted, because no archive chunk has an intact copy on another member \
+                 to repair it from"
+                    .to_owned(),
+            );
         };
         let stray = files.iter().find(|(_, _, other)| *other != data).map(|(_, _, other)| other.clone());
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), nth, 3]);
@@ -57,8 +61,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return Injection::Done;
         }
         Injection::Redirected(format!(
-            "the fault budget allows corrupting only {count} of the chunks; the oldest of those was \
-             corrupted instead"
+            "the fault budget allows corrupting only {count} of the archive chunks; the oldest of \
+             those was corrupted instead"
         ))
     }
 

@@ -72,18 +72,20 @@ pub(in crate::world) fn named_flushes(
     let eligible = |flush: &LocatedFlush| {
         let number = flush.number;
         if !beyond && behind(number) != Some(number + 1) {
-            return Err("the next flush is missing");
+            return Err("the next flush is missing, so the damage would look like a torn write");
         }
         if !beyond && (rotted.contains(&number.saturating_sub(1)) || rotted.contains(&(number + 1))) {
-            return Err("a neighbouring flush is already corrupt");
+            return Err("a neighbouring journal flush is already corrupt");
         }
         let read = journal::read(&flush.data, flush.offset, &mut VerifiedEntries::default()).ok().flatten();
         let stray = flushes.values().find(|other| other.number != number).map(|other| other.data.clone());
-        let (read, stray) = read.zip(stray).ok_or("it cannot be decoded")?;
+        let (read, stray) = read.zip(stray).ok_or("the flush cannot be decoded")?;
         if let Some(record) = read.records.iter().find(|record| !is_expendable(record)) {
             return Err(match record.kind {
-                RecordKind::HardState { .. } => "it holds a hard state, which no other node has",
-                _ => "too few other voters are sure to keep its entries",
+                RecordKind::HardState { .. } => {
+                    "it holds a hard state, which no other node has and could restore"
+                }
+                _ => "too few other voters are sure to keep its entries for a repair",
             });
         }
         let LocatedFlush { number, file, offset, data, .. } = flush.clone();
@@ -326,22 +328,24 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let nth_or_last = usize::try_from(nth).unwrap_or(usize::MAX);
         let spared =
             named.get(nth_or_last - 1).and_then(|asked| Some((asked.number, asked.eligible.as_ref().err()?)));
-        let instead =
-            spared.map(|(number, why)| format!("the fault budget protects flush {number} because {why}"));
+        let instead = spared
+            .map(|(number, why)| format!("the fault budget protects journal flush {number} because {why}"));
         let flushes: Vec<Target> = named.into_iter().filter_map(|flush| flush.eligible.ok()).collect();
         // Take the oldest if there are fewer than `nth`.
         let count = flushes.len();
         let Some(flush) = flushes.into_iter().take(nth_or_last).last() else {
             return Injection::Skipped(
-                "the fault budget allows corrupting none of this node's flushes".to_owned(),
+                "nothing was corrupted, because the fault budget allows corrupting none of this node's \
+                 journal flushes"
+                    .to_owned(),
             );
         };
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), nth]);
         self.corrupt(node, &flush, how, Spot::drawn(how, flush.used_bytes, &mut draw));
         match instead {
             _ if count < nth_or_last => Injection::Redirected(format!(
-                "the fault budget allows corrupting only {count} of the flushes; the oldest of those, \
-                 {}, was corrupted instead",
+                "the fault budget allows corrupting only {count} of the journal flushes; the oldest of \
+                 those, {}, was corrupted instead",
                 flush.name
             )),
             Some(instead) => {
@@ -399,7 +403,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 /// The reason reported for a corruption fault that is skipped after a disk loss.
 pub(in crate::world) const NO_CORRUPTION_AFTER_DISK_LOSS: &str =
-    "the fault budget allows no corruption after a disk loss";
+    "nothing was corrupted, because the fault budget allows no corruption after a disk loss";
 
 /// Number of copies of one version of the manifest. Opening it takes two intact copies, so
 /// `COPIES_SPARE` may be lost.
@@ -417,12 +421,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let gone = machine.corrupt_copies.range(area..area + COPIES).filter(|other| **other != copy).count();
         if gone >= COPIES_SPARE && !self.config.beyond_budget {
             return Injection::Skipped(format!(
-                "{gone} other copies of this manifest version are already corrupt, which is the fault \
-                 budget's limit"
+                "nothing was corrupted, because {gone} other copies of this manifest version are \
+                 already corrupt, which is the fault budget's limit"
             ));
         }
         let Some(copy_there) = copy_of_manifest(machine.disk.durable(), copy) else {
-            return Injection::Skipped("this copy of the manifest has not been written yet".to_owned());
+            return Injection::Skipped(
+                "nothing was corrupted, because this copy of the manifest has not been written yet"
+                    .to_owned(),
+            );
         };
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), copy, 1]);
         self.corrupt(node, &copy_there, how, Spot::drawn(how, copy_there.used_bytes, &mut draw));
@@ -461,7 +468,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let chosen = usize::try_from(nth - 1).unwrap_or(usize::MAX).checked_rem(eligible.len());
         let Some((group, op)) = chosen.map(|place| eligible[place]) else {
-            return Injection::Skipped("no snapshot has an intact replacement on another voter".to_owned());
+            return Injection::Skipped(
+                "nothing was corrupted, because no snapshot has an intact replacement on another voter \
+                 to repair it from"
+                    .to_owned(),
+            );
         };
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), nth, 2]);
         let files = |disk: &DiskImage| -> Vec<(FileId, Bytes)> {

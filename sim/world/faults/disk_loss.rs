@@ -118,16 +118,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             *other != node && (!rotted.is_empty() && !spends_entries || others > 0)
         };
         if self.is_lost(node) {
-            return Some("this disk was already lost".to_owned());
+            return Some("this disk was already lost, so it is not wiped or rolled back again".to_owned());
         }
         let (lost, most) = (self.losses.lost.len(), self.config.disks_lost_max);
         if lost as u64 >= u64::from(most) {
             let were = if lost == 1 { "disk was" } else { "disks were" };
-            return Some(format!("{lost} {were} lost already and disks_lost_max is {most}"));
+            return Some(format!(
+                "{lost} {were} lost already and disks_lost_max is {most}, so this disk was left intact"
+            ));
         }
         if let Some(other) = self.nodes.iter().find(|other| is_corrupt(other)) {
             return Some(format!(
-                "node {other} has corrupt data, and this disk may hold the last intact copy"
+                "node {other} has corrupt data, and this disk may hold the last intact copy, so it was \
+                 left intact"
             ));
         }
         let last = reaches(disk);
@@ -150,18 +153,20 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 && !self.has_quorum_without(init, node)
             {
                 return Some(format!(
-                    "group {group} would have no quorum left, which takes `beyond_budget = true`"
+                    "group {group} would have no quorum left without this disk, so it was left intact; \
+                     set `beyond_budget = true` to allow the loss"
                 ));
             }
             if !can_go_on(init) {
                 return Some(format!(
-                    "group {group} could not continue, because no planned change replaces or outlives \
-                     the node"
+                    "the disk was left intact: group {group} could not continue, because no planned \
+                     change replaces or force-removes the node"
                 ));
             }
             let unaware = init.voters.iter().find(|voter| !is_known(voter))?;
             Some(format!(
-                "node {unaware}, a voter of group {group}, has not recorded enough to detect the loss"
+                "the disk was left intact: node {unaware}, a voter of group {group}, has not recorded \
+                 enough to detect the loss"
             ))
         })
     }

@@ -37,7 +37,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         match what {
             FaultKind::Crash { node, down_ns } => {
                 if !self.crash(self.machine_of(*node), *down_ns) {
-                    return Injection::Skipped(format!("no process runs on node {node}"));
+                    return Injection::Skipped(format!(
+                        "no process runs on node {node}, so the fault was not injected"
+                    ));
                 }
             }
             FaultKind::CrashAtDiskOp { node, nth, aim, down_ns } => {
@@ -55,7 +57,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
                 if *protocol < self.machine(*node).speaks && activates {
                     return Injection::Skipped(
-                        "the older build may not support a schema that this run activates".to_owned(),
+                        "the downgrade was skipped, because the older build may not support a schema \
+                         that this run activates"
+                            .to_owned(),
                     );
                 }
                 let ends_by = self.now.after(DRAIN_TIMEOUT_NS).as_nanos().min(self.config.faults_ns);
@@ -76,7 +80,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             FaultKind::Pause { node, .. } => {
                 let machine = self.machine_mut(*node);
                 if machine.process.is_none() {
-                    return Injection::Skipped(format!("no process runs on node {node}"));
+                    return Injection::Skipped(format!(
+                        "no process runs on node {node}, so the fault was not injected"
+                    ));
                 }
                 machine.pause();
             }

@@ -80,7 +80,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Records the faults that still wait for a disk operation as skipped.
     pub(in crate::world) fn skip_disarmed_faults(&mut self) {
-        self.skip_awaited(|what| !what.loses_a_disk(), "no such disk operation came in time");
+        self.skip_awaited(
+            |what| !what.loses_a_disk(),
+            "no such disk operation came in time to trigger the fault",
+        );
     }
 
     /// Records the faults that the end of the fault phase cuts short.
@@ -91,7 +94,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let until = fault.what.clone().span_mut().map(|span| fault.at.after(*span));
             let is_cut_short = until.is_some_and(|until| until > self.now);
             if is_cut_short && !told.contains(&place) && !self.awaited.contains(&place) {
-                let why = format!("cut short, all faults end at {}", self.now);
+                let why = format!("the fault was cut short, all faults end at {}", self.now);
                 self.deviate(Deviation { place, fault: fault.clone(), is_spared: false, why });
             }
         }
@@ -99,7 +102,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Records the faults that are still pending at the end of the run as skipped.
     pub(in crate::world) fn skip_pending_faults(&mut self) {
-        self.skip_awaited(|_| true, "the run ended before");
+        self.skip_awaited(|_| true, "the run ended before the fault could take effect");
     }
 
     fn skip_awaited(&mut self, is_over: impl Fn(&FaultKind) -> bool, why: &str) {

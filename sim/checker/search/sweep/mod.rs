@@ -222,7 +222,7 @@ impl<'a, M: Model> Sweep<'a, M> {
 
     fn answer(&mut self, operation: usize) -> Passed<M::State> {
         let slot = self.position.slots.iter().position(|open| *open == Some(operation));
-        let slot = slot.expect("an answered operation is open");
+        let slot = slot.expect("an operation must be in progress when its response arrives");
         let before = self.take_frontier();
         let timed = &self.timeline.operations[operation];
         let wanted =
