@@ -144,8 +144,14 @@ pub fn main_with(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// Like [`main_with`], with the text that `--version` prints after the program's name.
 pub fn main_with_version(version: &str, arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    run_standard(version, arguments.into_iter().collect())
+}
+
+/// Not generic and never inlined, or each calling crate would compile the simulated world again.
+#[inline(never)]
+fn run_standard(version: &str, arguments: Vec<OsString>) -> ExitCode {
     let versioned = definition::<Cli>(PROGRAM).version(version.to_owned());
-    let (Cli { command }, json) = parse(versioned, arguments.into_iter().collect());
+    let (Cli { command }, json) = parse(versioned, arguments);
     let simulation = standard::simulation();
     end(match command {
         Command::SharedCommand(runs) => run_one(&simulation, runs, json),
