@@ -11,7 +11,7 @@ use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
-use crate::support::load;
+use crate::support::{load, wait_until};
 
 /// Runs a `chronon cluster` subcommand against `nodes`. Returns its JSON output or its error text.
 fn cluster_command(nodes: &[SocketAddr], words: &[&str]) -> Result<Value, String> {
@@ -174,4 +174,25 @@ fn forced_reconfiguration_lets_one_of_two_voters_continue_alone() {
         assert!(start.elapsed() < Duration::from_secs(30), "{:?}", members(&all[..1]));
     }
     assert_eq!(total(all.clone()), paid_in);
+}
+
+#[test]
+fn a_backup_fails_over_from_a_node_that_is_not_a_member() {
+    let folder = Folder::new("backup-failover");
+    let mut cluster =
+        LocalCluster::at(Path::new(CHRONON), folder.path(), 2).unwrap().founded_with(1).for_events();
+    cluster.format_all().unwrap();
+    cluster.start_all().unwrap();
+    let backup = |nodes: &[usize], timeout: &str| {
+        let servers: Vec<String> = nodes.iter().map(|node| cluster.grpc_address(*node).to_string()).collect();
+        let mut command = Command::new(CHRONON);
+        command.args(["cluster", "backup", "--timeout", timeout, "--server", &servers.join(",")]);
+        command.arg(folder.path().join("backup")).output().unwrap()
+    };
+    wait_until("the second node refuses calls", || {
+        String::from_utf8_lossy(&backup(&[1], "500ms").stderr).contains("is not a member")
+    });
+    let output = backup(&[1, 0], "30s");
+    assert!(output.status.success(), "{output:?}");
+    assert!(folder.path().join("backup").exists());
 }
