@@ -1,5 +1,5 @@
-//! Draws a violation as text: one lane per process, with operations as intervals on a shared time
-//! axis.
+//! Draws a linearizability violation as text: one lane per process, with operations as intervals on
+//! a shared time axis.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

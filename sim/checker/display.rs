@@ -1,4 +1,7 @@
-//! Display text for model states, with placeholders for values.
+//! Builds the text that describes an object's state, such as a queue's contents, in a report of a
+//! linearizability violation.
+//!
+//! Models know values only by number, so the text has placeholders that the caller fills in.
 
 use std::fmt;
 

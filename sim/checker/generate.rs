@@ -1,5 +1,5 @@
-//! Generates benchmark histories of a simulated object that is correct, or gives one wrong
-//! response.
+//! Generates input for benchmarks of the linearizability checker: histories of a simulated object
+//! that is correct, or gives one wrong response.
 
 use super::history::{EventKind, History, HistoryError};
 use super::value::Value;

@@ -1,4 +1,5 @@
-//! The values in histories: JSON with integers as the only numbers.
+//! The type of the arguments and results of operations in a history that is checked for
+//! linearizability: JSON with integers as the only numbers.
 
 use std::collections::BTreeMap;
 use std::fmt;

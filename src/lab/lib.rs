@@ -1,4 +1,5 @@
-//! Benchmarks, the crash test, and local clusters of real processes.
+//! Tools that measure and test Chronon on a real machine: `chronon bench`, `chronon crash-test`,
+//! and the local clusters of processes that they start.
 
 pub mod bench;
 pub mod crash_test;

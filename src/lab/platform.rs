@@ -1,5 +1,5 @@
-//! The lab's Linux-only facilities. On other systems, the commands that need them fail with a clear
-//! error.
+//! Linux-only system facilities that benchmarks and the crash test use. On other systems, the
+//! commands that need them fail with a clear error.
 
 use rustix::fs::OFlags;
 

@@ -1,4 +1,5 @@
-//! The bank model: accounts, and transfers between them that never overdraw.
+//! The sequential specification of a bank, for the linearizability checker: accounts, and transfers
+//! between them that never overdraw.
 
 use super::bank_op::{Account, BankOp};
 use super::bank_paths::ways;

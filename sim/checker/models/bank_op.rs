@@ -1,4 +1,4 @@
-//! The operations of the bank model.
+//! The operations of a bank history, as the linearizability checker's bank model takes them.
 
 /// An account, as an index that the caller assigns.
 pub type Account = usize;

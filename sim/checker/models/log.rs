@@ -1,4 +1,5 @@
-//! The log model: appended values keep their offsets permanently.
+//! The sequential specification of a log, for the linearizability checker: appended values keep
+//! their offsets permanently.
 
 use super::log_order::{self, SharedLog};
 use super::operations::LogOp;

@@ -1,4 +1,4 @@
-//! Decides log histories in O(n log n), without a search.
+//! Decides whether a history of a log is linearizable, in O(n log n), without a search.
 //!
 //! Results carry offsets, so the order of all answered appends is known. Unanswered appends fill
 //! the remaining offsets. An offset that was read takes the latest append of that value that is

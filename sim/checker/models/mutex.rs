@@ -1,4 +1,5 @@
-//! The mutex model: free or held. Any process may release it.
+//! The sequential specification of a mutex, for the linearizability checker: free or held. Any
+//! process may release it.
 
 use crate::checker::display::Shown;
 use crate::checker::model::Model;

@@ -1,4 +1,4 @@
-//! The FIFO queue model.
+//! The sequential specification of a FIFO queue, for the linearizability checker.
 
 use super::operations::QueueOp;
 use super::queue_order;

@@ -1,4 +1,5 @@
-//! Decides queue histories with unique values in O(n log n), without a search.
+//! Decides whether a queue history with unique values is linearizable, in O(n log n), without a
+//! search.
 //!
 //! Each value has an enqueue interval and a dequeue interval, and values leave in the order in
 //! which they enter. Value `a` must precede `b` if its enqueue returned before that of `b` was

@@ -1,4 +1,4 @@
-//! The compare-and-set register model.
+//! The sequential specification of a compare-and-set register, for the linearizability checker.
 
 use super::operations::{Held, RegisterOp, UNSET};
 use super::register_zones;

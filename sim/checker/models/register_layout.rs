@@ -1,4 +1,5 @@
-//! Orders the blocks of a register history in time, and finds gaps for failed compare-and-sets.
+//! Builds a linearization of a register history: orders its blocks (groups of operations) in time,
+//! and finds gaps for failed compare-and-sets.
 //!
 //! [`super::register_zones`] defines blocks and argues why this order is a linearization.
 

@@ -1,4 +1,5 @@
-//! Decides register histories with unique values in O(n log n), without a search.
+//! Decides whether a register history with unique values is linearizable, in O(n log n), without a
+//! search.
 //!
 //! The operations on one value form a cluster: its writer, its reads, and the compare-and-set that
 //! replaces it. A compare-and-set links the old value to the new one, so values form *blocks*. A

@@ -1,4 +1,5 @@
-//! The `kv-append` model: a string with get, put and append.
+//! The sequential specification `kv-append` for the linearizability checker: a string with get, put
+//! and append.
 
 use super::operations::TextOp;
 use super::text_visibility::ObservedText;

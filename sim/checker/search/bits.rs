@@ -1,4 +1,5 @@
-//! A bit set of slots, which allocates only for slots of 64 and above.
+//! A set of small integers (slots) for the linearizability search, stored as bits. It allocates
+//! only for slots of 64 and above.
 
 /// A set of small numbers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Ord, PartialOrd)]

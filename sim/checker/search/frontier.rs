@@ -1,4 +1,5 @@
-//! The search frontier: the configurations (partial linearizations) that no other one dominates.
+//! Stores the candidates of the linearizability search (its frontier): the partial linearizations,
+//! called configurations, that no other candidate makes redundant.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Selects the operations that the search must try before a response.
+//! Prunes the linearizability search: selects the concurrent operations that it must try to order
+//! before the operation whose response comes next.
 
 use super::bits::Bits;
 use super::timeline::Timeline;

@@ -1,4 +1,4 @@
-//! Checks a suffix of a history on its own, starting from an unknown state.
+//! Checks whether a suffix of a history is linearizable on its own, starting from an unknown state.
 
 use crate::checker::display::Shown;
 use crate::checker::model::{Model, Timed};

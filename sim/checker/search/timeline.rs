@@ -1,4 +1,5 @@
-//! A history, preprocessed for the search.
+//! Preprocesses a history of invocations and responses into the form that the linearizability
+//! search reads.
 
 use super::unanswered::{Event, Kinds, LastUses, events};
 use crate::checker::model::{Model, Timed};

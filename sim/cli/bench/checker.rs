@@ -62,11 +62,15 @@ pub(super) fn run(args: &CheckerArgs, json: bool) -> Result<u8, String> {
         command.args(["--histories", &args.histories.to_string()]);
         let output = command.output().map_err(|error| format!("{}: {error}", program.display()))?;
         if !output.status.success() {
-            return Err(format!("row {row} failed: {}", String::from_utf8_lossy(&output.stderr).trim()));
+            return Err(format!(
+                "the process that measures row {row} of the checker benchmark failed: {}",
+                String::from_utf8_lossy(&output.stderr).trim()
+            ));
         }
         let text = String::from_utf8_lossy(&output.stdout);
-        let figures: serde_json::Value =
-            serde_json::from_str(&text).map_err(|error| format!("row {row}: {error}"))?;
+        let figures: serde_json::Value = serde_json::from_str(&text).map_err(|error| {
+            format!("the result of row {row} of the checker benchmark is not valid JSON: {error}")
+        })?;
         if json {
             println!("{figures}");
         } else {

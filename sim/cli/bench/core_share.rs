@@ -1,4 +1,5 @@
-//! Measures the share of a run's time that the nodes take, as opposed to the simulator.
+//! Measures the simulator's overhead: how a simulation's CPU time divides between the code of the
+//! simulated nodes and the simulator itself.
 //!
 //! The nodes' inputs are recorded and then replayed without the simulated world. Times are thread
 //! CPU times, so other processes do not count.

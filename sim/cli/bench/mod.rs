@@ -1,5 +1,5 @@
-//! `chronon-sim bench`: measures the simulator on three nodes at 100 requests per simulated second,
-//! with all oracles on.
+//! `chronon-sim bench`: measures the simulator's speed and memory use. It simulates three nodes at
+//! 100 requests per simulated second, with all invariant checks (oracles) on.
 
 mod checker;
 mod core_share;
@@ -89,11 +89,13 @@ fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
         println!(
             "{steps_rate:.0} steps a second, {time_rate:.0} simulated seconds a second, {forks:.0} forks a second"
         );
-        println!("{steps} steps, {requests:.0} requests a simulated second, all oracles on");
+        println!(
+            "{steps} steps, {requests:.0} requests a simulated second, all oracles on (oracles check invariants; a fork is a copy of a running simulation)"
+        );
         let percent = |share: CoreShare| 100.0 * share.fraction();
         println!(
-            "the nodes' own code takes {:.0}% of the time here, {:.0}% in seeds 1 to {share_seeds} of \
-             a swarm; the rest is the simulator's",
+            "share of CPU time spent in the simulated nodes' own code, as opposed to the simulator: \
+             {:.0}% in this benchmark's workload, {:.0}% in the randomized runs of seeds 1 to {share_seeds}",
             percent(quiet),
             percent(seeds),
         );

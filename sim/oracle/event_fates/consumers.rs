@@ -237,7 +237,7 @@ impl Consumers {
         if grant.op > self.since && seq < self.start && !self.is_revived(seq) {
             let what = format!(
                 "expected no delivery from before a seek's position, but event {seq} was delivered at \
-                 op {} after a seek to {} at op {}",
+                 op {} after a seek to position {} at op {}",
                 grant.op, self.start, self.since
             );
             return Err(Broken::new("GenerationHolds", what));
@@ -407,7 +407,7 @@ impl Consumers {
         {
             let what = format!(
                 "expected the delivery of event {seq} never to return to an earlier state, but it went \
-                 from {before:?} to {state:?}"
+                 from state {before:?} to state {state:?}"
             );
             return Err(Broken::new("TerminalStays", what));
         }
@@ -426,7 +426,7 @@ impl Consumers {
         if !goes_on && !is_over && !has_expired {
             let what = format!(
                 "expected unacknowledged delivery attempt {attempt} of event {seq} to stay with its \
-                 consumer until {until}, but it is {state:?}"
+                 consumer until its deadline {until}, but it ended early and is now in state {state:?}"
             );
             return Err(Broken::new("OwnerOnly", what));
         }
@@ -452,7 +452,8 @@ impl Consumers {
         }
         if view.is_paused != self.pauses.pauses() {
             let what = format!(
-                "expected consumer group {} to report paused = {}, but it reports {}",
+                "expected consumer group {} to report paused = {}, as the logged pause and \
+                 resume commands imply, but it reports paused = {}",
                 view.name,
                 self.pauses.pauses(),
                 view.is_paused
@@ -462,7 +463,7 @@ impl Consumers {
         if view.floor < self.start {
             let what = format!(
                 "expected a seek to move the floor (oldest unfinished position), but consumer group {} \
-                 has its floor at {} after a seek to {}",
+                 has its floor at position {} after a seek to position {}",
                 view.name, view.floor, self.start
             );
             return Err(Broken::new("GenerationHolds", what));
@@ -476,8 +477,8 @@ impl Consumers {
         if self.dropped_before + self.dropped.len() as u64 > view.dead_dropped {
             let what = format!(
                 "expected each finished event to be acknowledged or counted as a dropped dead letter, \
-                 but consumer group {} finished {:?} unacknowledged and its count of dropped dead \
-                 letters is {}",
+                 but consumer group {} finished the events {:?} without an acknowledgement and \
+                 counts only {} dropped dead letters",
                 view.name, self.dropped, view.dead_dropped
             );
             return Err(Broken::new("NeverSilent", what));
@@ -514,7 +515,7 @@ pub(super) fn check_keys(
         {
             let what = format!(
                 "expected event {earlier} of ordering key {key} to be finished first in consumer group \
-                 {group}, but the later event {seq} is {state:?}"
+                 {group}, but the later event {seq} is already being delivered (state {state:?})"
             );
             return Err(Broken::new("KeyOrder", what));
         }

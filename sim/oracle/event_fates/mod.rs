@@ -122,7 +122,7 @@ impl Oracle for EventFates {
                         let executed = executed.iter().map(logged).collect::<Vec<_>>().join(" or ");
                         let outcome = summary::outcome(outcome);
                         let what = format!(
-                            "expected a reply that matches the log ({executed}), but the client received \
+                            "expected the reply to a command to match its outcome in the log ({executed}), but the client received \
                              {outcome} at op {op}"
                         );
                         found.push(Violation::new("ReplyOnlyCommitted", what).of(*group));

@@ -141,7 +141,8 @@ impl Model {
                 if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
                     let what = format!(
                         "expected a change of schedule {schedule} that requires revision {revision:?} \
-                         to be rejected, but it was accepted at (revision, paused) {before:?}"
+                         to be rejected, but it was accepted although the schedule is at another revision: \
+                         its (revision, paused) was {before:?}"
                     );
                     return Err(Broken::new("PlannedOnce", what));
                 }
@@ -280,7 +281,7 @@ impl Model {
                 let known = topic.names.get(&event);
                 if let Some(own) = known.map(|known| known.offset).filter(|own| *own != offset) {
                     let what = format!(
-                        "expected cancelling {event:?} to cancel event {own}, but it cancelled event \
+                        "expected cancelling message id {event:?} to cancel event {own}, but it cancelled event \
                          {offset}"
                     );
                     return Err(Broken::new("OwnerOnly", what));
@@ -455,7 +456,8 @@ impl Model {
                             _ => "no event".to_owned(),
                         };
                         let what = format!(
-                            "expected a query for {event:?} to return event {}, but it returned {found}",
+                            "expected a lookup of message id {event:?} to return event {}, but it \
+                             returned {found}",
                             known.offset
                         );
                         return Err(Broken::new("NeverSilent", what));

@@ -94,7 +94,7 @@ impl Plans {
                             "PlannedOnce",
                             format!(
                                 "expected new occurrences only where an active recurring schedule left \
-                                 off, but a batch for {schedule} after {after_ms} ms at revision \
+                                 off, but a batch for schedule {schedule} after {after_ms} ms at revision \
                                  {revision} was accepted while the schedule's (revision, planned \
                                  until, paused) is {other:?}"
                             ),
@@ -141,8 +141,9 @@ impl Plans {
                 let (expected, actual) =
                     if must { ("to request", "does not") } else { ("not to request", "does") };
                 let what = format!(
-                    "expected recurring schedule {name} of topic {topic} {expected} its next batch of \
-                     occurrences at time {woken}, but it {actual}"
+                    "a recurring schedule must request more occurrences once half of its last batch is due, \
+                     and never while paused or finished: expected schedule {name} of topic {topic} \
+                     {expected} its next batch of occurrences at time {woken}, but it {actual}"
                 );
                 return Err(Broken::new("PlannedOnce", what));
             }
@@ -158,8 +159,8 @@ impl Schedule {
         match self.planned.iter().find(stays) {
             Some((offset, due)) => {
                 let what = format!(
-                    "expected the change of recurring schedule {name} at {now} to cancel occurrence \
-                     {offset}, due at {due}, but it remains scheduled"
+                    "expected the change of recurring schedule {name} at time {now} to cancel occurrence \
+                     {offset}, due at time {due}, but it remains scheduled"
                 );
                 Err(Broken::new("PlannedOnce", what))
             }

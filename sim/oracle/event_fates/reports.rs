@@ -170,13 +170,14 @@ impl History {
         let own = |offset: &&u64| self.offsets.get(name).is_some_and(|offsets| offsets.contains(offset));
         if let Some(offset) = cancelled.iter().find(|offset| !own(offset)) {
             return Err(untrue(format!(
-                "expected cancelling {name:?} to affect only that message id, but it cancelled event \
+                "expected cancelling message id {name:?} to affect only that id, but it cancelled event \
                  {offset}, which has another id"
             )));
         }
         match self.of(name).find(|(offset, event)| event.waits(now) && Some(*offset) != spared) {
             Some((offset, _)) => Err(untrue(format!(
-                "expected all events of {name:?} to be cancelled, but event {offset} is still scheduled"
+                "expected a cancel or replace to cancel all scheduled events with message id {name:?}, but \
+                 event {offset} is still scheduled"
             ))),
             None => Ok(()),
         }
@@ -209,14 +210,17 @@ impl History {
                         let checked = self.check(event, report, (topic, now));
                         let expected = "expected the event's reported status to match the log";
                         checked.map_err(|why| {
-                            untrue(format!("{event_name:?}, event {offset}: {expected}, but it {why}"))
+                            untrue(format!(
+                                "message id {event_name:?}, event {offset}: {expected}, but it {why}"
+                            ))
                         })?;
                     }
                     Some(_) => {}
                     None if named.more => {}
                     None if is_owed => {
                         return Err(untrue(format!(
-                            "expected the report for {event_name:?} to list event {offset}, but it does not"
+                            "expected the status report for message id {event_name:?} to list event \
+                             {offset}, but it does not"
                         )));
                     }
                     None => forgotten.push((event_name.clone(), offset)),
@@ -239,7 +243,10 @@ impl History {
             _ => !event.is_cancelled && !event.waits(now),
         };
         if !is_true {
-            return Err(format!("is reported as {} while the log shows {event:?}", status.word()));
+            return Err(format!(
+                "is reported with status {}, which contradicts the due time or cancellation in the log: {event:?}",
+                status.word()
+            ));
         }
         let seq = match report.view.state {
             EventState::Ready { seq } | EventState::Expired { seq } => Some(seq),
@@ -256,7 +263,8 @@ impl History {
             let delivery = groups.get(group).cloned().unwrap_or_default();
             if !delivery.explains(*status) || delivery.settled_as.is_some_and(|settled| settled != *status) {
                 return Err(format!(
-                    "is reported as {} in consumer group {group} while the log shows {delivery:?}",
+                    "is reported with status {} in consumer group {group}, which contradicts that group's \
+                     acknowledgements and discards in the log: {delivery:?}",
                     status.word()
                 ));
             }
@@ -277,7 +285,8 @@ impl History {
         });
         if !is_true || status == EventStatus::Processed && is_lost {
             return Err(format!(
-                "is reported as {} while the log shows the deliveries {groups:?}",
+                "is reported with overall status {}, which contradicts the outcomes of its deliveries; the \
+                 log shows, by consumer group: {groups:?}",
                 status.word()
             ));
         }

@@ -45,7 +45,7 @@ impl Sources {
                 let is_over = known.refused.get(&grant.seq).is_some_and(|last| grant.op < *last);
                 if !known.seqs.contains(&grant.seq) && !known.said.cover(grant) && !is_over {
                     let what = format!(
-                        "expected event {} from {source:?} to be accepted on its first arrival, but it \
+                        "expected event {} from source partition {source:?} to be accepted on its first arrival, but it \
                          was dropped as already forwarded",
                         grant.seq
                     );
@@ -57,7 +57,7 @@ impl Sources {
                 compared.fate(EventFate::Forwarded);
                 if !known.seqs.insert(grant.seq) {
                     let what = format!(
-                        "expected event {} from {source:?} to be forwarded once, but it was accepted \
+                        "expected event {} from source partition {source:?} to be forwarded once, but it was accepted \
                          twice",
                         grant.seq
                     );

@@ -114,7 +114,7 @@ impl Topic {
                     return Err(Broken::new(
                         "DedupHolds",
                         format!(
-                            "expected {:?} to be reported as a duplicate, but it was accepted again",
+                            "expected the already used message id {:?} to be reported as a duplicate, but it was accepted again",
                             event.name
                         ),
                     ));
@@ -141,8 +141,8 @@ impl Topic {
                     let original =
                         known.map_or_else(|| "unknown".to_owned(), |known| format!("event {}", known.offset));
                     let what = format!(
-                        "expected a duplicate to name the original, but {:?} is reported as event \
-                         {offset} and the original is {original}",
+                        "expected the reply to a duplicate publish to name the original event, but for message \
+                         id {:?} it names event {offset} and the original is {original}",
                         event.name
                     );
                     return Err(Broken::new("DedupHolds", what));
@@ -211,8 +211,9 @@ impl Topic {
             let due = self.due.get(&offset).copied().unwrap_or(u64::MAX);
             let granted = times.get(&delivery.grant.op).copied().unwrap_or_default();
             if granted < due {
-                let what =
-                    format!("expected event {offset} to wait until {due}, but it was delivered at {granted}");
+                let what = format!(
+                    "expected event {offset} to wait until its due time {due}, but it was delivered at time {granted}"
+                );
                 return Err(Broken::new("NeverEarly", what));
             }
             compared.expiry += 1;
@@ -260,7 +261,7 @@ impl Topic {
         if (of_seq, of_offset) != (offset, seq) {
             let what = format!(
                 "expected each event to have one position in the delivery order, but event {offset} is \
-                 at position {seq}; earlier it was at {of_offset}, and position {seq} held event \
+                 at position {seq}; earlier it was at position {of_offset}, and position {seq} held event \
                  {of_seq}"
             );
             return Err(Broken::new("FireOnce", what));
@@ -398,7 +399,7 @@ impl Topic {
             }
             if row.at.as_nanos() < due {
                 return broken(format!(
-                    "expected event {} to wait until {due}, but it is listed as ready since {}",
+                    "expected event {} to wait until its due time {due}, but it is listed as ready since {}",
                     row.offset, row.at
                 ));
             }
@@ -414,7 +415,7 @@ impl Topic {
         if rows.first().is_some_and(|row| row.seq != partition.first_seq) {
             return broken(format!(
                 "expected the oldest retained event at the reported position {}, but the list starts at \
-                 {}",
+                 position {}",
                 partition.first_seq, rows[0].seq
             ));
         }
@@ -428,8 +429,8 @@ impl Topic {
         let since = rows.iter().find(|row| row.at >= middle.at);
         if found.first() != since {
             return broken(format!(
-                "expected the events retained since {} to start at position {:?}, but they start at \
-                 {:?}",
+                "expected the events retained since time {} to start at position {:?}, but they start at \
+                 position {:?}",
                 middle.at,
                 since.map(|row| row.seq),
                 found.first().map(|row| row.seq)
@@ -443,8 +444,8 @@ impl Topic {
             return Err(Broken::new(
                 "TerminalStays",
                 format!(
-                    "expected only a scheduled event to be {what}, but event {offset} was already ready \
-                     or cancelled"
+                    "an operation that is valid only for scheduled events succeeded: the event was {what}, \
+                     but event {offset} was already ready or cancelled"
                 ),
             ));
         }
@@ -464,7 +465,8 @@ impl Topic {
         let cancelled = self.cancelled.len() as u64;
         if partition.next_offset != self.accepted || waited != partition.scheduled + cancelled {
             let what = format!(
-                "expected the event counts to add up, but of {} accepted (next offset {}), {} are \
+                "expected each accepted event of the topic to be counted exactly once, but the counts do \
+                 not add up: of {} accepted (next offset {}), {} are \
                  restored message ids, {} became ready, {cancelled} were cancelled and {} are scheduled",
                 self.accepted,
                 partition.next_offset,
@@ -495,7 +497,9 @@ impl Topic {
             EventState::Ready { seq } => {
                 compared.never_early += 1;
                 if !is_due {
-                    let what = format!("expected {event:?} to wait until {due}, but it is ready at {now}");
+                    let what = format!(
+                        "expected event {event:?} to wait until its due time {due}, but it is ready at time {now}"
+                    );
                     return Err(Broken::new("NeverEarly", what));
                 }
                 self.check_not_cancelled(known.offset, compared)?;
@@ -512,15 +516,16 @@ impl Topic {
         };
         if !may_be {
             let what = format!(
-                "expected a valid state change for {event:?}, due at {due}, but it is {:?} after {:?}",
+                "expected event {event:?}, due at time {due}, to change state only as its life cycle \
+                 allows, but it is in state {:?} after state {:?}",
                 view.state, known.state
             );
             return Err(Broken::new("OwnerOnly", what));
         }
         if view.state == EventState::Scheduled && due <= woken {
             let what = format!(
-                "expected {event:?} to become ready at {due}, but it is still scheduled after a timer \
-                 wake-up at {woken}"
+                "expected event {event:?} to become ready at its due time {due}, but it is still scheduled after a timer \
+                 wake-up at time {woken}"
             );
             return Err(Broken::new("NeverSilent", what));
         }
@@ -528,7 +533,8 @@ impl Topic {
         let in_hand = |state: &DeliveryState| is_in_progress(state) || *state == DeliveryState::Buffered;
         if let Some((group, state)) = view.deliveries.iter().find(|(_, state)| is_over && in_hand(state)) {
             let what = format!(
-                "expected {event:?} to expire by {woken}, but it is {state:?} in consumer group {group}"
+                "expected event {event:?} to expire by time {woken}, but it is still pending (state \
+                 {state:?}) in consumer group {group}"
             );
             return Err(Broken::new("ExpiryHolds", what));
         }
@@ -586,7 +592,7 @@ impl Topic {
                     let what = format!(
                         "expected all events below the floor (oldest unfinished position) to be \
                          finished, but consumer group {} has its floor at {} and event {seq} is \
-                         {state:?}",
+                         unfinished (state {state:?})",
                         view.name, view.floor
                     );
                     return Err(Broken::new("FloorContiguous", what));
@@ -601,7 +607,7 @@ impl Topic {
                 if count > most {
                     let what = format!(
                         "expected the unacknowledged deliveries of consumer {member:?} in consumer \
-                         group {} to stay within {most}, but it has {count}",
+                         group {} to stay within its credit limit of {most}, but it has {count}",
                         view.name
                     );
                     return Err(Broken::new("CreditRespected", what));

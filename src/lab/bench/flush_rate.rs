@@ -1,4 +1,5 @@
-//! Measures the raw disk: 4 KiB writes to a preallocated file, each followed by fdatasync.
+//! Measures the disk's own rate and latency of durable writes, as a baseline for benchmarks: 4 KiB
+//! writes to a preallocated file, each followed by fdatasync.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;

@@ -73,7 +73,10 @@ impl ProcessorTimes {
 impl fmt::Display for HostLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { flush_before, flush_after, host_took, spoiled } = self;
-        write!(f, "Raw 4 KiB write and fdatasync: before {flush_before}; after {flush_after}")?;
+        write!(
+            f,
+            "Raw 4 KiB write and fdatasync, without Chronon: before the benchmark {flush_before}; after it {flush_after}"
+        )?;
         if let Some(took) = host_took.filter(|took| *took >= STEAL_REPORTED_MIN) {
             write!(
                 f,
@@ -82,7 +85,9 @@ impl fmt::Display for HostLoad {
             )?;
         }
         if *spoiled {
-            f.write_str("\nThe disk is busy or slow (p50 above 0.3 ms): these results are unreliable.")?;
+            f.write_str(
+                "\nThe disk is busy or slow (fdatasync p50 above 0.3 ms): these results are unreliable.",
+            )?;
         }
         Ok(())
     }

@@ -1,6 +1,8 @@
-//! `chronon bench`: benchmarks of this build on this machine, and the `cluster` benchmark itself.
+//! The `chronon bench` command, which measures Chronon's throughput and latency on this machine.
 //!
-//! The throughput benchmarks also measure the raw disk in the same run, for comparison.
+//! This file dispatches the subcommands. It also implements `bench cluster`, which measures writes
+//! and reads on three local nodes. The throughput benchmarks also time plain disk writes in the
+//! same run, as a baseline.
 
 mod baseline;
 mod closed_loop;
@@ -111,7 +113,7 @@ fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
         let (connections, span) = (args.connections.min(*window), Duration::from_secs(args.seconds));
         let chronon = load::measure(cluster.addresses(), *window, connections, span).with_context(|| {
             format!(
-                "{window} in flight; the benchmark failed; its temporary cluster was in {}",
+                "the write benchmark failed with {window} requests in flight; its temporary cluster was in {}",
                 folder.0.display()
             )
         })?;
@@ -158,6 +160,8 @@ fn text(rows: &[Row], machine: HostLoad) -> String {
     }
     format!(
         "Three local nodes. 256-byte writes, durable on a quorum before each reply; linearizable reads spread over all nodes.\n{table}\n\
+         Each latency column belongs to the rate on its left. The last three columns need --baseline: \
+         that program's writes, and Chronon's write rate divided by that program's.\n\
          {machine}"
     )
 }

@@ -113,11 +113,11 @@ async fn measure(args: &PublishArgs, servers: &[String]) -> anyhow::Result<Measu
     let (span, names) = (Duration::from_secs(args.seconds), Arc::new(AtomicU64::new(0)));
     eprintln!("measuring events published one by one ...");
     let one_by_one = one_by_one(&channels, args.window, span, &names).await?;
-    eprintln!("measuring publish latency at a tenth of the peak rate ...");
+    eprintln!("measuring publish latency at a tenth of the rate just reached ...");
     let tenth = at_a_tenth(&channels[0], one_by_one.per_second / 10.0, span).await?;
-    eprintln!("in batches ...");
+    eprintln!("measuring events published in batches ...");
     let in_batches = in_batches(&channels, args, span, &names).await?;
-    eprintln!("deliveries ...");
+    eprintln!("measuring delivery to one consumer group ...");
     let delivered = deliveries(&channels, names.load(Ordering::Relaxed), span).await?;
     let rows = vec![
         Row { what: format!("published one by one, {} in flight", args.window), figure: one_by_one },
@@ -304,8 +304,10 @@ fn shown(rows: &[Row], to_flush: f64, shared_ms: f64, machine: HostLoad) -> Repo
     }
     let text = format!(
         "Three local nodes, events of {PAYLOAD_BYTES} bytes, durable on a quorum before each reply.\n{table}\n\
-         p99 at a tenth of the peak is {to_flush:.1} times that of a raw flush.\n\
-         With three threads that only flush, the p99 wait for durability is {shared_ms:.2} ms.\n{machine}"
+         \"at a tenth of that\": single publishes at a fixed rate, a tenth of the peak rate in the row above.\n\
+         \"delivered and acknowledged\": one consumer group receives the events; its latency is that of an acknowledgement.\n\
+         The p99 publish latency at a tenth of the peak rate is {to_flush:.1} times the p99 of a raw flush (a 4 KiB write and fdatasync, without Chronon).\n\
+         Disk baseline: while three threads write and fdatasync at once, as the three nodes do, the p99 wait for durability is {shared_ms:.2} ms.\n{machine}"
     );
     let rows: Vec<serde_json::Value> =
         rows.iter().map(|Row { what, figure }| json!({ "what": what, "figure": figure })).collect();

@@ -99,7 +99,10 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Report> {
     }
     let ms = |span: Duration| span.as_secs_f64() * 1000.0;
     let text = format!(
-        "{} accounts, a snapshot of {:.1} MB\n{table}\nfrozen in {:.3} ms, released in {:.1} ms; written in one step it takes {:.0} ms; restored in {:.0} ms",
+        "Demo bank with {} accounts, a snapshot of {:.1} MB\n{table}\n\
+         A transfer is one bank command. The snapshot is written in pieces, with one transfer after each piece.\n\
+         The state was frozen in {:.3} ms for the snapshot, and the frozen copy was released in {:.1} ms.\n\
+         Without pauses for commands, the snapshot is written in one step in {:.0} ms; it is restored in {:.0} ms.",
         args.accounts,
         body.len() as f64 / 1e6,
         ms(frozen_in),

@@ -1,4 +1,4 @@
-//! Parsers for the time flags of benchmarks.
+//! Parsers for the durations that `chronon bench` flags take, such as `--seconds 30s`.
 
 /// Parses the `--seconds` of a benchmark.
 pub(super) fn bench_seconds(text: &str) -> Result<u64, chronon_text::Error> {

@@ -1,4 +1,5 @@
-//! The timing of the crash test's kills, and the power cuts or shell commands around them.
+//! Decides when `chronon crash-test` kills the node, and runs the simulated power cuts or shell
+//! commands around each kill.
 
 use std::process::Command;
 use std::time::Duration;

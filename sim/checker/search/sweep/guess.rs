@@ -1,4 +1,5 @@
-//! Explains a response with the operation sets that [`Model::ways`] guesses.
+//! A shortcut in the linearizability search: tries the sets of operations that the model guesses
+//! ([`Model::ways`]) could have led to a response.
 
 use std::collections::{BTreeMap, VecDeque};
 

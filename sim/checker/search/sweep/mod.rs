@@ -1,4 +1,5 @@
-//! One pass of the search frontier through a history, event by event.
+//! Runs one pass of the linearizability search: updates the candidate orders of operations (the
+//! frontier) at each event of a history.
 
 mod guess;
 

@@ -1,5 +1,7 @@
-//! Descriptions of the journal's flushes and of their damage, as reported by recovery and
-//! inspection.
+//! The report types of a journal inspection or recovery: the records found on disk, and any damage.
+//!
+//! The journal is a node's write-ahead log. It is written in flushes: a flush is one checksummed
+//! batch of records, with a head that lists them and a body that holds their bytes.
 
 use alloc::vec::Vec;
 
@@ -9,14 +11,14 @@ use crate::engine::journal::flush::{DirectoryLine, Found, Named};
 use crate::engine::journal::record::Record;
 use crate::types::{CommitIndex, GroupId, Op, Ordinal};
 
-/// A flush with an intact head.
+/// A flush (one checksummed batch of records) whose head is intact.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct InspectedFlush {
     /// The slot of the segment's file.
     pub slot: u32,
     /// The offset in that file.
     pub offset: u64,
-    /// The length.
+    /// The flush's length in bytes.
     pub bytes: u64,
     /// The flush's sequence number.
     pub number: u64,

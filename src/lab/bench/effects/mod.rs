@@ -70,10 +70,10 @@ pub fn run(args: &EffectsArgs) -> anyhow::Result<Report> {
 }
 
 async fn measure(args: &EffectsArgs, servers: Vec<String>) -> anyhow::Result<Measured> {
-    let sink = Sink::start().await.context("cannot listen for posts")?;
+    let sink = Sink::start().await.context("cannot start the benchmark's webhook receiver")?;
     let events = Events::connect(servers, TIMEOUT).await?;
     make_endpoint(&events, &sink, args.window).await?;
-    eprintln!("plain posts ...");
+    eprintln!("measuring the baseline: HTTP POSTs sent directly to the webhook receiver ...");
     let plain = plain_posts(args, &sink).await?;
     sink.tally()?;
     eprintln!("measuring events that are published and then posted by a webhook endpoint ...");
@@ -157,7 +157,7 @@ async fn in_flight(
     for latency in lanes.iter().flatten() {
         all.record(u64::try_from(latency.as_nanos())?)?;
     }
-    Figure::of(&all, took).context("no event arrived")
+    Figure::of(&all, took).context("no event reached the benchmark's webhook receiver")
 }
 
 fn shown(window: u32, measured: &Measured, machine: HostLoad) -> Report {
@@ -173,9 +173,10 @@ fn shown(window: u32, measured: &Measured, machine: HostLoad) -> Report {
     }
     let ratio = posted.per_second / plain.per_second;
     let text = format!(
-        "Three local nodes, events of {} bytes, {window} in flight, timed until they reach the receiver, which shares a thread with the sender.\n\
+        "Three local nodes, events of {} bytes, {window} in flight, timed until they reach the webhook receiver, which shares a thread with the sender.\n\
          {table}\nPlain posts are the baseline: HTTP POSTs sent directly to the receiver, without Chronon.\n\
-         The endpoint reaches {ratio:.2} of the rate of plain posts. All {keys} events arrived, each with its own idempotency key; repeated posts: {repeats}.\n\
+         In the second row, each event is published to Chronon, and a webhook endpoint posts it to the receiver.\n\
+         Delivery through Chronon reaches {ratio:.2} of the rate of plain posts. All {keys} events arrived, each with its own idempotency key; repeated posts: {repeats}.\n\
          {machine}",
         PAYLOAD.len()
     );

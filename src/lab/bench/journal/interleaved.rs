@@ -1,5 +1,5 @@
-//! Alternates between measuring the journal and the raw disk, because the speed of a shared disk
-//! changes from second to second.
+//! Compares a journal benchmark with its baseline (similar work without Chronon). The two run
+//! alternately, because the speed of a shared disk changes from second to second.
 
 /// The medians over all rounds.
 #[derive(Clone, Copy, Debug)]

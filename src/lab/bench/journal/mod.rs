@@ -1,4 +1,5 @@
-//! `chronon bench journal`: measures the journal without a node, against the raw disk.
+//! `chronon bench journal`: measures the append and recovery speed of the journal (a node's
+//! write-ahead log), and compares it with plain file I/O on the same disk.
 
 mod interleaved;
 mod null_disk;
@@ -72,14 +73,26 @@ pub fn run(args: &JournalArgs) -> anyhow::Result<Report> {
     let mut rows = processor(span)?;
     let mut raw = [RawWrites::sequential(&folder.0)?, RawWrites::durable(&folder.0, FEW_WAITING)?];
     for backend in backends {
-        eprintln!("{backend} ...");
+        eprintln!("measuring the journal with the {backend} disk backend ...");
         rows.extend(on_disk(backend, &folder.0, span, &mut raw)?);
     }
     let machine = watch.end(&folder.0)?;
     let json = json!({ "rows": rows.iter().map(Row::as_json).collect::<Vec<_>>(), "machine": machine });
     let text = format!(
-        "The journal and the raw disk (the same I/O without Chronon) were measured alternately; all \
-         figures are medians.\n{}\n{machine}",
+        "The journal (a node's write-ahead log) was measured alternately with a baseline, \"raw\": similar \
+         work without Chronon.\n\
+         Compared figures are medians; ratio is the journal's speed divided by the baseline's.\n{}\n\
+         In a label, the text after \"raw:\" describes the row's baseline.\n\
+         processor: CPU cost of appending to a disk without latency. A flush is one batch of records. \
+         The baselines only hash, or hash and checksum, the same 1 MiB entries.\n\
+         appends: durable writes to the journal. The baseline overwrites a preallocated file: 4 KiB and \
+         an fdatasync for small appends, 1 MiB at a time for large ones.\n\
+         with an archive: the 1 MiB appends again, while the log is also copied into archive files.\n\
+         no large segments: the journal uses only small files, as on a disk that is short of space.\n\
+         recovery: reopening the journal that the nearest appends row above wrote. The baseline only \
+         reads the same bytes from the journal's files.\n\
+         new or reused memory: a new process must get its memory from the system; a repeat in one \
+         process reuses it.\n{machine}",
         table(&rows)
     );
     Ok(Report { text, json })

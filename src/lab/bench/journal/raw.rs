@@ -1,4 +1,5 @@
-//! Measures the raw disk: sequential direct I/O on preallocated files, without the journal.
+//! The baselines of `chronon bench journal`: sequential direct reads and writes of files, which
+//! show the speed of the disk without Chronon.
 
 use std::fs::{File, OpenOptions};
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! Measures recovery speed in journal bytes per second, against raw reads of the same bytes.
+//! Measures how fast a journal is recovered at startup, in bytes per second. The baseline only
+//! reads the same bytes from the journal's files.
 //!
 //! Each recovery continues the journal after the end that the previous one found.
 

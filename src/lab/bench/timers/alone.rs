@@ -1,5 +1,5 @@
-//! Measures the timer index on its own: the time to set, cancel, reschedule and expire a timer
-//! while many are pending, and the memory per timer.
+//! Benchmarks the timer index, which orders scheduled events by due time, without a node. Measures
+//! the time to set, cancel, reschedule and expire a timer, and the memory per timer.
 
 use std::time::Instant;
 
@@ -83,7 +83,7 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Allocations)> {
     let changed = usize::try_from(changed)?;
     anyhow::ensure!(
         done == changed && put_off == changed && expired == changed && timers.pending() == pending,
-        "expected {changed} of each, but {done} timers were cancelled, {put_off} rescheduled and {expired} expired"
+        "expected the timer benchmark to cancel, reschedule and expire {changed} timers each, but {done} timers were cancelled, {put_off} rescheduled and {expired} expired"
     );
     let alone =
         Alone { set_ns, set_in_batches_ns, cancel_ns, reschedule_ns, expire_ns, pending, resident_bytes };

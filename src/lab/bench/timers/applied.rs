@@ -127,7 +127,7 @@ impl Applied {
 
     pub(super) fn words(&self) -> String {
         format!(
-            "a scheduled event with its message id: {:.0} bytes resident; a snapshot of all: {:.1} MB, \
+            "memory for a scheduled event with its message id: {:.0} bytes resident; a snapshot of all events: {:.1} MB, \
              written in {:.2} s, restored in {:.2} s",
             self.bytes_each(),
             self.snapshot_bytes as f64 / 1e6,
@@ -192,7 +192,7 @@ impl Group {
         let commands: Vec<Command> = commands.iter().map(command).collect();
         self.apply_commands(&commands)?;
         let refused = self.executed.drain(..).find(|executed| !matches!(executed.outcome, Outcome::Done(_)));
-        anyhow::ensure!(refused.is_none(), "a command failed: {refused:?}");
+        anyhow::ensure!(refused.is_none(), "a command of the timer benchmark failed: {refused:?}");
         Ok(())
     }
 
@@ -240,7 +240,7 @@ impl Group {
         let restored_in = began.elapsed();
         anyhow::ensure!(
             restored.state() == self.executor.state(),
-            "the restored state differs from the original"
+            "the state restored from the benchmark's snapshot differs from the original"
         );
         Ok((body.as_slice().len(), written_in, restored_in))
     }

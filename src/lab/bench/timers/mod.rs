@@ -76,8 +76,10 @@ fn in_replica(args: &TimersArgs, alone: &Alone, applied: &Applied) -> String {
     let id_bytes = id_bytes(alone, applied);
     format!(
         "One replica, in memory: {} timers pending, due at any time within a year.\n{table}\n\
-         a timer in the index: {:.0} bytes resident\n{}\n\
-         a remembered message id: {id_bytes:.0} bytes resident; {:.1} million in a GiB",
+         The timer index orders scheduled events by due time. A complete command also includes decoding, \
+         deduplication and the reply.\n\
+         memory for a timer in the index: {:.0} bytes resident\n{}\n\
+         memory for a message id retained for deduplication: {id_bytes:.0} bytes resident; {:.1} million ids fit in a GiB",
         args.timers,
         alone.bytes_each(),
         applied.words(),
@@ -112,7 +114,9 @@ fn in_nodes(args: &TimersArgs, fired: &Fired) -> String {
     }
     format!(
         "Three local nodes, durable on a quorum before each reply; no event was early.\n{table}{note}\n\
-         burst of {} due within one second: all ready {:.2} s after that second began",
+         Delivery lateness is the time from an event's due time until a consumer receives it. The \
+         publisher rows show the latency of unrelated publishes in the background.\n\
+         burst of {} events due within one second: all ready for delivery {:.2} s after that second began",
         args.burst, fired.burst_ready_s
     )
 }

@@ -100,7 +100,7 @@ async fn fire(args: &TimersArgs, servers: &[String]) -> anyhow::Result<Fired> {
     while ready(&mut topics).await? < args.burst {
         anyhow::ensure!(
             began.elapsed() < BURST_WAIT,
-            "the burst had not finished firing after {} s",
+            "the benchmark's --burst events were not all ready for delivery {} s after the first was due",
             BURST_WAIT.as_secs()
         );
         tokio::time::sleep(PAUSE).await;
@@ -171,7 +171,7 @@ impl Members {
             let seen = ended.with_context(|| format!("only {count} of {all} events were delivered"))???;
             lateness.add(&seen).context("cannot merge the latency histograms")?;
         }
-        Figure::of(&lateness, span).context("nothing was delivered")
+        Figure::of(&lateness, span).context("the benchmark's consumers received none of the scheduled events")
     }
 }
 
@@ -189,7 +189,8 @@ async fn consume(channel: Channel, count: Arc<AtomicU64>, all: u64) -> anyhow::R
         let event = delivery.event.context("the node sent a delivery without an event")?;
         let due = Duration::from_millis(u64::try_from(event.schedule_ts)?);
         let late = SystemTime::now().duration_since(UNIX_EPOCH)?.checked_sub(due);
-        let late = late.with_context(|| format!("{} was delivered before it was due", event.message_id))?;
+        let late =
+            late.with_context(|| format!("event {} was delivered before it was due", event.message_id))?;
         lateness.record(u64::try_from(late.as_nanos())?)?;
         count.fetch_add(1, Ordering::Relaxed);
         member.acknowledge(delivery.delivery_id).await?;
