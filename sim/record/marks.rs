@@ -179,7 +179,7 @@ mod tests {
         let refused = |text: &str| {
             serde_json::from_str::<MarkCounts>(text).expect_err("the counts are invalid").to_string()
         };
-        assert!(refused(r#"{"vsr: nonsense":1}"#).contains("`vsr: nonsense` is not a mark"));
+        assert!(refused(r#"{"vsr: nonsense":1}"#).contains("`vsr: nonsense` is not a coverage mark"));
         assert!(refused(r#"{"vsr: nack truncation":-1}"#).contains("-1"));
         assert!(refused("[]").contains("not an object"));
     }

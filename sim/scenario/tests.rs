@@ -147,7 +147,7 @@ fn a_missing_event_fate_fails_the_run() {
     };
     assert_eq!(run("accepted = 10, duplicate = 3"), None);
     let missed = run("acknowledged = 1").expect("nobody consumes");
-    assert!(missed.contains("0 times `acknowledged`"), "{missed}");
+    assert!(missed.contains("0 events or deliveries with outcome `acknowledged`"), "{missed}");
     let error = refuse(&format!("{HEAD}{}", expecting("forgotten = 1")));
     assert!(error.contains("unknown variant `forgotten`") && error.contains("`duplicate`"), "{error}");
 }

@@ -143,6 +143,6 @@ mod tests {
         assert!(known.excuses(Mark::TailCut) && !known.excuses(Mark::BeatLost));
         let wrong = text.replace(Mark::TailCut.text(), "vsr: nonsense");
         let error = Known::read(&wrong).err().expect("no such mark").show("known.toml", &wrong);
-        assert!(error.starts_with("known.toml:2:8: `vsr: nonsense` is not a mark"), "{error}");
+        assert!(error.starts_with("known.toml:2:8: `vsr: nonsense` is not a coverage mark"), "{error}");
     }
 }
