@@ -95,7 +95,7 @@ jobs:
           chmod +x chronon-sim
           ./chronon-sim exhaust
           ./chronon-sim exhaust --nodes 3 --requests 4 --crashes 1
-          ./chronon-sim exhaust --nodes 3 --requests 8 --crashes 1 --rot
+          ./chronon-sim exhaust --nodes 3 --requests 8 --crashes 1 --corruption
 
   beyond-budget:
     needs: build
