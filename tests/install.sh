@@ -79,6 +79,9 @@ install_from_packages() {
     # Enters the patch in the package's lock file. All other versions stay locked.
     cargo metadata --quiet --format-version 1 --config "$WORK/patch.toml" \
       --manifest-path "unpacked/$name/Cargo.toml" >/dev/null
+    if grep -A2 '^name = "chronon' "unpacked/$name/Cargo.lock" | grep '^source = '; then
+      fail "package $name resolves a chronon crate from a registry, which may be an unrelated one"
+    fi
     "${INSTALL[@]}" --root "$1" --config "$WORK/patch.toml" --path "unpacked/$name"
   done
 }
