@@ -73,14 +73,14 @@ where
             let scenario = Scenario::load(file, simulation.kinds())?;
             // The scenario must pass without crashes. Its expectations do not apply to the runs
             // with crashes.
-            let report = scenario.judge(simulation.run(scenario.config.clone(), None));
+            let report = scenario.judge(simulation.run(scenario.setup(), None));
             if report.cause.is_some() {
                 print_record(&Record::of_scenario(&report, &scenario.name, &args.of()), json);
                 return Ok(report.exit_code());
             }
-            scenario.config
+            scenario.setup()
         }
-        None => little_to_do(args.nodes, args.requests, simulation.kinds()),
+        None => little_to_do(args.nodes, args.requests, simulation.kinds()).into(),
     };
     let from = WorldTime::from_nanos(args.from);
     if args.from >= config.faults_ns {

@@ -258,7 +258,7 @@ fn run<A: ChrApplication, W: Workload<A>>(
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
     let mut codes = Vec::new();
     for (file, scenario) in files.iter().zip(&scenarios) {
-        let report = scenario.judge(simulation.run_and_confirm(scenario.config.clone()));
+        let report = scenario.judge(simulation.run_and_confirm(scenario.setup()));
         print_record(&Record::of_scenario(&report, &scenario.name, &file.display().to_string()), json);
         codes.push(report.exit_code());
     }

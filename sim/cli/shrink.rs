@@ -12,10 +12,11 @@ use super::format::{self, FILE_OR_FORMAT};
 use super::interrupt;
 use super::progress::Progress;
 use super::subject::SubjectArgs;
+use crate::config::Setup;
 use crate::oracle::promise_of;
 use crate::run::Simulation;
 use crate::scenario;
-use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable, shrink};
+use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable, shrink_setup};
 use crate::search::swarm::record::program;
 use crate::units::{as_file, parse_span, plural, quoted};
 use crate::workload::Workload;
@@ -103,7 +104,7 @@ where
     let tell = &mut |standing: Standing| {
         progress.advance(format!("{}, {} runs tried", size_text(standing.size), standing.tried));
     };
-    let shrunk = shrink(&run, config, (cause, first.simulated), effort, &stop, tell);
+    let shrunk = shrink_setup(&run, config, (cause, first.simulated), effort, &stop, tell);
     progress.finish();
     let text = text_of(&name, before, &shrunk);
     fs::write(out, text).map_err(unwritable)?;
@@ -111,7 +112,7 @@ where
     Ok(shrunk.cause.exit_code())
 }
 
-fn print_shrunk(out: &Path, name: &str, before: Size, shrunk: &Shrunk, took: Duration, json: bool) {
+fn print_shrunk(out: &Path, name: &str, before: Size, shrunk: &Shrunk<Setup>, took: Duration, json: bool) {
     let Shrunk { config, cause, at, tried, finished } = shrunk;
     let (after, file) = (Size::of(config), out.display());
     if json {
@@ -156,7 +157,7 @@ fn size_text(size: Size) -> String {
 }
 
 /// Returns the scenario file, headed by a comment that describes the failure.
-fn text_of(name: &str, before: Size, shrunk: &Shrunk) -> String {
+fn text_of(name: &str, before: Size, shrunk: &Shrunk<Setup>) -> String {
     let Shrunk { config, cause, at, .. } = shrunk;
     let promise =
         promise_of(cause.word()).map_or_else(String::new, |promise| format!("\n# The invariant: {promise}."));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use chronon_core::kernel::ChrApplication;
 use clap::Args;
 
-use crate::config::{Ahead, WorldConfig};
+use crate::config::{Ahead, Setup};
 use crate::run::{Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::scenario::files::current_path;
@@ -39,7 +39,7 @@ pub(super) struct Subject {
     /// Its name in messages.
     pub(super) name: String,
     /// Its configuration.
-    pub(super) config: WorldConfig,
+    pub(super) config: Setup,
     what: String,
     future: Option<Future>,
     scenario: Option<Scenario>,
@@ -77,16 +77,16 @@ impl SubjectArgs {
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
-            let (name, config) = (scenario.name.clone(), scenario.config.clone());
+            let (name, config) = (scenario.name.clone(), scenario.setup());
             Subject { name, config, what: what.clone(), future: None, scenario: Some(scenario) }
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
-            let (name, config) = (format!("seed {seed}"), simulation.config_of_seed(seed));
+            let (name, config) = (format!("seed {seed}"), simulation.setup_of_seed(seed));
             Subject { name, config, what: what.clone(), future: None, scenario: None }
         };
         if let (Some(step), Some(branch)) = (*fork_at, *branch) {
             let future = Future { step, branch };
-            let config = simulation.config_of_future(subject.config.clone(), future, subject.ahead());
+            let config = simulation.setup_of_future(subject.config.clone(), future, subject.ahead());
             subject.config = config.map_err(|report| fork_past_end(step, &report))?;
             subject.name = format!("{}, branch {branch} from step {step} on", subject.name);
             subject.future = Some(future);

@@ -4,6 +4,7 @@
 
 mod changes;
 mod forks;
+mod setup;
 
 use std::ops::Range;
 
@@ -20,6 +21,7 @@ use crate::faults::plan::{Damage, Fault, FaultKind, PlanShape, draw_excess};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 pub use forks::Ahead;
+pub use setup::Setup;
 
 /// Maximum number of nodes in a run.
 pub const NODES_MAX: u32 = 7;
@@ -34,7 +36,7 @@ pub const OPERATIONS_MIN: u64 = 200;
 /// One in this many seeds has a group of the workload's rare kind.
 pub const RARE_KIND_EVERY: u64 = 8;
 
-/// The complete description of one run.
+/// The cluster, clients, environment and timed faults of one run. A [`Setup`] adds the rest.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct WorldConfig {
     /// The seed of all random draws.

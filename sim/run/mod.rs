@@ -6,8 +6,8 @@
 //! use crate::workload::BuiltinWorkload;
 //!
 //! let simulation = Simulation::new(Builtin, BuiltinWorkload::default());
-//! let config = simulation.config_of_seed(17);
-//! assert_eq!(config.seed, 17);
+//! let setup = simulation.setup_of_seed(17);
+//! assert_eq!(setup.seed, 17);
 //! ```
 
 use std::fmt;
@@ -17,7 +17,7 @@ use chronon_core::engine::FormatError;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Hash;
 
-use crate::config::WorldConfig;
+use crate::config::{Setup, WorldConfig};
 use crate::oracle::{self, Counts, Oracle, Violation};
 use crate::panics::{self, Caught};
 use crate::record::marks::MarkCounts;
@@ -311,7 +311,13 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         &self.kinds
     }
 
-    /// Draws the configuration of `seed` for this workload.
+    /// Draws the run of `seed` for this workload, as `swarm` and `replay` do.
+    pub fn setup_of_seed(&self, seed: u64) -> Setup {
+        Setup::drawn(self.config_of_seed(seed))
+    }
+
+    /// Draws the [`WorldConfig`] of `seed`. Run alone, it lacks the other settings and faults of
+    /// [`Self::setup_of_seed`].
     pub fn config_of_seed(&self, seed: u64) -> WorldConfig {
         let mut config = WorldConfig::of_seed(seed, self.workload.kinds());
         if let Some(kind) = self.workload.rare_kind() {
@@ -324,18 +330,18 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// [`FormatError`] if the cluster's configuration is invalid.
-    pub fn world(&self, config: WorldConfig, lines: bool) -> Result<World<A, W>, FormatError> {
+    pub fn world(&self, config: impl Into<Setup>, lines: bool) -> Result<World<A, W>, FormatError> {
         World::new(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
     }
 
     /// Runs `config` to its end, and passes each trace line to `tell`, if given.
-    pub fn run(&self, config: WorldConfig, tell: Option<&mut dyn FnMut(&str)>) -> Report {
+    pub fn run(&self, config: impl Into<Setup>, tell: Option<&mut dyn FnMut(&str)>) -> Report {
         self.run_beside(config, Vec::new(), tell)
     }
 
     /// Runs without trace lines, and stops as soon as `is_over` returns true. The report covers the
     /// run up to that point.
-    pub fn run_unless(&self, config: WorldConfig, is_over: impl Fn() -> bool) -> Report {
+    pub fn run_unless(&self, config: impl Into<Setup>, is_over: impl Fn() -> bool) -> Report {
         match self.begin(config, Vec::new(), false) {
             Ok(mut world) => world.run_while(Instant::now(), &mut None, |_| !is_over()),
             Err(report) => *report,
@@ -345,7 +351,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Like [`Self::run`], with `watchers` as additional oracles.
     pub fn run_beside(
         &self,
-        config: WorldConfig,
+        config: impl Into<Setup>,
         watchers: Vec<Box<dyn Oracle>>,
         mut tell: Option<&mut dyn FnMut(&str)>,
     ) -> Report {
@@ -359,10 +365,11 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates the world, or returns the report of a run that cannot start.
     pub(crate) fn begin(
         &self,
-        config: WorldConfig,
+        config: impl Into<Setup>,
         watchers: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<World<A, W>, Box<Report>> {
+        let config: Setup = config.into();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
         let oracles = (self.oracles)().into_iter().chain(watchers).collect();
         let (application, workload) = (self.application.clone(), self.workload.clone());
@@ -380,7 +387,8 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm`]).
-    pub fn run_and_confirm(&self, config: WorldConfig) -> Report {
+    pub fn run_and_confirm(&self, config: impl Into<Setup>) -> Report {
+        let config: Setup = config.into();
         let report = self.run(config.clone(), None);
         self.confirm(report, config)
     }
@@ -390,7 +398,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// An application that reads a clock makes replicas diverge and assertions fail. That must not
     /// be reported as a bug in replication.
-    pub fn confirm(&self, report: Report, config: WorldConfig) -> Report {
+    pub fn confirm(&self, report: Report, config: impl Into<Setup>) -> Report {
         if report.cause.as_ref().is_some_and(Cause::may_be_nondeterminism) {
             self.compare_with_another(report, config)
         } else {
@@ -399,15 +407,17 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Runs `config` twice. If the runs differ, the report has the first differing trace line.
-    pub fn check_determinism(&self, config: WorldConfig) -> Report {
+    pub fn check_determinism(&self, config: impl Into<Setup>) -> Report {
+        let config: Setup = config.into();
         let once = self.run(config.clone(), None);
         self.compare_with_another(once, config)
     }
 
     /// Reruns `config`. Returns `once` if the runs are equal, and a nondeterminism failure
     /// otherwise.
-    pub(crate) fn compare_with_another(&self, once: Report, config: WorldConfig) -> Report {
+    pub(crate) fn compare_with_another(&self, once: Report, config: impl Into<Setup>) -> Report {
         let began = Instant::now();
+        let config: Setup = config.into();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
         let again = self.run(config.clone(), None);
         let same = once.hash == again.hash && once.cause == again.cause;

@@ -49,7 +49,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId};
 use toml::Spanned;
 
-use crate::config::{Asks, CLIENTS_MAX, ClockModel, Fork, GROUPS_MAX, NODES_MAX, WorldConfig};
+use crate::config::{Asks, CLIENTS_MAX, ClockModel, Fork, GROUPS_MAX, NODES_MAX, Setup, WorldConfig};
 use crate::run::{Cause, Report};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use changes::changes;
@@ -67,8 +67,10 @@ use value::{Count, NodesShape};
 pub struct Scenario {
     /// The scenario's title. It does not affect the run.
     pub name: String,
-    /// The configuration of the run.
+    /// The [`WorldConfig`] of the run. [`Self::setup`] returns all that the file describes.
     pub config: WorldConfig,
+    /// The run as it was parsed. `config` takes the place of its `world`.
+    parsed: Setup,
     expect: Expect,
 }
 
@@ -90,7 +92,7 @@ impl Scenario {
     fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
         let file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let nodes = nodes(&file.cluster.nodes)?;
-        let mut config = quiet_config(&nodes, &[]);
+        let mut config = Setup::from(quiet_config(&nodes, &[]));
         config.seed = file.seed.unwrap_or(1);
         config.faults_ns = file.length.0;
         config.beyond_budget = file.beyond_budget;
@@ -123,7 +125,12 @@ impl Scenario {
         checked.map_err(|(place, what)| Located::at(file.change[place].span(), what))?;
         config.steps_max = config.steps_max.max(config.faults_ns / SECOND * STEPS_A_SECOND_MAX);
         let expect = Expect::read(file.expect, file.beyond_budget)?;
-        Ok(Self { name: file.name, config, expect })
+        Ok(Self { name: file.name, config: config.world.clone(), parsed: config, expect })
+    }
+
+    /// Returns the run that the file describes, with any changes made to [`Self::config`].
+    pub fn setup(&self) -> Setup {
+        self.parsed.with_world(self.config.clone())
     }
 
     /// Returns the scenario's `[expect]` table as TOML, to append to the output of [`text_of`].

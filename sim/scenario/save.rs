@@ -9,7 +9,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::aliases::current_name;
 use super::quiet_config;
-use crate::config::{Asks, EventsModel, Fork, OperatorModel, WorldConfig};
+use crate::config::{Asks, EventsModel, Fork, OperatorModel, Setup};
 use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
@@ -17,19 +17,19 @@ use crate::faults::plan::{Fault, FaultKind};
 use crate::units::show_span;
 
 /// Returns the text of the scenario file that reproduces `config`.
-pub fn text_of(name: &str, config: &WorldConfig) -> String {
-    ScenarioText { name, config }.to_string()
+pub fn text_of(name: &str, config: impl Into<Setup>) -> String {
+    ScenarioText { name, config: &config.into() }.to_string()
 }
 
 struct ScenarioText<'a> {
     name: &'a str,
-    config: &'a WorldConfig,
+    config: &'a Setup,
 }
 
 impl fmt::Display for ScenarioText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let config = self.config;
-        let usual = quiet_config(&config.nodes, &[]);
+        let usual = Setup::from(quiet_config(&config.nodes, &[]));
         // Let the TOML formatter quote and escape the name.
         writeln!(f, "name = {}", toml::Value::from(self.name))?;
         writeln!(f, "seed = \"{:#x}\"\nlength = {}", config.seed, span(config.faults_ns))?;
@@ -62,7 +62,7 @@ fn put<T: PartialEq>(
     if value == usual { Ok(()) } else { writeln!(f, "{key} = {}", show(value)) }
 }
 
-fn write_cluster(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldConfig) -> fmt::Result {
+fn write_cluster(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     let count = config.nodes.len();
     match config.nodes.last() {
         Some(last) if last.get() != count as u64 => {
@@ -70,7 +70,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &World
         }
         _ => writeln!(f, "\n[cluster]\nnodes = {count}")?,
     }
-    let cluster = |config: &WorldConfig| config.groups.first().map(|group| group.cluster.get());
+    let cluster = |config: &Setup| config.groups.first().map(|group| group.cluster.get());
     put(f, "id", cluster(config), cluster(usual), |id| format!("\"{:#x}\"", id.unwrap_or_default()))?;
     put(f, "bytes_on_the_wire", config.bytes_on_the_wire, usual.bytes_on_the_wire, plain)?;
     put(f, "protocol", config.protocol.number(), usual.protocol.number(), plain)?;
@@ -90,7 +90,7 @@ fn write_cluster(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &World
 }
 
 /// Writes the limits and timeouts, which all nodes share.
-fn write_node(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldConfig) -> fmt::Result {
+fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     let (engine, u) = (&config.engine, &usual.engine);
     put(f, "segment_bytes", engine.segment_bytes, u.segment_bytes, plain)?;
     put(
@@ -142,7 +142,7 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldCon
     timers.into_iter().try_for_each(|(word, ns, usual)| put(f, word, ns.as_nanos(), usual.as_nanos(), span))
 }
 
-fn write_groups(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldConfig) -> fmt::Result {
+fn write_groups(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     let GroupInit { sessions_max, .. } = &usual.groups[0];
     let mut next = 1;
     for group in &config.groups {
@@ -158,7 +158,7 @@ fn write_groups(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldC
     Ok(())
 }
 
-fn write_clients(f: &mut fmt::Formatter<'_>, config: &WorldConfig, usual: &WorldConfig) -> fmt::Result {
+fn write_clients(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt::Result {
     writeln!(f, "\n[clients]")?;
     let ids = config.client_ids();
     if config.asking == Asks::everything(ids.len() as u32, &config.groups) {
@@ -229,7 +229,7 @@ fn write_events(f: &mut fmt::Formatter<'_>, events: EventsModel, u: EventsModel)
     put(f, "ack_timeout", events.ack_timeout_ns, u.ack_timeout_ns, span)
 }
 
-fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &WorldConfig) -> fmt::Result {
+fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &Setup) -> fmt::Result {
     let (word, node, by) = match &change.what {
         Wanted::Members(MembershipChange::AddLearner { node, .. }) => ("add", node, None),
         Wanted::Members(MembershipChange::Promote { node }) => ("promote", node, None),

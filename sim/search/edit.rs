@@ -4,9 +4,42 @@
 
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::config::{Asks, WorldConfig};
+use crate::config::{Asks, Setup, WorldConfig};
 use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
+
+impl Setup {
+    /// Returns the run with only the faults whose index in the plan `keeps` accepts.
+    #[must_use]
+    pub fn with_faults(&self, keeps: impl Fn(usize) -> bool) -> Self {
+        self.with_world(self.world.with_faults(keeps))
+    }
+
+    /// Like [`WorldConfig::without_client`].
+    pub fn without_client(&self, client: u32) -> Option<Self> {
+        self.world.without_client(client).map(|world| self.within(world))
+    }
+
+    /// Like [`WorldConfig::asked_by`].
+    pub fn asked_by(&self, keeps: impl Fn(&Asks) -> bool) -> Option<Self> {
+        self.world.asked_by(keeps).map(|world| self.within(world))
+    }
+
+    /// Like [`WorldConfig::without_group`].
+    pub fn without_group(&self, group: GroupId) -> Option<Self> {
+        self.world.without_group(group).map(|world| self.within(world))
+    }
+
+    /// Like [`WorldConfig::without_node`].
+    pub fn without_node(&self, node: NodeId) -> Option<Self> {
+        self.world.without_node(node).map(|world| self.within(world))
+    }
+
+    /// Returns this run in a `world` that has fewer nodes, groups or clients.
+    fn within(&self, world: WorldConfig) -> Self {
+        self.with_world(world)
+    }
+}
 
 impl WorldConfig {
     /// Returns the run with only the faults whose index in the plan `keeps` accepts.

@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::{Ahead, WorldConfig};
+use crate::config::{Ahead, Setup, WorldConfig};
 use crate::run::{Cause, Future, Report, Simulation};
 use crate::workload::Workload;
 use crate::world::World;
@@ -28,7 +28,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends earlier.
-    pub fn run_to(&self, config: WorldConfig, step: u64) -> Result<World<A, W>, Box<Report>> {
+    pub fn run_to(&self, config: impl Into<Setup>, step: u64) -> Result<World<A, W>, Box<Report>> {
         let began = Instant::now();
         let mut world = self.begin(config, Vec::new(), false)?;
         let is_before = |world: &World<A, W>| world.steps() < step || !world.is_between_moments();
@@ -37,19 +37,32 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         if has_failed || is_before(&world) { Err(Box::new(report)) } else { Ok(world) }
     }
 
-    /// Returns the configuration that reproduces one fork from the start of the run.
+    /// Returns the run that reproduces one fork from the start.
+    ///
+    /// # Errors
+    /// The report of the run, if it ends before the fork's step.
+    pub fn setup_of_future(
+        &self,
+        setup: Setup,
+        Future { step, branch }: Future,
+        ahead: Ahead,
+    ) -> Result<Setup, Box<Report>> {
+        let mut world = self.run_to(setup, step)?;
+        world.fork(branch, ahead);
+        Ok(world.setup().clone())
+    }
+
+    /// Like [`Self::setup_of_future`], for a [`WorldConfig`] alone.
     ///
     /// # Errors
     /// The report of the run, if it ends before the fork's step.
     pub fn config_of_future(
         &self,
         config: WorldConfig,
-        Future { step, branch }: Future,
+        future: Future,
         ahead: Ahead,
     ) -> Result<WorldConfig, Box<Report>> {
-        let mut world = self.run_to(config, step)?;
-        world.fork(branch, ahead);
-        Ok(world.config().clone())
+        self.setup_of_future(config.into(), future, ahead).map(|setup| setup.world)
     }
 
     /// Runs one fork of `moment` to its end.
@@ -68,7 +81,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// The report of the run, if it ends before `step`.
     pub fn futures(
         &self,
-        config: &WorldConfig,
+        config: impl Into<Setup>,
         (step, count): (u64, u64),
         ahead: Ahead,
         jobs: usize,
@@ -77,6 +90,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     where
         Self: Sync,
     {
+        let config: Setup = config.into();
         let next = AtomicU64::new(1);
         // An application's state need not be `Send`, so each thread runs to the fork point itself.
         let work = || {
@@ -120,7 +134,7 @@ mod tests {
     #[test]
     fn a_fork_is_reproduced_from_its_seed_step_and_branch() {
         let simulation = standard::simulation();
-        let config = simulation.config_of_seed(5);
+        let config = simulation.setup_of_seed(5);
         let all = simulation
             .futures(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)
             .expect("the run reaches the fork step");
@@ -129,7 +143,7 @@ mod tests {
         assert_eq!(branches, [1, 2, 3, 4]);
         let future = all[2].future.expect("the run is a fork");
         let again =
-            simulation.config_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
+            simulation.setup_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
         let again = simulation.run(again, None);
         assert_eq!((again.hash, &again.cause), (all[2].hash, &None));
     }

@@ -27,7 +27,7 @@
 //! }
 //!
 //! let simulation = Simulation::new(Registers, Writes);
-//! let report = simulation.run(simulation.config_of_seed(1), None);
+//! let report = simulation.run(simulation.setup_of_seed(1), None);
 //! assert_eq!(report.cause, None);
 //! ```
 

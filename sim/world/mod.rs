@@ -53,7 +53,7 @@ use settle::Stage;
 use sinks::{InboundResult, OutboundAttempt};
 use workers::{WorkerStep, Workers};
 
-use crate::config::{Asks, WorldConfig};
+use crate::config::{Asks, Setup, WorldConfig};
 use crate::env::net::SimNet;
 use crate::env::sink::Sinks;
 use crate::faults::message_replay::Echoes;
@@ -69,7 +69,7 @@ use crate::workload::client::{Note, Session};
 /// The complete state of a simulated run.
 #[derive(Clone)]
 pub struct World<A: ChrApplication, W> {
-    config: Arc<WorldConfig>,
+    config: Arc<Setup>,
     nodes: Arc<[NodeId]>,
     application: A,
     workload: W,
@@ -218,12 +218,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// # Errors
     /// [`FormatError`] if the configuration describes an invalid cluster.
     pub fn new(
-        config: WorldConfig,
+        config: impl Into<Setup>,
         application: A,
         mut workload: W,
         oracles: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<Self, FormatError> {
+        let config: Setup = config.into();
         workload.begin(&config);
         let randomness = Randomness::new(config.seed, 0);
         let nodes = config.nodes.last().map_or(0, |node| node.get() as usize);
@@ -341,6 +342,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the run's configuration.
     pub fn config(&self) -> &WorldConfig {
+        &self.config
+    }
+
+    /// Returns the run's complete description.
+    pub fn setup(&self) -> &Setup {
         &self.config
     }
 

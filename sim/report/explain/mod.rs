@@ -14,7 +14,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::GroupId;
 
 use super::fault_text::describe;
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::oracle::promise_of;
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
@@ -51,7 +51,7 @@ pub struct Explanation {
 /// `tell` is called with the purpose of each finished run, for progress output.
 pub fn explain<A, W>(
     simulation: &Simulation<A, W>,
-    config: &WorldConfig,
+    config: impl Into<Setup>,
     judge: &(dyn Fn(Report) -> Report + Sync),
     jobs: usize,
     tell: &(dyn Fn(&'static str) + Sync),
@@ -61,6 +61,7 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
+    let config: &Setup = &config.into();
     let (listener, told) = mpsc::channel();
     let narrator = Box::new(story::Narrator::new(listener));
     // Trace lines stay off: formatting them takes several times as long as the run.
@@ -92,7 +93,7 @@ where
 /// Returns the last trace line of a run that takes `steps` steps.
 fn last_step<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    config: &WorldConfig,
+    config: &Setup,
     steps: u64,
 ) -> String {
     let Ok(mut world) = simulation.begin(config.clone(), Vec::new(), false) else { return String::new() };
@@ -113,7 +114,7 @@ const STEPS_NEAR: u64 = 1_000;
 /// passed or its failure cannot be shrunk, such as an unmet expectation.
 pub fn point_of_no_return<A, W>(
     simulation: &Simulation<A, W>,
-    config: &WorldConfig,
+    config: impl Into<Setup>,
     report: &Report,
     jobs: usize,
 ) -> Option<NoReturn>
@@ -123,18 +124,14 @@ where
     Simulation<A, W>: Sync,
 {
     let has_futures = report.cause.as_ref().is_some_and(is_shrinkable);
-    has_futures.then(|| no_return::find(simulation, config, report, jobs, NO_RETURN_TIME_MAX))
+    has_futures.then(|| no_return::find(simulation, &config.into(), report, jobs, NO_RETURN_TIME_MAX))
 }
 
 /// The time limit of the search for the point of no return.
 const NO_RETURN_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Merges the narrator's lines and the planned faults and changes into one timeline.
-pub(crate) fn story_of(
-    config: &WorldConfig,
-    told: impl IntoIterator<Item = Told>,
-    report: &Report,
-) -> Vec<Told> {
+pub(crate) fn story_of(config: &Setup, told: impl IntoIterator<Item = Told>, report: &Report) -> Vec<Told> {
     let mut story = plan_story(config, report);
     story.extend(told);
     // The sort is stable, so a fault comes before its consequences.
@@ -163,7 +160,7 @@ fn group_of(cause: Option<&Cause>) -> Option<GroupId> {
 }
 
 /// Describes the groups, the clients and the number of faults.
-pub(crate) fn setup(config: &WorldConfig) -> String {
+pub(crate) fn setup(config: &Setup) -> String {
     let groups: Vec<String> = config
         .groups
         .iter()
@@ -183,7 +180,7 @@ pub(crate) fn setup(config: &WorldConfig) -> String {
 
 /// Returns timeline lines for the changes and faults that started before the end, and for the ends
 /// of faults. A line gives the reason if its item did not run as planned.
-fn plan_story(config: &WorldConfig, report: &Report) -> Vec<Told> {
+fn plan_story(config: &Setup, report: &Report) -> Vec<Told> {
     let (end, mut story) = (report.simulated, Vec::new());
     let planned = |at, group, what| Told { at, group, what, is_planned: true };
     for change in config.changes.iter().filter(|change| change.at <= end) {

@@ -6,7 +6,7 @@ use std::thread;
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::report::fault_text::describe;
 use crate::run::{Cause, Report, Simulation, Unmet};
 use crate::workload::Workload;
@@ -49,7 +49,7 @@ impl Need {
 /// through `judge` and is compared with `cause`.
 pub(super) fn parts<A, W>(
     simulation: &Simulation<A, W>,
-    config: &WorldConfig,
+    config: &Setup,
     (judge, cause): (&(dyn Fn(Report) -> Report + Sync), &Cause),
     jobs: usize,
     tell: &(dyn Fn(&'static str) + Sync),
@@ -93,7 +93,7 @@ fn need(cause: &Cause, other: Option<&Cause>) -> Need {
     if other.is_like(cause) { Need::Not } else { Need::Otherwise(other.word()) }
 }
 
-fn without_each(config: &WorldConfig) -> Vec<(String, WorldConfig)> {
+fn without_each(config: &Setup) -> Vec<(String, Setup)> {
     let mut tries = Vec::new();
     for (place, fault) in config.plan.iter().enumerate() {
         let what = format!("the fault at {}: {}", fault.at, describe(&fault.what, config));
@@ -106,7 +106,7 @@ fn without_each(config: &WorldConfig) -> Vec<(String, WorldConfig)> {
         let what = format!("group {}", init.group);
         tries.extend(config.without_group(init.group).map(|smaller| (what, smaller)));
     }
-    let mut quiet = |what: &str, change: fn(&mut WorldConfig)| {
+    let mut quiet = |what: &str, change: fn(&mut Setup)| {
         let mut smaller = config.clone();
         change(&mut smaller);
         if smaller != *config {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::bands::BandKind;
 use super::columns::{Column, Columns};
 use super::recorder::Record;
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
 use crate::oracle::promise_of;
@@ -21,7 +21,7 @@ use crate::world::Failure;
 pub(super) struct Facts<'a> {
     pub(super) name: &'a str,
     pub(super) replay: &'a str,
-    pub(super) config: &'a WorldConfig,
+    pub(super) config: &'a Setup,
     pub(super) report: &'a Report,
     pub(super) no_return: Option<&'a NoReturn>,
     pub(super) record: &'a Record,

@@ -20,7 +20,7 @@ use std::sync::mpsc;
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
 use crate::workload::Workload;
@@ -30,14 +30,14 @@ use recorder::Recorder;
 /// The recording of a run, from which [`Picture::page`] renders the HTML report.
 #[derive(Debug)]
 pub struct Picture {
-    config: WorldConfig,
+    config: Setup,
     recorder: Recorder,
     told: mpsc::Receiver<Told>,
     left_out: u64,
 }
 
 /// Runs `config` to its end and records it for an HTML report.
-pub fn watch<A, W>(simulation: &Simulation<A, W>, config: WorldConfig) -> (Report, Picture)
+pub fn watch<A, W>(simulation: &Simulation<A, W>, config: impl Into<Setup>) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,
@@ -46,11 +46,16 @@ where
 }
 
 /// Like [`watch`], but keeps only the last `steps_max` steps.
-fn watch_last<A, W>(simulation: &Simulation<A, W>, config: WorldConfig, steps_max: u64) -> (Report, Picture)
+fn watch_last<A, W>(
+    simulation: &Simulation<A, W>,
+    config: impl Into<Setup>,
+    steps_max: u64,
+) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,
 {
+    let config: Setup = config.into();
     let steps = simulation.run(config.clone(), None).steps;
     let left_out = steps.saturating_sub(steps_max);
     let (listener, told) = mpsc::channel();

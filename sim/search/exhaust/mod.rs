@@ -25,7 +25,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::flush_bytes_least;
 use chronon_core::types::{Archiving, Nanos};
 
-use crate::config::{Asks, WorldConfig};
+use crate::config::{Asks, Setup, WorldConfig};
 use crate::run::{Cause, Report, Simulation};
 use crate::scenario::{nodes_up_to, quiet_config};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
@@ -36,9 +36,9 @@ pub use crash::{Crash, Crashes, Left, Who};
 
 /// The bounds of a search.
 #[derive(Clone, Debug)]
-pub struct Scope {
-    /// The run into which crashes are injected.
-    pub config: WorldConfig,
+pub struct Scope<C = WorldConfig> {
+    /// The run into which crashes are injected: a [`WorldConfig`] or a [`Setup`].
+    pub config: C,
     /// The earliest time of a crash.
     pub from: WorldTime,
     /// Maximum number of crashes per run.
@@ -84,12 +84,19 @@ pub fn little_to_do(nodes: u32, requests: u64, kinds: &[&str]) -> WorldConfig {
 }
 
 /// Tries every crash within `scope`, on `jobs` threads.
-pub fn explore<A, W>(simulation: &Simulation<A, W>, scope: &Scope, jobs: usize, stop: &AtomicBool) -> Explored
+pub fn explore<A, W>(
+    simulation: &Simulation<A, W>,
+    scope: &Scope<impl Into<Setup> + Clone>,
+    jobs: usize,
+    stop: &AtomicBool,
+) -> Explored
 where
     A: ChrApplication,
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
+    let Scope { config, from, crashes, rot } = scope.clone();
+    let scope: &Scope<Setup> = &Scope { config: config.into(), from, crashes, rot };
     let (is_over, seen) = (AtomicBool::new(false), Mutex::default());
     // Each thread runs the whole base run, and explores the states that it reaches first.
     let work = || {
@@ -117,7 +124,7 @@ where
 /// Runs with exactly these crashes, and passes each trace line to `tell`, if given.
 pub fn run_with<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
-    scope: &Scope,
+    scope: &Scope<impl Into<Setup> + Clone>,
     crashes: &Crashes,
     mut tell: Option<&mut dyn FnMut(&str)>,
 ) -> Report {
@@ -152,7 +159,7 @@ pub fn run_with<A: ChrApplication, W: Workload<A>>(
 type Seen = Mutex<HashMap<u128, usize>>;
 
 struct Explorer<'a> {
-    scope: &'a Scope,
+    scope: &'a Scope<Setup>,
     seen: &'a Seen,
     over: [&'a AtomicBool; 2],
     found: Explored,

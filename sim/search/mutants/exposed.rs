@@ -10,7 +10,7 @@ use super::process::{Ended, Running};
 use super::programs::Program;
 use super::trial::{SearchResult, Trial, record_of};
 use super::verdict::{Exposed, Finding};
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::run::{ALL_HELD, NOTHING_COMPARED};
 use crate::scenario::{self, Scenario};
 use crate::standard;
@@ -32,7 +32,7 @@ impl Trial<'_> {
         let mut finding = finding.clone();
         let mut tried = 0;
         loop {
-            let config = standard::simulation().config_of_seed(finding.seed);
+            let config = standard::simulation().setup_of_seed(finding.seed);
             // A run that ends without a result proves nothing.
             match self.passes_without(program, fault, &config, until) {
                 Ok(true) => return Ok(Exposed::Shown(finding.seed)),
@@ -66,7 +66,7 @@ impl Trial<'_> {
         }
         let scenario = Scenario::load(&self.tree.copied().join(file), standard::simulation().kinds())
             .map_err(Ended::Failed)?;
-        match self.passes_without(program, fault, &scenario.config, until) {
+        match self.passes_without(program, fault, &scenario.setup(), until) {
             Ok(true) => Ok(Exposed::Shown(finding.seed)),
             Ok(false) | Err(Ended::Failed(_) | Ended::OutOfTime) => Ok(Exposed::NotShown(1)),
             Err(Ended::Stopped) => Err(Ended::Stopped),
@@ -78,7 +78,7 @@ impl Trial<'_> {
         &self,
         program: &Program,
         fault: &str,
-        config: &WorldConfig,
+        config: &Setup,
         until: Instant,
     ) -> Result<bool, Ended> {
         let Some(less) = without(config, fault) else { return Ok(false) };
@@ -103,7 +103,7 @@ fn is_removable(fault: &str) -> bool {
 }
 
 /// Removes one kind of fault from a run. Returns `None` if the run has no such fault.
-fn without(config: &WorldConfig, fault: &str) -> Option<WorldConfig> {
+fn without(config: &Setup, fault: &str) -> Option<Setup> {
     let mut less = config.with_faults(|place| !is_named(&config.plan[place].what, fault));
     match fault {
         // Constant background loss and duplication count as the same kind of fault.
@@ -130,13 +130,13 @@ mod tests {
     fn a_fault_is_removed_from_a_run_that_has_it() {
         let simulation = standard::simulation();
         let has = |seed: &u64| {
-            let plan = simulation.config_of_seed(*seed).plan;
+            let plan = simulation.setup_of_seed(*seed).world.plan;
             plan.iter().any(|fault| fault.what.word() == "crash")
         };
-        let with = simulation.config_of_seed((1..100).find(has).expect("a seed with crashes"));
+        let with = simulation.setup_of_seed((1..100).find(has).expect("a seed with crashes"));
         let less = without(&with, "crash").expect("a smaller run");
         assert!(!less.plan.is_empty() && less.plan.iter().all(|fault| fault.what.word() != "crash"));
-        let none = simulation.config_of_seed((1..100).find(|seed| !has(seed)).expect("a seed without"));
+        let none = simulation.setup_of_seed((1..100).find(|seed| !has(seed)).expect("a seed without"));
         assert!(without(&none, "crash").is_none());
     }
 }

@@ -1,11 +1,11 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
-use crate::config::{Asks, ClientModel, WorldConfig};
+use crate::config::{Asks, ClientModel, Setup};
 use crate::scenario::quiet_config;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// Returns runs whose fault phase ends at the failure, or right after the last fault starts.
-pub(super) fn ends_at(config: &WorldConfig, at: WorldTime) -> Vec<WorldConfig> {
+pub(super) fn ends_at(config: &Setup, at: WorldTime) -> Vec<Setup> {
     let mut ended = config.with_faults(|place| config.plan[place].at <= at);
     let after = round_up(at.as_nanos() + 1);
     ended.changes.retain(|change| change.at <= at);
@@ -20,20 +20,20 @@ pub(super) fn ends_at(config: &WorldConfig, at: WorldTime) -> Vec<WorldConfig> {
 
 /// Ends the fault phase by `ns`, and moves later changes before that end, as scenario files
 /// require.
-fn end_by(config: &mut WorldConfig, ns: u64) {
+fn end_by(config: &mut Setup, ns: u64) {
     config.faults_ns = config.faults_ns.min(ns);
     let last = WorldTime::from_nanos(config.faults_ns.saturating_sub(1));
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
 }
 
 /// Returns runs with a single group, and then runs with one group removed.
-pub(super) fn fewer_groups(config: &WorldConfig) -> Vec<WorldConfig> {
+pub(super) fn fewer_groups(config: &Setup) -> Vec<Setup> {
     let ids: Vec<_> = config.groups.iter().map(|init| init.group).collect();
     let alone = ids.iter().filter_map(|id| {
         let others = ids.iter().filter(|other| *other != id);
         others.into_iter().try_fold(config.clone(), |smaller, other| smaller.without_group(*other))
     });
-    let mut tries: Vec<WorldConfig> = alone.collect();
+    let mut tries: Vec<Setup> = alone.collect();
     if ids.len() > 2 {
         tries.extend(ids.iter().filter_map(|id| config.without_group(*id)));
     }
@@ -42,7 +42,7 @@ pub(super) fn fewer_groups(config: &WorldConfig) -> Vec<WorldConfig> {
 }
 
 /// Returns runs with a single client, with one client removed, and with one session removed.
-pub(super) fn fewer_clients(config: &WorldConfig) -> Vec<WorldConfig> {
+pub(super) fn fewer_clients(config: &Setup) -> Vec<Setup> {
     let ids = config.client_ids();
     let mut tries = Vec::new();
     if ids.len() > 1 {
@@ -57,7 +57,7 @@ pub(super) fn fewer_clients(config: &WorldConfig) -> Vec<WorldConfig> {
 }
 
 /// Returns runs with one node removed.
-pub(super) fn fewer_nodes(config: &WorldConfig) -> Vec<WorldConfig> {
+pub(super) fn fewer_nodes(config: &Setup) -> Vec<Setup> {
     if config.nodes.len() < 2 {
         return Vec::new();
     }
@@ -65,7 +65,7 @@ pub(super) fn fewer_nodes(config: &WorldConfig) -> Vec<WorldConfig> {
 }
 
 /// Returns runs with a prefix of the membership changes, and then runs with one change removed.
-pub(super) fn fewer_changes(config: &WorldConfig) -> Vec<WorldConfig> {
+pub(super) fn fewer_changes(config: &Setup) -> Vec<Setup> {
     let with = |keeps: &dyn Fn(usize) -> bool| {
         let mut smaller = config.clone();
         let mut place = 0..;
@@ -78,10 +78,10 @@ pub(super) fn fewer_changes(config: &WorldConfig) -> Vec<WorldConfig> {
 }
 
 /// A function that resets one setting of a run to its default.
-type Reset = fn(&WorldConfig) -> WorldConfig;
+type Reset = fn(&Setup) -> Setup;
 
 /// Returns the simplifications that change `config`. Each resets a setting or rounds its numbers.
-pub(super) fn resets(config: &WorldConfig) -> Vec<Reset> {
+pub(super) fn resets(config: &Setup) -> Vec<Reset> {
     let all: [Reset; 23] = [
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, usual| own.net = usual.net),
@@ -98,7 +98,9 @@ pub(super) fn resets(config: &WorldConfig) -> Vec<Reset> {
         },
         |config| with(config, |own, usual| own.clocks = usual.clocks),
         |config| with(config, |own, usual| own.disk = usual.disk),
-        |config| with(config, |own, usual| (own.engine, own.limits) = (usual.engine, usual.limits)),
+        |config| {
+            with(config, |own, usual| (own.world.engine, own.world.limits) = (usual.engine, usual.limits))
+        },
         |config| with(config, |own, usual| own.timeouts = usual.timeouts),
         |config| with(config, reset_clients),
         |config| with(config, |own, usual| own.clients.repeat_ppm = usual.clients.repeat_ppm),
@@ -106,17 +108,29 @@ pub(super) fn resets(config: &WorldConfig) -> Vec<Reset> {
         |config| with(config, |own, usual| own.bytes_on_the_wire = usual.bytes_on_the_wire),
         |config| with(config, |own, usual| own.operations_min = usual.operations_min),
         |config| with(config, reset_groups),
-        |config| with(config, |own, _| round_all([&mut own.disk.write_ns, &mut own.disk.read_ns])),
-        |config| with(config, |own, _| round_all([&mut own.disk.barrier_ns, &mut own.disk.allocate_ns])),
-        |config| with(config, |own, _| round_all([&mut own.net.delay_ns, &mut own.clocks.offset_ns])),
-        |config| with(config, |own, _| round_all([&mut own.clients.think_ns, &mut own.clients.resend_ns])),
+        |config| {
+            with(config, |own, _| round_all([&mut own.world.disk.write_ns, &mut own.world.disk.read_ns]))
+        },
+        |config| {
+            with(config, |own, _| {
+                round_all([&mut own.world.disk.barrier_ns, &mut own.world.disk.allocate_ns])
+            })
+        },
+        |config| {
+            with(config, |own, _| round_all([&mut own.world.net.delay_ns, &mut own.world.clocks.offset_ns]))
+        },
+        |config| {
+            with(config, |own, _| {
+                round_all([&mut own.world.clients.think_ns, &mut own.world.clients.resend_ns])
+            })
+        },
     ];
     all.into_iter().filter(|usual| usual(config) != *config).collect()
 }
 
-fn with(config: &WorldConfig, change: impl Fn(&mut WorldConfig, &WorldConfig)) -> WorldConfig {
+fn with(config: &Setup, change: impl Fn(&mut Setup, &Setup)) -> Setup {
     let mut changed = config.clone();
-    change(&mut changed, &quiet_config(&config.nodes, &[]));
+    change(&mut changed, &quiet_config(&config.nodes, &[]).into());
     changed
 }
 
@@ -126,20 +140,20 @@ fn round_all<const N: usize>(spans: [&mut u64; N]) {
 }
 
 /// Keeps `requests_max`: [`fewer_requests`] lowers it, and a reset would undo that in every round.
-fn reset_clients(own: &mut WorldConfig, usual: &WorldConfig) {
+fn reset_clients(own: &mut Setup, usual: &Setup) {
     own.clients = ClientModel { requests_max: own.clients.requests_max, ..usual.clients };
 }
 
-fn reset_groups(own: &mut WorldConfig, usual: &WorldConfig) {
-    for init in &mut own.groups {
-        init.voters.clone_from(&own.nodes);
+fn reset_groups(own: &mut Setup, usual: &Setup) {
+    for init in &mut own.world.groups {
+        init.voters.clone_from(&own.world.nodes);
         init.sessions_max = usual.groups[0].sessions_max;
         init.cluster = usual.groups[0].cluster;
     }
 }
 
 /// Returns runs with a lower limit of requests per session.
-pub(super) fn fewer_requests(config: &WorldConfig) -> Vec<WorldConfig> {
+pub(super) fn fewer_requests(config: &Setup) -> Vec<Setup> {
     let bounds = [1, 2, 3, 5, 10, 20, 50, 100, 200, 500, 1000];
     let fewer = bounds.into_iter().filter(|bound| *bound < config.clients.requests_max);
     fewer
@@ -153,7 +167,7 @@ pub(super) fn fewer_requests(config: &WorldConfig) -> Vec<WorldConfig> {
 }
 
 /// Returns runs with a shorter gap before one fault. All later faults move with it.
-pub(super) fn earlier(config: &WorldConfig) -> Vec<WorldConfig> {
+pub(super) fn earlier(config: &Setup) -> Vec<Setup> {
     let mut tries = Vec::new();
     for (place, fault) in config.plan.iter().enumerate() {
         let before = place.checked_sub(1).map_or(0, |before| config.plan[before].at.as_nanos());
@@ -169,7 +183,7 @@ pub(super) fn earlier(config: &WorldConfig) -> Vec<WorldConfig> {
 }
 
 /// Moves the faults from index `place` on, and the end of the fault phase, earlier by `by`.
-fn sooner(config: &WorldConfig, place: usize, by: u64) -> WorldConfig {
+fn sooner(config: &Setup, place: usize, by: u64) -> Setup {
     let mut changed = config.clone();
     for fault in &mut changed.plan[place..] {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);

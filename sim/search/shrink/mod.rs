@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::config::WorldConfig;
+use crate::config::{Setup, WorldConfig};
 use crate::run::{Cause, Report};
 use crate::time::WorldTime;
 
@@ -34,9 +34,9 @@ pub struct Effort {
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct Shrunk<C = WorldConfig> {
     /// The smallest failing run that was found.
-    pub config: WorldConfig,
+    pub config: C,
     /// Its failure.
     pub cause: Cause,
     /// The simulated time of the failure.
@@ -62,7 +62,8 @@ pub struct Size {
 
 impl Size {
     /// Returns the size of `config`.
-    pub fn of(config: &WorldConfig) -> Self {
+    pub fn of(config: impl Into<Setup>) -> Self {
+        let config: Setup = config.into();
         Self {
             faults: config.plan.len(),
             nodes: config.nodes.len(),
@@ -87,10 +88,7 @@ pub fn is_shrinkable(cause: &Cause) -> bool {
     matches!(cause, Cause::World(_) | Cause::Panic { .. })
 }
 
-/// Shrinks `config`, whose failure and failure time are `first`.
-///
-/// `run` runs a candidate. `tell` is called after each successful reduction. Setting `stop` ends
-/// the search.
+/// Like [`shrink_setup`], for a [`WorldConfig`] alone.
 pub fn shrink(
     run: &(dyn Fn(WorldConfig) -> Report + Sync),
     config: WorldConfig,
@@ -99,6 +97,23 @@ pub fn shrink(
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
 ) -> Shrunk {
+    let Shrunk { config, cause, at, tried, finished } =
+        shrink_setup(&|setup| run(setup.world), config.into(), first, effort, stop, tell);
+    Shrunk { config: config.world, cause, at, tried, finished }
+}
+
+/// Shrinks `config`, whose failure and failure time are `first`.
+///
+/// `run` runs a candidate. `tell` is called after each successful reduction. Setting `stop` ends
+/// the search.
+pub fn shrink_setup(
+    run: &(dyn Fn(Setup) -> Report + Sync),
+    config: Setup,
+    first: (Cause, WorldTime),
+    effort: Effort,
+    stop: &AtomicBool,
+    tell: &mut dyn FnMut(Standing),
+) -> Shrunk<Setup> {
     let (cause, at) = first;
     let deadline = effort.time.map(|time| Instant::now() + time);
     let trials = Trials { run, stop, deadline, jobs: effort.jobs.max(1) };
@@ -113,7 +128,7 @@ struct Search<'a> {
     trials: Trials<'a>,
     tell: &'a mut dyn FnMut(Standing),
     /// The smallest failing run so far. `cause` and `at` describe its failure.
-    config: WorldConfig,
+    config: Setup,
     cause: Cause,
     at: WorldTime,
     tried: u64,
@@ -122,7 +137,7 @@ struct Search<'a> {
 /// The runner of candidates, and its limits.
 #[derive(Clone, Copy)]
 struct Trials<'a> {
-    run: &'a (dyn Fn(WorldConfig) -> Report + Sync),
+    run: &'a (dyn Fn(Setup) -> Report + Sync),
     stop: &'a AtomicBool,
     deadline: Option<Instant>,
     jobs: usize,
@@ -182,7 +197,7 @@ impl Search<'_> {
         smaller
     }
 
-    fn repeat(&mut self, candidates: impl Fn(&WorldConfig) -> Vec<WorldConfig>) -> bool {
+    fn repeat(&mut self, candidates: impl Fn(&Setup) -> Vec<Setup>) -> bool {
         let mut smaller = false;
         while self.adopt_first_failing(candidates(&self.config)) {
             smaller = true;
@@ -191,10 +206,10 @@ impl Search<'_> {
     }
 
     /// Adopts the first of `candidates` that fails in the same way. Returns false if none does.
-    fn adopt_first_failing(&mut self, candidates: Vec<WorldConfig>) -> bool {
+    fn adopt_first_failing(&mut self, candidates: Vec<Setup>) -> bool {
         // Skip invalid membership changes: they never complete, which looks like any other stall.
-        let is_one = |other: &WorldConfig| *other != self.config && other.check_changes().is_ok();
-        let candidates: Vec<WorldConfig> = candidates.into_iter().filter(is_one).collect();
+        let is_one = |other: &Setup| *other != self.config && other.check_changes().is_ok();
+        let candidates: Vec<Setup> = candidates.into_iter().filter(is_one).collect();
         let (tried, found) = self.trials.first_that_fails(&candidates, &self.cause);
         self.tried += tried;
         let Some((index, report)) = found else { return false };
@@ -209,7 +224,7 @@ impl Search<'_> {
 impl Trials<'_> {
     /// Runs candidates in parallel until the first one that fails like `cause` is known. Returns
     /// the number of runs, and that candidate's index and report.
-    fn first_that_fails(self, candidates: &[WorldConfig], cause: &Cause) -> (u64, Option<(usize, Report)>) {
+    fn first_that_fails(self, candidates: &[Setup], cause: &Cause) -> (u64, Option<(usize, Report)>) {
         let next = AtomicUsize::new(0);
         let lowest = AtomicUsize::new(usize::MAX);
         let work = || {

@@ -2,13 +2,13 @@
 //! time.
 
 use super::candidates::round_up;
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::faults::plan::FaultKind;
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 use crate::units::show_span;
 
 /// Returns runs in which the fault at index `place` is weaker, the weakest first.
-pub(super) fn weaker(config: &WorldConfig, place: usize) -> Vec<WorldConfig> {
+pub(super) fn weaker(config: &Setup, place: usize) -> Vec<Setup> {
     let what = &config.plan[place].what;
     let mut kinds = simpler(config, what);
     kinds.extend(on_fewer_links(what));
@@ -18,14 +18,14 @@ pub(super) fn weaker(config: &WorldConfig, place: usize) -> Vec<WorldConfig> {
         changed.plan[place].what = what;
         changed
     };
-    let mut tries: Vec<WorldConfig> = kinds.into_iter().map(replaced).collect();
+    let mut tries: Vec<Setup> = kinds.into_iter().map(replaced).collect();
     tries.extend(at_round_moments(config, place));
     tries
 }
 
 /// Returns simpler faults: one crash for a power loss, a plain or earlier crash for a crash at a
 /// disk operation, and a clock jump for a clock freeze.
-fn simpler(config: &WorldConfig, what: &FaultKind) -> Vec<FaultKind> {
+fn simpler(config: &Setup, what: &FaultKind) -> Vec<FaultKind> {
     match what {
         FaultKind::PowerLoss { down_ns, .. } => {
             let down_ns = *down_ns;
@@ -134,7 +134,7 @@ fn spans_below(ns: u64) -> impl Iterator<Item = u64> {
 
 /// Returns runs in which the fault starts slightly earlier, at a round time. It never moves later,
 /// because [`super::candidates::earlier`] would undo that.
-fn at_round_moments(config: &WorldConfig, place: usize) -> Vec<WorldConfig> {
+fn at_round_moments(config: &Setup, place: usize) -> Vec<Setup> {
     let at = config.plan[place].at.as_nanos();
     let earliest = place.checked_sub(1).map_or(0, |before| config.plan[before].at.as_nanos());
     let units = [SECOND, 100 * MILLISECOND, 10 * MILLISECOND, MILLISECOND, 10 * MICROSECOND];

@@ -110,7 +110,7 @@ where
     if let Some(forking) = forking {
         return forking.run(simulation, seed);
     }
-    let config = simulation.config_of_seed(seed);
+    let config = simulation.setup_of_seed(seed);
     if plan.check_determinism {
         simulation.check_determinism(config)
     } else {
