@@ -207,6 +207,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("TimeBounded", "a log entry's timestamp agrees with the clocks of a majority of its group's voters"),
     ("TimeMonotone", "each log entry has a later timestamp than the previous one, even across views"),
     (
+        "LateAckHolds",
+        "under schema 2, an acknowledgement that comes after its timeout is accepted exactly if no later \
+         delivery attempt has begun",
+    ),
+    (
         "UnbegunIsFree",
         "a delivery that a consumer hands back before processing it does not count against the attempt \
          limit",

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::events::{
-    Deliveries, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode, Settled,
-    Settlement,
+    Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
+    Settled, Settlement,
 };
 use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
+use super::attempts::Attempts;
 use super::broken::Broken;
 use super::claims::Claims;
 use super::fate::EventFate;
 use super::pauses::Pauses;
+use super::times::Times;
 
 /// The model of one consumer group.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +50,7 @@ pub(super) struct Consumers {
     is_deleted: bool,
     /// The progress that the group has reported to the forwarder of its events.
     said: Claims,
+    pub attempts: Attempts,
 }
 
 #[derive(Clone, Debug)]
@@ -61,17 +64,6 @@ struct Member {
     /// Time at which the member joined.
     since: u64,
     lease: u64,
-}
-
-/// A partition's current time and progress.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Times {
-    pub now: u64,
-    pub op: Op,
-    /// Time up to which all timers have fired.
-    pub woken: u64,
-    /// Time of the previous audit.
-    pub audited: u64,
 }
 
 impl Consumers {
@@ -124,6 +116,7 @@ impl Consumers {
     ) -> &mut Member {
         self.is_ordered = options.mode == Mode::Ordered;
         (self.attempts_max, self.is_deleted) = (Some(self.attempts_of(options)), false);
+        self.attempts.configured(options);
         self.lose(times.woken, compared);
         let fresh = Member { credits: 0, open_max: 0, lease: 0, until: 0, since: times.now };
         let known = self.members.entry(member).or_insert(fresh);
@@ -147,6 +140,7 @@ impl Consumers {
     /// Records the group's new options and pause state.
     pub(super) fn changed(&mut self, op: Op, options: &GroupOptions, pauses: bool, compared: &mut Compared) {
         self.attempts_max = Some(self.attempts_of(options));
+        self.attempts.configured(options);
         if self.pauses.set_paused(op, pauses) {
             compared.fate(EventFate::Paused);
         }
@@ -156,6 +150,7 @@ impl Consumers {
     pub(super) fn sought(&mut self, op: Op, start: u64) {
         self.dropped_before += self.dropped.len() as u64;
         (self.since, self.start) = (op, start);
+        self.attempts.clear();
         self.granted.clear();
         self.ended.clear();
         self.unbegun.clear();
@@ -184,7 +179,14 @@ impl Consumers {
     }
 
     /// Removes a member. Its deliveries after `begun` had not started.
-    pub(super) fn detached(&mut self, member: MemberId, begun: GrantId, compared: &mut Compared) {
+    pub(super) fn detached(
+        &mut self,
+        member: MemberId,
+        begun: GrantId,
+        times: Times,
+        compared: &mut Compared,
+    ) {
+        self.attempts.detached(member, begun, times);
         self.members.remove(&member);
         let of_it = self.granted.iter().filter(|(_, (grant, of, _))| *of == member && *grant > begun);
         self.unbegun.extend(of_it.map(|(seq, (.., attempt))| (*seq, *attempt)));
@@ -193,14 +195,19 @@ impl Consumers {
 
     /// Removes the members whose leases expired by `woken`.
     pub(super) fn lose(&mut self, woken: u64, compared: &mut Compared) {
-        let before = self.members.len();
-        self.members.retain(|_, known| known.until > woken);
-        (self.members.len()..before).for_each(|_| compared.fate(EventFate::Lost));
+        let lost = self.members.iter().filter(|(_, known)| known.until <= woken);
+        for member in lost.map(|(member, _)| *member).collect::<Vec<_>>() {
+            self.members.remove(&member);
+            self.attempts.lost(member);
+            compared.fate(EventFate::Lost);
+        }
     }
 
     /// Records that `count` of these dead letters were redriven or discarded.
-    pub(super) fn revived(&mut self, letters: &[u64], count: u32, compared: &mut Compared) {
+    pub(super) fn revived(&mut self, letters: &[u64], count: u32, times: Times, compared: &mut Compared) {
         if count > 0 {
+            self.lose(times.woken, compared);
+            self.attempts.revived(letters, times);
             self.revived.extend(letters);
         }
         (0..count).for_each(|_| compared.fate(EventFate::Revived));
@@ -219,9 +226,11 @@ impl Consumers {
     pub(super) fn told(
         &mut self,
         member: MemberId,
-        (grant, attempt): (GrantId, u32),
+        delivery: &Delivery,
+        times: Times,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        let Delivery { grant, attempt, .. } = *delivery;
         compared.terminal_stays += 1;
         let seq = grant.seq;
         compared.paused += 1;
@@ -275,7 +284,7 @@ impl Consumers {
                 compared.fate(EventFate::Retried);
             }
         }
-        Ok(())
+        self.attempts.granted(member, delivery, times)
     }
 
     /// Records and checks a member's settlements and their results.
@@ -286,16 +295,24 @@ impl Consumers {
         times: Times,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        // A former member may settle late, which does not renew its lease.
+        self.lose(times.woken, compared);
         if let Some(known) = self.members.get_mut(&member) {
             known.until = times.now.saturating_add(known.lease);
         }
         for (settlement, result) in settlements.iter().zip(results) {
             if *result != Settled::Done {
+                self.attempts.refused(member, settlement, times, compared);
                 compared.fate(EventFate::Stale);
                 continue;
             }
             let Settlement { seq, attempt, disposition, .. } = settlement;
-            self.check_open(member, settlement, compared)?;
+            self.check_not_void(settlement, compared)?;
+            let is_late = self.attempts.allows_late(member, settlement, times);
+            if !is_late {
+                self.check_open(member, settlement, compared)?;
+            }
+            self.attempts.accepted(member, settlement, times, compared)?;
             if *disposition == Disposition::InProgress {
                 continue;
             }
@@ -306,7 +323,7 @@ impl Consumers {
             } else {
                 self.ended.insert((*seq, *attempt));
             }
-            if let Some(known) = self.members.get_mut(&member) {
+            if let Some(known) = self.members.get_mut(&member).filter(|_| !is_late) {
                 known.open_max = known.open_max.saturating_sub(1).max(known.credits);
             }
             if *disposition == Disposition::Ack {
@@ -317,19 +334,26 @@ impl Consumers {
         Ok(())
     }
 
+    /// Records settlements that were rejected because their sender is not a member.
+    pub(super) fn rejected(
+        &mut self,
+        member: MemberId,
+        settlements: &[Settlement],
+        times: Times,
+        compared: &mut Compared,
+    ) {
+        self.lose(times.woken, compared);
+        settlements.iter().for_each(|settlement| self.attempts.refused(member, settlement, times, compared));
+    }
+
     /// Records the progress that the group reports to the forwarder of its events.
     pub(super) fn says(&mut self, in_hand: GrantId) {
         self.said.hear(in_hand);
     }
 
-    /// Checks an accepted settlement: its attempt must be open, be the latest, and belong to
-    /// `member`.
-    fn check_open(
-        &self,
-        member: MemberId,
-        settlement: &Settlement,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
+    /// Checks that an accepted settlement's grant is neither from before a seek nor reported as
+    /// finished.
+    fn check_not_void(&self, settlement: &Settlement, compared: &mut Compared) -> Result<(), Broken> {
         let Settlement { seq, attempt, granted, .. } = *settlement;
         compared.generation += 1;
         if granted < self.since {
@@ -348,6 +372,18 @@ impl Consumers {
             );
             return Err(Broken::new("ForwardedOnce", what));
         }
+        Ok(())
+    }
+
+    /// Checks an accepted settlement: its attempt must be open, be the latest, and belong to
+    /// `member`.
+    fn check_open(
+        &self,
+        member: MemberId,
+        settlement: &Settlement,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let Settlement { seq, attempt, granted, .. } = *settlement;
         compared.owner_only += 1;
         if let Some((op, _)) = self.released.get(&seq).filter(|(op, _)| *op > granted) {
             let what = format!(

@@ -7,6 +7,7 @@
 //! commands and their results. It then compares the states that the application reports with that
 //! model.
 
+mod attempts;
 mod broken;
 mod claims;
 mod consumers;
@@ -18,6 +19,7 @@ mod reports;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod times;
 mod topic;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -75,6 +77,8 @@ pub(crate) struct Compared {
     pub payloads: u64,
     pub as_of: u64,
     pub fate_is_true: u64,
+    pub late_acks_accepted: u64,
+    pub late_acks_refused: u64,
     fates: BTreeMap<EventFate, u64>,
 }
 
@@ -209,6 +213,7 @@ impl Oracle for EventFates {
             "UnbegunIsFree",
             "PayloadKept",
             "FateIsTrue",
+            "LateAckHolds",
         ]
     }
 
@@ -234,12 +239,18 @@ impl Oracle for EventFates {
         counts.add("UnbegunIsFree", compared.unbegun);
         counts.add("PayloadKept", compared.payloads);
         counts.add("FateIsTrue", compared.fate_is_true);
+        counts.add("LateAckHolds", compared.late_acks_accepted + compared.late_acks_refused);
         counts.add("ReadAsOf", compared.as_of);
     }
 
     fn tally(&self, tally: &mut Tally) {
         for (fate, count) in &self.compared.fates {
             tally.fate(fate.word(), *count);
+        }
+        let Compared { late_acks_accepted, late_acks_refused, .. } = self.compared;
+        let late = [("late_ack_accepted", late_acks_accepted), ("late_ack_refused", late_acks_refused)];
+        for (word, count) in late.into_iter().filter(|(_, count)| *count > 0) {
+            tally.fate(word, count);
         }
     }
 

@@ -16,10 +16,11 @@ use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::Compared;
 use super::broken::Broken;
-use super::consumers::{Consumers, Times, count};
+use super::consumers::{Consumers, count};
 use super::fate::EventFate;
 use super::plans::Plans;
 use super::reports::History;
+use super::times::Times;
 use super::topic::{Topic, check_due, nanos};
 use crate::workload::extended::as_base;
 use crate::workload::variant_name;
@@ -81,6 +82,11 @@ impl Model {
         outcome: &Outcome,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
+        if let Outcome::Refused(why) = outcome
+            && let Ok(BuiltinError::Events(EventsError::NotAMember)) = codec::decode(why.as_slice())
+        {
+            self.rejected(body, compared);
+        }
         if let (Some(Ok(command)), Outcome::Done(answer)) = (ExtendedCommand::read(body), outcome) {
             let answer = codec::decode(answer.as_slice());
             let answer = answer.map_err(|error| {
@@ -105,6 +111,23 @@ impl Model {
         };
         let Ok(answer) = answer else { return Ok(()) };
         self.executed(index, (command, answer), None, compared)
+    }
+
+    /// Records a command that was rejected because its sender is not a member.
+    fn rejected(&mut self, body: &[u8], compared: &mut Compared) {
+        let (topic, group, member, settlements) = match (ExtendedCommand::read(body), codec::decode(body)) {
+            (Some(Ok(ExtendedCommand::Settle { topic, group, member, settlements, .. })), _) => {
+                (topic, group, member, settlements.into_iter().map(|(settlement, _)| settlement).collect())
+            }
+            (_, Ok(EventsCommand::Settle { topic, group, member, settlements, .. })) => {
+                (topic, group, member, settlements)
+            }
+            _ => return,
+        };
+        let times = self.at();
+        if let Some(known) = self.topics.get_mut(&topic).and_then(|topic| topic.groups.get_mut(&group)) {
+            known.rejected(member, &settlements, times, compared);
+        }
     }
 
     /// Records and checks a schema 2 command.
@@ -346,7 +369,7 @@ impl Model {
                 let known = topic.groups.entry(group.clone()).or_default();
                 let count = count(&open);
                 known.attached(&options, (member, credits, lease), count, times, compared);
-                topic.told((&group, member), &open, &self.times, compared)
+                topic.told((&group, member), &open, (&self.times, times), compared)
             }
             (
                 EventsCommand::Claim { topic, group, member, count: asked, lease, .. },
@@ -355,7 +378,7 @@ impl Model {
                 let topic = self.topics.entry(topic).or_default();
                 let known = topic.groups.entry(group.clone()).or_default();
                 known.claimed(&options, (member, asked, lease), count(&granted), times, compared)?;
-                topic.told((&group, member), &granted, &self.times, compared)
+                topic.told((&group, member), &granted, (&self.times, times), compared)
             }
             (
                 EventsCommand::Settle { topic, group, member, settlements, .. },
@@ -365,11 +388,11 @@ impl Model {
                 let known = topic.groups.entry(group.clone()).or_default();
                 known.settled(member, (&settlements, &results), times, compared)?;
                 known.says(in_hand);
-                topic.told((&group, member), &granted, &self.times, compared)
+                topic.told((&group, member), &granted, (&self.times, times), compared)
             }
             (EventsCommand::Detach { topic, group, member, begun }, EventsAnswer::Detached) => {
                 let known = self.topics.entry(topic).or_default().groups.entry(group).or_default();
-                known.detached(member, begun, compared);
+                known.detached(member, begun, times, compared);
                 Ok(())
             }
             (
@@ -378,7 +401,7 @@ impl Model {
                 EventsAnswer::Revived(count),
             ) => {
                 let known = self.topics.entry(topic).or_default().groups.entry(group).or_default();
-                known.revived(&letters, count, compared);
+                known.revived(&letters, count, times, compared);
                 Ok(())
             }
             (
@@ -409,7 +432,13 @@ impl Model {
     }
 
     fn at(&self) -> Times {
-        Times { now: self.now, op: self.op, woken: self.woken, audited: self.audited }
+        Times {
+            now: self.now,
+            op: self.op,
+            woken: self.woken,
+            audited: self.audited,
+            tracks_fates: self.tracks_fates,
+        }
     }
 
     /// Compares every state that the application reports with the model.

@@ -10,10 +10,11 @@ use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
-use super::consumers::{Consumers, Times, check_keys, is_in_progress};
+use super::consumers::{Consumers, check_keys, is_in_progress};
 use super::fate::EventFate;
 use super::pauses::Pauses;
 use super::sources::Sources;
+use super::times::Times;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Topic {
@@ -202,7 +203,7 @@ impl Topic {
         &mut self,
         (group, member): (&str, MemberId),
         open: &Deliveries,
-        times: &BTreeMap<Op, u64>,
+        (times, at): (&BTreeMap<Op, u64>, Times),
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         for delivery in &open.deliveries {
@@ -236,7 +237,7 @@ impl Topic {
             self.check_not_cancelled(offset, compared)?;
             self.note_ready(seq, offset, compared)?;
             if let Some(group) = self.groups.get_mut(group) {
-                group.told(member, (delivery.grant, delivery.attempt), compared)?;
+                group.told(member, delivery, at, compared)?;
             }
         }
         Ok(())
@@ -545,6 +546,9 @@ impl Topic {
                     let before = known.seen.insert(name.clone(), state.clone());
                     let Some(group) = self.groups.get_mut(name) else { continue };
                     group.judge(seq, before.as_ref(), state, times, compared)?;
+                    if !is_over {
+                        group.attempts.check_still_failed(seq, state)?;
+                    }
                 }
             }
             EventState::Settled => {

@@ -495,35 +495,7 @@ impl EventsState {
     ) -> Result<EventsAnswer, EventsError> {
         check_range("settlements", u64_of(settlements.len()), 0, BATCH_MAX)?;
         let (partition, agenda) = self.partition(topic)?;
-        let number = partition.group_named(group)?;
-        let place = partition.place(number);
-        if let Some(group) = partition.groups.get_mut(&number) {
-            group.renew(place, member, moment, agenda)?;
-        }
-        let mut results = Vec::with_capacity(settlements.len());
-        for (settlement, is_filtered) in settlements {
-            let Some(group) = partition.groups.get_mut(&number) else { break };
-            results.push(match group.settle(place, member, settlement, moment, agenda) {
-                Ok(ended) => {
-                    if let Some(ended) = ended {
-                        if is_filtered {
-                            partition.note_outcome(number, ended.seq(), EventStatus::Filtered);
-                        }
-                        partition.settled(&ended);
-                    }
-                    Settled::Done
-                }
-                Err(why) => Settled::Stale { why },
-            });
-        }
-        partition.grant(Some(number), moment, agenda);
-        let granted = after.map(|after| partition.deliveries(number, member, after)).unwrap_or_default();
-        let group = partition.groups.get(&number);
-        let (floor, in_hand) = group.map_or((0, 0), |group| (group.head.floor, group.first_unfinished()));
-        // A later command in this op may grant an event again, so the watermark names the previous
-        // op.
-        let in_hand = GrantId { op: moment.op.previous().unwrap_or_default(), seq: in_hand };
-        Ok(EventsAnswer::Settled { results, granted, floor, in_hand })
+        partition.settle((group, member), settlements, after, moment, agenda)
     }
 
     /// Handles the alarms that are due, up to [`ALARMS_MAX`]. The next log entry handles the rest.
@@ -561,10 +533,12 @@ impl EventsState {
                 (_, None) => {}
                 (Alarm::BackoffEnded { seq, .. }, Some(group)) => group.end_backoff(seq),
                 (Alarm::Unsettled { topic, group: number, seq }, Some(group)) => {
-                    group.time_out(group::GroupKey { topic, group: number }, seq, moment, agenda);
+                    let place = group::GroupKey { topic, group: number };
+                    group.time_out(place, seq, self.tracks_fates, moment, agenda);
                 }
                 (Alarm::LeaseExpired { topic, group: number, member }, Some(group)) => {
-                    group.expire_member(group::GroupKey { topic, group: number }, member, moment, agenda);
+                    let place = group::GroupKey { topic, group: number };
+                    group.expire_member(place, member, self.tracks_fates, moment, agenda);
                 }
                 (Alarm::Grant { .. }, Some(group)) => group.clear_deferred(),
             }

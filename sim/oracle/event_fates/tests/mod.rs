@@ -4,6 +4,7 @@ mod answers;
 mod backups;
 mod claims;
 mod generations;
+mod late;
 mod plans;
 mod sources;
 

@@ -141,7 +141,8 @@ pub enum EventsCommand {
         lease: Nanos,
     },
     /// Reports the outcomes of deliveries and renews the member's lease. With no settlements it is
-    /// a heartbeat.
+    /// a heartbeat. Schema 2 also accepts the acknowledgement of an attempt that has timed out,
+    /// even from a former member, if no later attempt has begun.
     Settle {
         /// The topic.
         topic: String,

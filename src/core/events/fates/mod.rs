@@ -3,7 +3,8 @@
 //! Schema 1 cannot tell a dropped dead letter or a filtered delivery from an acknowledged one, and
 //! it forgets an event that was accepted with `allow_duplicate`. Schema 2 records both. It adds
 //! commands ([`ExtendedCommand`]) and queries ([`FateQuery`]) as types of their own, so the enums
-//! that users match keep their variants.
+//! that users match keep their variants. Schema 2 also accepts late acknowledgements; see
+//! `group/late.rs`.
 //!
 //! Invariants:
 //! * Until schema 2 is active, nothing in this module changes the state. Answers and snapshots are

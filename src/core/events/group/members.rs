@@ -130,15 +130,20 @@ impl Group {
         Ok(())
     }
 
-    /// Removes a member whose lease alarm has fired.
+    /// Removes a member whose lease alarm has fired. With `accepts_late_acks`, it may still
+    /// acknowledge its deliveries.
     pub(in crate::events) fn expire_member(
         &mut self,
         place: GroupKey,
         member: MemberId,
+        accepts_late_acks: bool,
         moment: Moment,
         agenda: &mut Agenda,
     ) {
+        let held = self.in_flight_of(member, GrantId::default()).filter(|_| accepts_late_acks);
+        let held: Vec<_> = held.filter_map(|seq| Some((seq, *self.open(seq)?))).collect();
         self.forget_member(place, member, "its consumer fell silent", moment, agenda);
+        held.into_iter().for_each(|(seq, open)| self.note_overdue(seq, open));
     }
 
     fn forget_member(

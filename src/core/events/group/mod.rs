@@ -9,9 +9,11 @@
 //!
 //! An event is buffered if it is at or after `next` in the ready sequence, waits for a retry
 //! (`again`), or waits for its ordering key (`held`). Every event below the floor is settled or
-//! dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek.
+//! dead, and the event at the floor is neither. `lifecycle.rs` describes deletion and seek, and
+//! `late.rs` the acknowledgement of an attempt that has timed out.
 
 mod grant;
+mod late;
 mod lifecycle;
 mod members;
 mod outcomes;
@@ -23,6 +25,7 @@ use alloc::string::String;
 use core::ops::Bound;
 
 pub(in crate::events) use grant::Candidate;
+use late::Overdue;
 pub(in crate::events) use lifecycle::Retirement;
 pub(in crate::events) use members::Member;
 pub(in crate::events) use saved::{GroupRow, GroupRowKey};
@@ -131,6 +134,8 @@ pub(in crate::events) struct Group {
     unsettled: PersistentMap<u64, Unsettled>,
     /// See `outcomes.rs`. Empty under schema 1.
     outcomes: PersistentMap<u64, EventStatus>,
+    /// See `late.rs`. Empty under schema 1.
+    overdue: PersistentMap<u64, Overdue>,
     members: BTreeMap<MemberId, Member>,
 }
 
@@ -168,6 +173,7 @@ impl Group {
             revived: IntervalSet::default(),
             unsettled: PersistentMap::default(),
             outcomes: PersistentMap::default(),
+            overdue: PersistentMap::default(),
             members: BTreeMap::new(),
         }
     }

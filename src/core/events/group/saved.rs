@@ -2,7 +2,7 @@
 
 use core::ops::Bound;
 
-use super::{Backoff, DeadLetter, Group, GroupKey, Member, Open, Unsettled};
+use super::{Backoff, DeadLetter, Group, GroupKey, Member, Open, Overdue, Unsettled};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
@@ -25,6 +25,7 @@ pub(in crate::events) enum GroupRow {
     Earlier(u64),
     Revived(u64),
     Outcome(u64, EventStatus),
+    Overdue(u64, Overdue),
 }
 
 /// The key of a row within its group. Rows are written in this order.
@@ -44,6 +45,7 @@ pub(in crate::events) enum GroupRowKey {
     Earlier(u64),
     Revived(u64),
     Outcome(u64),
+    Overdue(u64),
 }
 
 impl GroupRow {
@@ -61,6 +63,7 @@ impl GroupRow {
             Self::Earlier(seq) => GroupRowKey::Earlier(*seq),
             Self::Revived(seq) => GroupRowKey::Revived(*seq),
             Self::Outcome(seq, _) => GroupRowKey::Outcome(*seq),
+            Self::Overdue(seq, _) => GroupRowKey::Overdue(*seq),
         }
     }
 }
@@ -80,11 +83,11 @@ impl Group {
 
     fn saved_deliveries(&self, after: GroupRowKey) -> impl Iterator<Item = GroupRow> {
         use GroupRowKey::{
-            Again, Backoff, Busy, Dead, Earlier, Held, Open, Outcome, Revived, Settled, Unsettled,
+            Again, Backoff, Busy, Dead, Earlier, Held, Open, Outcome, Overdue, Revived, Settled, Unsettled,
         };
         let last = |place: GroupRowKey| match place {
             Open(key) | Backoff(key) | Again(key) | Busy(key) | Settled(key) | Dead(key) | Unsettled(key)
-            | Earlier(key) | Revived(key) | Outcome(key) => key,
+            | Earlier(key) | Revived(key) | Outcome(key) | Overdue(key) => key,
             Held(_) | GroupRowKey::Head | GroupRowKey::Member(_) => 0,
         };
         let last = last(after);
@@ -111,7 +114,9 @@ impl Group {
             numbers(&self.revived, after, (Revived(0), Revived(u64::MAX)), last).map(GroupRow::Revived);
         let outcomes = section(&self.outcomes, after, (Outcome(0), Outcome(u64::MAX)), &last)
             .map(|(seq, status)| GroupRow::Outcome(*seq, *status));
-        let dead = dead.chain(unsettled).chain(earlier).chain(revived).chain(outcomes);
+        let overdue = section(&self.overdue, after, (Overdue(0), Overdue(u64::MAX)), &last)
+            .map(|(seq, overdue)| GroupRow::Overdue(*seq, *overdue));
+        let dead = dead.chain(unsettled).chain(earlier).chain(revived).chain(outcomes).chain(overdue);
         open.chain(resting).chain(again).chain(held).chain(busy).chain(settled).chain(dead)
     }
 
@@ -153,6 +158,9 @@ impl Group {
                 self.revived.insert(seq);
             }
             GroupRow::Outcome(seq, status) => self.note_outcome(seq, status),
+            GroupRow::Overdue(seq, overdue) => {
+                self.overdue.insert(seq, overdue);
+            }
         }
     }
 }

@@ -28,7 +28,7 @@ impl Group {
     /// Applies a settlement. Returns [`Ended`] for an acknowledgement.
     ///
     /// # Errors
-    /// The reason, if the member does not hold this attempt.
+    /// The reason, if the member does not hold this attempt and may not acknowledge it late.
     pub(in crate::events) fn settle(
         &mut self,
         place: GroupKey,
@@ -37,6 +37,10 @@ impl Group {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Result<Option<Ended>, String> {
+        if let Some(ended) = self.settle_late(place, (member, &settlement), moment, agenda) {
+            self.set_late(member, false);
+            return Ok(Some(ended));
+        }
         let Settlement { seq, attempt, granted, disposition } = settlement;
         if granted < self.head.since {
             return Err(format!(
@@ -75,11 +79,13 @@ impl Group {
         Ok(None)
     }
 
-    /// Fails a delivery whose ack timeout alarm has fired.
+    /// Fails a delivery whose ack timeout alarm has fired. With `accepts_late_acks`, its member may
+    /// still acknowledge it.
     pub(in crate::events) fn time_out(
         &mut self,
         place: GroupKey,
         seq: u64,
+        accepts_late_acks: bool,
         moment: Moment,
         agenda: &mut Agenda,
     ) {
@@ -88,6 +94,9 @@ impl Group {
             // `fail` clears the alarm, so the one that just fired must be set again.
             agenda.set(open.until, unsettled(place, seq));
             self.fail(place, seq, ("it was not settled in time", None), moment, agenda);
+            if accepts_late_acks {
+                self.note_overdue(seq, open);
+            }
         }
     }
 
@@ -107,6 +116,8 @@ impl Group {
         agenda: &mut Agenda,
     ) {
         let Some(open) = self.close(place, seq, agenda) else { return };
+        // This attempt is used now, so an earlier one can no longer be acknowledged.
+        self.overdue.remove(&seq);
         let (attempt, most) = (open.attempt, self.head.options.attempts_max);
         if most > 0 && attempt >= most {
             return self.make_dead_letter(seq, open, why, moment);
@@ -155,6 +166,7 @@ impl Group {
             if self.dead.remove(seq).is_some() {
                 self.again.insert(*seq, 0);
                 self.revived.insert(*seq);
+                self.overdue.remove(seq);
                 count += 1;
             }
         }
@@ -164,6 +176,7 @@ impl Group {
     /// Discards a dead letter, if there is one.
     pub(in crate::events) fn discard(&mut self, seq: u64) -> Option<Ended> {
         self.dead.remove(&seq)?;
+        self.overdue.remove(&seq);
         self.unsettled.insert(seq, Unsettled::Discarded);
         Some(Ended { seq })
     }
@@ -174,6 +187,7 @@ impl Group {
             return None;
         }
         let (seq, _) = self.dead.pop_first()?;
+        self.overdue.remove(&seq);
         self.head.dead_dropped += 1;
         Some(Ended { seq })
     }
@@ -188,19 +202,43 @@ impl Group {
         agenda: &mut Agenda,
     ) -> Option<Ended> {
         let is_fresh = seq >= self.head.next && !self.settled.contains(seq);
-        let was_unfinished = if let Some(backoff) = self.resting.remove(&seq) {
-            agenda.clear(backoff.until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
-            true
-        } else {
-            self.close(place, seq, agenda).is_some()
-                || self.again.remove(&seq).is_some()
-                || self.held.remove(&(key, seq)).is_some()
-        };
+        let was_unfinished =
+            self.close(place, seq, agenda).is_some() || self.dequeue(place, seq, key, agenda);
+        // A dead letter outlasts its event's expiry, but can no longer be acknowledged.
+        self.overdue.remove(&seq);
         if !is_fresh && !was_unfinished {
             return None;
         }
         self.pass_expired(seq, key);
         Some(Ended { seq })
+    }
+
+    /// Finishes an event that waits for its next attempt or is a dead letter.
+    pub(super) fn finish_waiting(
+        &mut self,
+        place: GroupKey,
+        seq: u64,
+        key: u64,
+        agenda: &mut Agenda,
+    ) -> Ended {
+        if self.dequeue(place, seq, key, agenda) {
+            self.pass(seq, key);
+        } else {
+            // The group moved past the event when it made the dead letter.
+            self.dead.remove(&seq);
+            self.overdue.remove(&seq);
+        }
+        Ended { seq }
+    }
+
+    /// Removes an event that is backing off, buffered again or held behind its ordering key.
+    /// Returns false if it is none of these.
+    fn dequeue(&mut self, place: GroupKey, seq: u64, key: u64, agenda: &mut Agenda) -> bool {
+        if let Some(backoff) = self.resting.remove(&seq) {
+            agenda.clear(backoff.until, Alarm::BackoffEnded { topic: place.topic, group: place.group, seq });
+            return true;
+        }
+        self.again.remove(&seq).is_some() || self.held.remove(&(key, seq)).is_some()
     }
 
     /// Records an event as expired and moves past it.
@@ -221,6 +259,7 @@ impl Group {
     /// Drops a dead letter because retention is removing its event.
     pub(in crate::events) fn drop_letter(&mut self, seq: u64) -> Option<Ended> {
         self.dead.remove(&seq)?;
+        self.overdue.remove(&seq);
         self.head.dead_dropped += 1;
         Some(Ended { seq })
     }
@@ -238,6 +277,7 @@ impl Group {
             self.free_key(seq, key);
         }
         self.revived.remove(seq);
+        self.overdue.remove(&seq);
         if seq == self.head.floor {
             self.head.floor += 1;
             self.raise_floor();

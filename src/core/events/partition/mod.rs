@@ -7,6 +7,7 @@ pub(super) mod expiry;
 pub(super) mod forwarding;
 pub(super) mod planning;
 pub(super) mod retention;
+mod settlement;
 
 use alloc::collections::BTreeMap;
 use alloc::format;

@@ -152,10 +152,18 @@ fn steps() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn an_event_arrives_once(course in prop::collection::vec(steps(), 1..300), is_ordered in any::<bool>()) {
+    fn an_event_arrives_once(
+        course in prop::collection::vec(steps(), 1..300),
+        is_ordered in any::<bool>(),
+        accepts_late_acks in any::<bool>(),
+        attempts_max in 0..3_u32,
+    ) {
         let (mut source, mut target) = (Fixture::new(TopicConfig::default()), Fixture::new(forgetful()));
         let mode = if is_ordered { Mode::Ordered } else { Mode::Shared };
-        let options = GroupOptions { attempts_max: 0, start: Start::Earliest, ..options(mode) };
+        if accepts_late_acks {
+            source.state.track_fates();
+        }
+        let options = GroupOptions { attempts_max, start: Start::Earliest, ..options(mode) };
         source.attach("f", 1, 4, options.clone());
         let (mut deliveries, mut said) = (Vec::<Delivery>::new(), vec![GrantId::default()]);
         let (mut arrived, mut told) = (BTreeSet::new(), BTreeMap::new());
@@ -190,6 +198,8 @@ proptest! {
                     prop_assert!(!is_lost, "{delivery:?} is acknowledged, and never arrived");
                     said.push(in_hand);
                 }
+                // An event may arrive and still run out of attempts. A redrive asks for it again.
+                Step::Redrive if attempts_max > 0 => {}
                 Step::Redrive => {
                     let (topic, group, letters) = ("t".to_string(), "f".to_string(), (0..200).collect());
                     let revived = source.ask(Command::Redrive { topic, group, letters });

@@ -2,6 +2,7 @@
 
 mod administration;
 mod forwarding;
+mod late;
 mod recurring;
 mod references;
 mod retention;
