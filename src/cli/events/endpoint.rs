@@ -1,5 +1,6 @@
 //! `chronon endpoint`: manages webhook endpoints, to which the cluster posts a topic's events.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -8,15 +9,16 @@ use chronon_text::format_span;
 use clap::{Arg, Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{ServerArgs, block_on, connect};
+use super::{ANSWER_BYTES_MAX, ServerArgs, block_on, connect};
 use crate::args::Timeout;
 use crate::output::Answer;
 use crate::output::{counted, table, warn};
 use crate::times::{fixed_span, span_ms_or_unset};
-use chronon_client::events::EventsError;
+use chronon_client::events::{Events, EventsError};
 use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::effect_service_client::EffectServiceClient;
 use chronon_wire::proto::ext::endpoint_breaker::State;
+use chronon_wire::proto::ext::group_service_client::GroupServiceClient;
 
 /// Post a topic's events to a webhook URL, or forward them to another topic.
 #[derive(Args, Debug)]
@@ -96,6 +98,12 @@ enum EndpointVerb {
         /// The endpoint's name, unique within the topic.
         name: String,
     },
+    /// Stop an endpoint's posts; its events wait until it is resumed.
+    #[command(after_help = "chronon endpoint pause orders shop")]
+    Pause(EndpointName),
+    /// Resume an endpoint that was paused by `endpoint pause` or by its target's HTTP 410.
+    #[command(after_help = "chronon endpoint resume orders shop")]
+    Resume(EndpointName),
     /// List all endpoints, or those of one topic.
     #[command(after_help = "chronon endpoint list orders")]
     List {
@@ -105,6 +113,15 @@ enum EndpointVerb {
     /// Generate a signing secret for `endpoint set --secret`; needs no node.
     #[command(after_help = "chronon endpoint secret")]
     Secret,
+}
+
+/// The topic and name that identify an endpoint.
+#[derive(Args, Debug)]
+struct EndpointName {
+    /// The topic.
+    topic: String,
+    /// The endpoint's name.
+    name: String,
 }
 
 pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
@@ -149,14 +166,17 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                     forbidden: false,
                 };
                 let request = ext::SetEndpointRequest { endpoint: Some(endpoint), secrets: secrets.clone() };
+                let events = events.await?;
                 let set = events
-                    .await?
                     .call(request, |channel, request| async move {
                         EffectServiceClient::new(channel).set_endpoint(request).await
                     })
                     .await
                     .map_err(with_secret_hint)?;
                 warn_if_forbidden(&set);
+                if paused_groups(&events, topic).await.is_some_and(|paused| is_paused(&set, &paused)) {
+                    warn_of_pause(&set);
+                }
                 let text = format!("events of {topic} are posted to {} as endpoint {name}", set.target);
                 Ok(Answer::line(text, row(&set)))
             }
@@ -171,45 +191,112 @@ pub(crate) fn endpoint(args: &EndpointArgs) -> anyhow::Result<Answer> {
                 let text = format!("events of {topic} are no longer posted to endpoint {name}");
                 Ok(Answer::line(text, json!({ "topic": topic, "name": name })))
             }
-            EndpointVerb::List { topic } => {
-                let request = ext::ListEndpointsRequest { topic: topic.clone().unwrap_or_default() };
-                let endpoints = events
-                    .await?
-                    .call(request, |channel, request| async move {
-                        EffectServiceClient::new(channel)
-                            .max_decoding_message_size(super::ANSWER_BYTES_MAX)
-                            .list_endpoints(request)
-                            .await
-                    })
-                    .await?
-                    .endpoints;
-                let header = ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker"];
-                let mut rows = Vec::new();
-                for endpoint in &endpoints {
-                    warn_if_forbidden(endpoint);
-                    let (concurrency, attempts) =
-                        (endpoint.concurrency.to_string(), endpoint.attempts_max.to_string());
-                    let rate = match endpoint.rate_per_s() {
-                        0 => "-".to_owned(),
-                        rate => rate.to_string(),
-                    };
-                    let ext::Endpoint { topic, name, target, .. } = endpoint;
-                    let breaker = breaker(endpoint);
-                    rows.push([
-                        topic.clone(),
-                        name.clone(),
-                        target.clone(),
-                        concurrency,
-                        rate,
-                        attempts,
-                        breaker,
-                    ]);
-                }
-                let json = endpoints.iter().map(row).collect();
-                Ok(Answer { text: table(header, rows), json })
-            }
+            EndpointVerb::Pause(of) => set_paused(&events.await?, of, true).await,
+            EndpointVerb::Resume(of) => set_paused(&events.await?, of, false).await,
+            EndpointVerb::List { topic } => list(&events.await?, topic.as_deref().unwrap_or_default()).await,
         }
     })
+}
+
+async fn set_paused(events: &Events, of: &EndpointName, pauses: bool) -> anyhow::Result<Answer> {
+    let EndpointName { topic, name } = of;
+    // A removed endpoint leaves its consumer group behind, so the group alone proves nothing.
+    anyhow::ensure!(
+        endpoints(events, topic).await?.iter().any(|known| (&known.topic, &known.name) == (topic, name)),
+        EventsError::NotFound {
+            why: format!("topic {topic} has no endpoint {name}; `chronon endpoint list` shows the endpoints")
+        }
+    );
+    let request = ext::GroupRequest { topic: topic.clone(), consumer_group: group_of(name) };
+    let ask = |channel, request| async move {
+        let mut groups = GroupServiceClient::new(channel);
+        if pauses { groups.pause_group(request).await } else { groups.resume_group(request).await }
+    };
+    let paused = events.call(request, ask).await?.paused;
+    let state = if paused { "is paused, and its events wait" } else { "is resumed" };
+    let json = json!({ "topic": topic, "name": name, "paused": paused });
+    Ok(Answer::line(format!("endpoint {name} of {topic} {state}"), json))
+}
+
+/// Lists the endpoints of a topic, or of all topics if `topic` is empty.
+async fn list(events: &Events, topic: &str) -> anyhow::Result<Answer> {
+    let endpoints = endpoints(events, topic).await?;
+    let paused = if endpoints.is_empty() { None } else { paused_groups(events, topic).await };
+    let header = ["topic", "endpoint", "target", "concurrency", "rate/s", "attempts", "breaker", "paused"];
+    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    for endpoint in &endpoints {
+        warn_if_forbidden(endpoint);
+        let is_paused = paused.as_ref().map(|paused| is_paused(endpoint, paused));
+        if is_paused == Some(true) {
+            warn_of_pause(endpoint);
+        }
+        let rate = match endpoint.rate_per_s() {
+            0 => "-".to_owned(),
+            rate => rate.to_string(),
+        };
+        lines.push([
+            endpoint.topic.clone(),
+            endpoint.name.clone(),
+            endpoint.target.clone(),
+            endpoint.concurrency.to_string(),
+            rate,
+            endpoint.attempts_max.to_string(),
+            breaker(endpoint),
+            is_paused.map_or("unknown", |is_paused| if is_paused { "yes" } else { "no" }).to_owned(),
+        ]);
+        let mut row = row(endpoint);
+        row["paused"] = json!(is_paused);
+        row["remedy"] = json!((is_paused == Some(true)).then(|| resume_command(endpoint)));
+        rows.push(row);
+    }
+    Ok(Answer { text: table(header, lines), json: rows.into() })
+}
+
+async fn endpoints(events: &Events, topic: &str) -> Result<Vec<ext::Endpoint>, EventsError> {
+    let ask = |channel, request| async move {
+        EffectServiceClient::new(channel)
+            .max_decoding_message_size(ANSWER_BYTES_MAX)
+            .list_endpoints(request)
+            .await
+    };
+    Ok(events.call(ext::ListEndpointsRequest { topic: topic.to_owned() }, ask).await?.endpoints)
+}
+
+/// Returns the topics and names of the paused consumer groups. Only the partitions know them, and
+/// endpoints can be listed while one is down, so a failure is a warning.
+async fn paused_groups(events: &Events, topic: &str) -> Option<BTreeSet<(String, String)>> {
+    let ask = |channel, request| async move {
+        GroupServiceClient::new(channel)
+            .max_decoding_message_size(ANSWER_BYTES_MAX)
+            .list_groups(request)
+            .await
+    };
+    let listed = events.call(ext::ListGroupsRequest { topic: topic.to_owned() }, ask).await;
+    let listed =
+        listed.inspect_err(|error| warn(format_args!("cannot tell which endpoints are paused: {error}")));
+    let paused = listed.ok()?.groups.into_iter().filter(|group| group.paused);
+    Some(paused.map(|group| (group.topic, group.consumer_group)).collect())
+}
+
+fn is_paused(endpoint: &ext::Endpoint, paused: &BTreeSet<(String, String)>) -> bool {
+    paused.contains(&(endpoint.topic.clone(), group_of(&endpoint.name)))
+}
+
+fn group_of(endpoint: &str) -> String {
+    format!("endpoint:{endpoint}")
+}
+
+fn warn_of_pause(endpoint: &ext::Endpoint) {
+    warn(format_args!(
+        "endpoint {} is paused, by an operator or because its target answered 410 Gone, and its events \
+         wait: run `{}` once the target is ready",
+        endpoint.name,
+        resume_command(endpoint)
+    ));
+}
+
+fn resume_command(ext::Endpoint { topic, name, .. }: &ext::Endpoint) -> String {
+    format!("chronon endpoint resume {topic} {name}")
 }
 
 fn secret() -> anyhow::Result<Answer> {

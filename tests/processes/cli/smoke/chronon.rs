@@ -54,9 +54,13 @@ const WITH_A_NODE: &[Step] = &[
 
     run("endpoint set orders hook http://{http}/health", "/target", "hook"),
     run("endpoint list", "/0/name", "hook"),
+    run("endpoint pause orders hook", "/paused", "hook"),
+    run("endpoint resume orders hook", "/paused", "hook"),
     run("endpoint remove orders hook", "/name", "hook"),
     run("effect endpoint set orders relay http://{http}/health", "/target", "relay").hidden(),
     run("effect endpoint list", "/0/name", "relay").hidden(),
+    run("effect endpoint pause orders relay", "/paused", "relay").hidden(),
+    run("effect endpoint resume orders relay", "/paused", "relay").hidden(),
     run("effect endpoint remove orders relay", "/name", "relay").hidden(),
 
     run("topic create jobs", "/topic", "jobs"),
