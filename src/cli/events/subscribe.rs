@@ -1,6 +1,7 @@
 //! `chronon subscribe`: prints a topic's deliveries as a member of a consumer group.
 
 use std::io::IsTerminal as _;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use chronon_text::escape_line;
@@ -56,7 +57,7 @@ pub(crate) struct SubscribeArgs {
 enum Acks {
     /// Acknowledge each event as soon as it is printed.
     Auto,
-    /// Never acknowledge, so that the events are delivered again.
+    /// Never acknowledge, so that the events are delivered again after the ack timeout.
     Manual,
 }
 
@@ -68,7 +69,7 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         let wanted = if args.max_deliver > 0 { wanted.max_deliver(args.max_deliver) } else { wanted };
         let filter: Vec<_> = pairs::filter(&args.filters)?;
         let wanted = filter.iter().fold(wanted, |wanted, (key, value)| wanted.filter(key, value));
-        let wanted = wanted.at_most(args.count.unwrap_or_default());
+        let wanted = wanted.at_most(args.count.unwrap_or_default()).renew_for(PRINT_TIME_MAX);
         let mut deliveries = connect(&args.server).await?.subscribe(wanted)?;
         if std::io::stderr().is_terminal() && output == Format::Text {
             note(format_args!(
@@ -79,7 +80,9 @@ pub(crate) fn subscribe(args: &SubscribeArgs, output: Format) -> anyhow::Result<
         let mut count = 0;
         while args.count.is_none_or(|most| count < most) {
             let delivered = deliveries.next().await.context("the subscription has ended")??;
-            print(output, &shown(delivered.message()));
+            let line = shown(delivered.message());
+            // A slow reader blocks the write, which must not keep the runtime from renewing.
+            tokio::task::spawn_blocking(move || print(output, &line)).await?;
             count += 1;
             if args.ack == Acks::Auto
                 && let Err(error) = delivered.ack().await
@@ -104,3 +107,6 @@ fn shown(delivery: &pb::Delivery) -> Answer {
     let (id, payload) = (escape_line(&event.message_id), hanging(&text(&event.payload)));
     Answer { text: format!("{} {id} {payload}{again}", time(event.schedule_ts)), json }
 }
+
+/// The time for which a delivery is renewed while the reader of the output does not take it.
+const PRINT_TIME_MAX: Duration = Duration::from_secs(10 * 60);

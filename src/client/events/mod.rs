@@ -7,12 +7,14 @@
 //! The [crate documentation](crate) has an example.
 
 mod connection;
+mod delivered;
 mod error;
 mod event;
 mod exchange;
 mod gateway;
 mod ids;
 mod publisher;
+mod renewal;
 mod subscription;
 
 use std::time::Duration;
@@ -27,11 +29,12 @@ use chronon_wire::proto::ext;
 use chronon_wire::proto::ext::lifecycle_service_client::LifecycleServiceClient;
 use chronon_wire::proto::ext::schedule_service_client::ScheduleServiceClient;
 use connection::Gateways;
+pub use delivered::Delivered;
 pub use error::EventsError;
 pub use event::{Changed, Due, EventId, NewEvent, Published, draw_name};
 pub use ids::Replaced;
 pub use publisher::{Pending, Publisher};
-pub use subscription::{Delivered, Subscribe, Subscription};
+pub use subscription::{Subscribe, Subscription};
 
 /// A client of the event database. Clones share one connection.
 #[derive(Clone, Debug)]

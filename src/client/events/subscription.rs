@@ -1,64 +1,61 @@
-//! Subscriptions: receiving deliveries as a member of a consumer group, and settling them.
+//! Subscriptions: receiving deliveries as a member of a consumer group.
 //!
 //! If its gateway fails, a subscription resumes on another one as the same member.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use chronon_core::events::WHY_BYTES_MAX;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Status, Streaming};
 
 use super::connection::{Gateways, PAUSE};
+use super::delivered::{Acks, Delivered};
 use super::error::{EventsError, is_transient};
-use super::event::{draw_name, millis};
-use super::exchange::{Exchange, Requester};
+use super::event::draw_name;
+use super::exchange::Requester;
+use super::renewal::{Buffered, Renewal};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 
 /// A builder for a subscription. The consumer group is created if it does not exist.
 #[derive(Clone, Debug)]
-pub struct Subscribe(pb::SubscribeRequest);
+pub struct Subscribe {
+    request: pb::SubscribeRequest,
+    renew_for: Duration,
+}
 
 /// A stream of deliveries. Dropping it leaves the consumer group.
 #[derive(Debug)]
-pub struct Subscription(mpsc::Receiver<Result<Delivered, EventsError>>);
-
-/// A delivered event. Unless it is settled within the ack timeout, it is delivered again, to any
-/// member.
-#[derive(Debug)]
-pub struct Delivered {
-    delivery: pb::Delivery,
-    acks: Requester<Acks>,
-}
+pub struct Subscription(mpsc::Receiver<Result<Buffered, EventsError>>);
 
 impl Subscribe {
     /// Subscribes to all partitions of a topic, as a member of `group`.
     pub fn new(topic: impl Into<String>, group: impl Into<String>) -> Self {
-        Self(pb::SubscribeRequest {
+        let request = pb::SubscribeRequest {
             topic: topic.into(),
             consumer_group: group.into(),
             partition_id: -1,
             ..pb::SubscribeRequest::default()
-        })
+        };
+        Self { request, renew_for: Duration::ZERO }
     }
 
     /// Sets the maximum number of unsettled deliveries, 1 to 10,000. The default is 100.
     #[must_use]
     pub fn credits(mut self, credits: i32) -> Self {
-        self.0.max_buffer_size = credits;
+        self.request.max_buffer_size = credits;
         self
     }
 
     /// Sets the member's name. Subscribing again under the same name resumes its open deliveries.
     #[must_use]
     pub fn named(mut self, member: impl Into<String>) -> Self {
-        self.0.subscription_id = member.into();
+        self.request.subscription_id = member.into();
         self
     }
 
@@ -66,28 +63,28 @@ impl Subscribe {
     /// existing group must match.
     #[must_use]
     pub fn ordered(mut self, ordered: bool) -> Self {
-        self.0.mode = if ordered { pb::GroupMode::Ordered } else { pb::GroupMode::Shared }.into();
+        self.request.mode = if ordered { pb::GroupMode::Ordered } else { pb::GroupMode::Shared }.into();
         self
     }
 
     /// Limits the group to events whose meta has `value` at `key`. An existing group must match.
     #[must_use]
     pub fn filter(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.0.filter.insert(key.into(), value.into());
+        self.request.filter.insert(key.into(), value.into());
         self
     }
 
     /// Starts a new group at the next event that becomes ready, instead of the oldest retained one.
     #[must_use]
     pub fn latest(mut self) -> Self {
-        self.0.start_offset = -1;
+        self.request.start_offset = -1;
         self
     }
 
     /// Limits the total number of deliveries. The default, 0, means no limit.
     #[must_use]
     pub fn at_most(mut self, deliveries: u64) -> Self {
-        self.0.max_events = deliveries;
+        self.request.max_events = deliveries;
         self
     }
 
@@ -95,34 +92,48 @@ impl Subscribe {
     /// match.
     #[must_use]
     pub fn max_deliver(mut self, attempts: u32) -> Self {
-        self.0.max_deliver = attempts;
+        self.request.max_deliver = attempts;
         self
     }
 
     /// Sets the time within which a delivery must be settled. An existing group must match.
     #[must_use]
     pub fn ack_timeout(mut self, timeout: Duration) -> Self {
-        self.0.ack_timeout_ms = u32::try_from(super::event::millis(timeout)).unwrap_or(u32::MAX);
+        self.request.ack_timeout_ms = u32::try_from(super::event::millis(timeout)).unwrap_or(u32::MAX);
+        self
+    }
+
+    /// Renews each delivery that the program holds, until it is settled or dropped, for at most
+    /// `limit` after it arrived. The default, zero, renews nothing, so that a held delivery times
+    /// out.
+    ///
+    /// A renewal is sent at every third of the ack timeout by a Tokio task, so the handler must not
+    /// block the runtime. A delivery that the program has not taken within the first third is
+    /// released, and uses no attempt. With [`Subscribe::at_most`] it is renewed instead.
+    #[must_use]
+    pub fn renew_for(mut self, limit: Duration) -> Self {
+        self.renew_for = limit;
         self
     }
 }
 
 impl Subscription {
     pub(super) fn start(gateways: &Gateways, wanted: Subscribe) -> Result<Self, EventsError> {
-        let Subscribe(mut wanted) = wanted;
+        let Subscribe { request: mut wanted, renew_for } = wanted;
         if wanted.subscription_id.is_empty() {
             wanted.subscription_id = draw_name()?;
         }
-        let acks = Requester::new(gateways);
+        let (acks, renewal) = (Requester::new(gateways), Renewal::new(renew_for, wanted.max_events > 0));
         // The member's credits bound the deliveries that are buffered here and at the gateway.
-        let (sender, receiver) = mpsc::channel(DELIVERIES_AHEAD);
-        tokio::spawn(run(gateways.clone(), wanted, acks, sender));
+        let (sender, receiver) =
+            mpsc::channel(if renewal.is_on() { RENEWED_AHEAD } else { DELIVERIES_AHEAD });
+        tokio::spawn(run(gateways.clone(), wanted, (acks, renewal), sender));
         Ok(Self(receiver))
     }
 
     /// Returns the next delivery. An error ends the stream.
     pub async fn next(&mut self) -> Option<Result<Delivered, EventsError>> {
-        self.0.recv().await
+        std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 }
 
@@ -130,111 +141,13 @@ impl Stream for Subscription {
     type Item = Result<Delivered, EventsError>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.get_mut().0.poll_recv(context)
-    }
-}
-
-impl Delivered {
-    /// Returns the delivery's protobuf message.
-    pub fn message(&self) -> &pb::Delivery {
-        &self.delivery
-    }
-
-    /// Returns the event.
-    pub fn event(&self) -> Option<&pb::Event> {
-        self.delivery.event.as_ref()
-    }
-
-    /// Returns the event's payload.
-    pub fn payload(&self) -> &[u8] {
-        self.delivery.event.as_ref().map_or(&[], |event| &event.payload)
-    }
-
-    /// Returns the attempt number, from 1.
-    pub fn attempt(&self) -> i32 {
-        self.delivery.attempt
-    }
-
-    /// Acknowledges the delivery as processed.
-    ///
-    /// # Errors
-    /// [`EventsError::Refused`] if it is too late, in which case the event is delivered again. A
-    /// retry after a lost response can also cause this.
-    pub async fn ack(&self) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Ack, "", None).await
-    }
-
-    /// Fails the attempt. The delivery is retried after `after`, or else after the group's backoff.
-    ///
-    /// # Errors
-    /// As for [`Delivered::ack`].
-    pub async fn nack(&self, why: &str, after: Option<Duration>) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Nack, why, after).await
-    }
-
-    /// Dead-letters the delivery without further attempts.
-    ///
-    /// # Errors
-    /// As for [`Delivered::ack`].
-    pub async fn term(&self, why: &str) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Term, why, None).await
-    }
-
-    /// Gives back an unstarted delivery. Any member may receive it, and no attempt is used.
-    ///
-    /// # Errors
-    /// As for [`Delivered::ack`].
-    pub async fn release(&self) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::Release, "", None).await
-    }
-
-    /// Restarts the ack timeout of a delivery that is still being processed.
-    ///
-    /// # Errors
-    /// As for [`Delivered::ack`].
-    pub async fn extend(&self) -> Result<(), EventsError> {
-        self.settle(pb::Disposition::InProgress, "", None).await
-    }
-
-    async fn settle(
-        &self,
-        how: pb::Disposition,
-        why: &str,
-        after: Option<Duration>,
-    ) -> Result<(), EventsError> {
-        let ack = pb::AckRequest {
-            delivery_id: self.delivery.delivery_id.clone(),
-            success: how == pb::Disposition::Ack,
-            // The server stores no more, and an oversized request would end the stream of all acks.
-            error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
-            disposition: how.into(),
-            retry_delay_ms: after.map(millis).unwrap_or_default(),
-            ..pb::AckRequest::default()
-        };
-        let answer = self.acks.ask(ack).await.wait().await?;
-        if answer.success { Ok(()) } else { Err(EventsError::Refused { why: answer.error }) }
-    }
-}
-
-/// The `Ack` stream. Its responses arrive in request order.
-#[derive(Debug)]
-struct Acks;
-
-impl Exchange for Acks {
-    type Question = pb::AckRequest;
-    type Answer = pb::AckResponse;
-
-    async fn open(
-        channel: Channel,
-        questions: ReceiverStream<pb::AckRequest>,
-    ) -> Result<Streaming<pb::AckResponse>, Status> {
-        EventServiceClient::new(channel).ack(questions).await.map(tonic::Response::into_inner)
-    }
-
-    fn number(_question: &mut pb::AckRequest, _number: u64) {}
-
-    fn number_of(_answer: &pb::AckResponse) -> Option<u64> {
-        None
+        let buffer = &mut self.get_mut().0;
+        while let Some(buffered) = ready!(buffer.poll_recv(context)) {
+            if let Some(next) = buffered.map(Buffered::take).transpose() {
+                return Poll::Ready(Some(next));
+            }
+        }
+        Poll::Ready(None)
     }
 }
 
@@ -274,8 +187,8 @@ impl Outage {
 async fn run(
     gateways: Gateways,
     mut wanted: pb::SubscribeRequest,
-    acks: Requester<Acks>,
-    out: mpsc::Sender<Result<Delivered, EventsError>>,
+    (acks, renewal): (Requester<Acks>, Renewal),
+    out: mpsc::Sender<Result<Buffered, EventsError>>,
 ) {
     let mut outage = Outage::None;
     loop {
@@ -286,7 +199,7 @@ async fn run(
         let taking = async {
             let channel = connected.as_ref().map(|connected| connected.channel.clone());
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-            take(channel, &mut wanted, &mut outage, &acks, &out).await
+            take(channel, &mut wanted, &mut outage, (&acks, &renewal), &out).await
         };
         let taken = tokio::select! {
             taken = taking => taken,
@@ -317,8 +230,8 @@ async fn take(
     channel: Channel,
     wanted: &mut pb::SubscribeRequest,
     outage: &mut Outage,
-    acks: &Requester<Acks>,
-    out: &mpsc::Sender<Result<Delivered, EventsError>>,
+    (acks, renewal): (&Requester<Acks>, &Renewal),
+    out: &mpsc::Sender<Result<Buffered, EventsError>>,
 ) -> Result<(), Status> {
     let (sender, requests) = mpsc::channel(1);
     let sent = sender.send(wanted.clone()).await;
@@ -327,8 +240,8 @@ async fn take(
     let mut deliveries = client.subscribe(ReceiverStream::new(requests)).await?.into_inner();
     outage.ends();
     while let Some(delivery) = deliveries.message().await? {
-        let delivered = Delivered { delivery, acks: acks.clone() };
-        if out.send(Ok(delivered)).await.is_err() {
+        let buffered = renewal.buffer(Delivered::new(delivery, acks.clone()));
+        if out.send(Ok(buffered)).await.is_err() {
             break;
         }
         if wanted.max_events == 1 {
@@ -346,5 +259,8 @@ async fn take(
 /// The maximum message size: an event with the largest payload, plus overhead.
 const DELIVERY_BYTES_MAX: usize = 12 << 20;
 const DELIVERIES_AHEAD: usize = 64;
+/// Room for the most credits that a member can have. A delivery that waited unread in the stream
+/// could be neither renewed nor released.
+const RENEWED_AHEAD: usize = 10_000;
 /// Longer than a failover to another gateway takes.
 const OUTAGE_LOGGED_AFTER: Duration = Duration::from_secs(1);

@@ -6,5 +6,6 @@ mod compaction;
 mod cron;
 mod fates;
 mod limits;
+mod renewal;
 mod webhooks;
 mod workers;

@@ -1,0 +1,169 @@
+//! A delivered event, and the stream that carries its settlements.
+
+use std::time::Duration;
+
+use chronon_core::events::WHY_BYTES_MAX;
+use tokio::sync::watch;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Status, Streaming};
+
+use super::error::EventsError;
+use super::event::millis;
+use super::exchange::{Exchange, Requester};
+use chronon_wire::proto::cronos_db as pb;
+use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
+
+/// A delivered event. Unless it is settled within the ack timeout, it is delivered again, to any
+/// member. [`Subscribe::renew_for`](super::Subscribe::renew_for) gives a handler more time.
+#[derive(Debug)]
+pub struct Delivered {
+    delivery: pb::Delivery,
+    receipt: Receipt,
+    /// Tells the renewal task, if there is one, that the delivery was settled or dropped.
+    settled: Option<watch::Sender<()>>,
+}
+
+/// The means to settle a delivery, without its event.
+#[derive(Clone, Debug)]
+pub(super) struct Receipt {
+    id: String,
+    acks: Requester<Acks>,
+}
+
+impl Delivered {
+    pub(super) fn new(delivery: pb::Delivery, acks: Requester<Acks>) -> Self {
+        let receipt = Receipt { id: delivery.delivery_id.clone(), acks };
+        Self { delivery, receipt, settled: None }
+    }
+
+    pub(super) fn receipt(&self) -> Receipt {
+        self.receipt.clone()
+    }
+
+    /// Returns a channel that changes when the delivery is settled, and closes when it is dropped.
+    pub(super) fn watch_settlement(&mut self) -> watch::Receiver<()> {
+        self.settled.get_or_insert_default().subscribe()
+    }
+
+    /// Returns the delivery's protobuf message.
+    pub fn message(&self) -> &pb::Delivery {
+        &self.delivery
+    }
+
+    /// Returns the event.
+    pub fn event(&self) -> Option<&pb::Event> {
+        self.delivery.event.as_ref()
+    }
+
+    /// Returns the event's payload.
+    pub fn payload(&self) -> &[u8] {
+        self.delivery.event.as_ref().map_or(&[], |event| &event.payload)
+    }
+
+    /// Returns the attempt number, from 1.
+    pub fn attempt(&self) -> i32 {
+        self.delivery.attempt
+    }
+
+    /// Acknowledges the delivery as processed. This succeeds even after the ack timeout, unless a
+    /// later attempt has begun.
+    ///
+    /// # Errors
+    /// [`EventsError::Refused`] if it is too late, in which case the event is delivered again. A
+    /// retry after a lost response can also cause this.
+    pub async fn ack(&self) -> Result<(), EventsError> {
+        self.settle(pb::Disposition::Ack, "", None).await
+    }
+
+    /// Fails the attempt. The delivery is retried after `after`, or else after the group's backoff.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`].
+    pub async fn nack(&self, why: &str, after: Option<Duration>) -> Result<(), EventsError> {
+        self.settle(pb::Disposition::Nack, why, after).await
+    }
+
+    /// Dead-letters the delivery without further attempts.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`].
+    pub async fn term(&self, why: &str) -> Result<(), EventsError> {
+        self.settle(pb::Disposition::Term, why, None).await
+    }
+
+    /// Gives back an unstarted delivery. Any member may receive it, and no attempt is used.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`].
+    pub async fn release(&self) -> Result<(), EventsError> {
+        self.settle(pb::Disposition::Release, "", None).await
+    }
+
+    /// Restarts the ack timeout of a delivery that is still being processed.
+    ///
+    /// # Errors
+    /// As for [`Delivered::ack`].
+    pub async fn extend(&self) -> Result<(), EventsError> {
+        self.receipt.settle(pb::Disposition::InProgress, "", None).await
+    }
+
+    async fn settle(
+        &self,
+        how: pb::Disposition,
+        why: &str,
+        after: Option<Duration>,
+    ) -> Result<(), EventsError> {
+        if let Some(settled) = &self.settled {
+            settled.send_replace(());
+        }
+        self.receipt.settle(how, why, after).await
+    }
+}
+
+impl Receipt {
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    pub(super) async fn settle(
+        &self,
+        how: pb::Disposition,
+        why: &str,
+        after: Option<Duration>,
+    ) -> Result<(), EventsError> {
+        let ack = pb::AckRequest {
+            delivery_id: self.id.clone(),
+            success: how == pb::Disposition::Ack,
+            // The server stores no more, and an oversized request would end the stream of all acks.
+            error: why[..why.floor_char_boundary(WHY_BYTES_MAX)].to_owned(),
+            disposition: how.into(),
+            retry_delay_ms: after.map(millis).unwrap_or_default(),
+            ..pb::AckRequest::default()
+        };
+        let answer = self.acks.ask(ack).await.wait().await?;
+        if answer.success { Ok(()) } else { Err(EventsError::Refused { why: answer.error }) }
+    }
+}
+
+/// The `Ack` stream. Its responses arrive in request order.
+#[derive(Debug)]
+pub(super) struct Acks;
+
+impl Exchange for Acks {
+    type Question = pb::AckRequest;
+    type Answer = pb::AckResponse;
+
+    async fn open(
+        channel: Channel,
+        questions: ReceiverStream<pb::AckRequest>,
+    ) -> Result<Streaming<pb::AckResponse>, Status> {
+        EventServiceClient::new(channel).ack(questions).await.map(tonic::Response::into_inner)
+    }
+
+    fn number(_question: &mut pb::AckRequest, _number: u64) {}
+
+    fn number_of(_answer: &pb::AckResponse) -> Option<u64> {
+        None
+    }
+}

@@ -1,0 +1,166 @@
+//! Lease renewal and late acknowledgements on a real node, and paused endpoints.
+
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use chronon::cli::local_cluster::LocalCluster;
+use chronon::client::events::{Delivered, Events, NewEvent, Subscribe, Subscription};
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use crate::folder::{CHRONON, Folder};
+use crate::support::wait_until;
+
+/// One node with the topic `t`, which has one partition.
+struct Node {
+    server: String,
+    _cluster: LocalCluster,
+    _folder: Folder,
+}
+
+impl Node {
+    fn start(name: &str) -> Self {
+        let folder = Folder::new(name);
+        let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
+        cluster.format_all().unwrap();
+        cluster.start_all().unwrap();
+        cluster.wait_ready(PATIENCE).unwrap();
+        let server = format!("http://{}", cluster.grpc_address(0));
+        let node = Self { server, _cluster: cluster, _folder: folder };
+        node.json("topic create t --partitions 1");
+        node
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(CHRONON);
+        command.args(words.split(' ')).args(["--server", &self.server]);
+        command
+    }
+
+    fn json(&self, words: &str) -> Value {
+        let output = self.command(words).arg("--json").output().unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// Publishes one event for each payload, and runs `work` with a client.
+    fn with_events(&self, payloads: &[&[u8]], work: impl AsyncFnOnce(Events)) {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let events = Events::connect([self.server.clone()], PATIENCE).await.unwrap();
+            for payload in payloads {
+                events.publish(NewEvent::new("t", payload.to_vec())).await.unwrap();
+            }
+            work(events).await;
+        });
+    }
+}
+
+async fn next(deliveries: &mut Subscription) -> Delivered {
+    timeout(PATIENCE, deliveries.next()).await.expect("a delivery in time").unwrap().unwrap()
+}
+
+#[test]
+fn a_held_delivery_is_renewed_and_a_buffered_one_uses_no_attempt() {
+    Node::start("renewal-held").with_events(&[b"a", b"b"], async |events| {
+        let wanted = Subscribe::new("t", "g").ack_timeout(ACK_TIMEOUT).renew_for(PATIENCE);
+        let mut deliveries = events.subscribe(wanted).unwrap();
+        let held = next(&mut deliveries).await;
+        sleep(ACK_TIMEOUT * 4 / 3).await;
+        // Unlike an ack, this succeeds only while the attempt is open.
+        held.extend().await.unwrap();
+        held.ack().await.unwrap();
+        let waited = next(&mut deliveries).await;
+        assert_eq!((waited.payload(), waited.attempt()), (&b"b"[..], 1));
+        waited.ack().await.unwrap();
+    });
+}
+
+#[test]
+fn a_delivery_times_out_by_default_past_the_renewal_limit_and_once_dropped() {
+    Node::start("renewal-ends").with_events(&[b"a"], async |events| {
+        let times_out = async |group: &str, limit: Option<Duration>, is_dropped: bool| {
+            let wanted = Subscribe::new("t", group).ack_timeout(Duration::from_millis(300));
+            let wanted = limit.into_iter().fold(wanted, Subscribe::renew_for);
+            let mut deliveries = events.subscribe(wanted).unwrap();
+            let first = next(&mut deliveries).await;
+            let attempt = first.attempt();
+            let _held = (!is_dropped).then_some(first);
+            assert!(next(&mut deliveries).await.attempt() > attempt, "{group}");
+        };
+        tokio::join!(
+            times_out("default", None, false),
+            times_out("limited", Some(Duration::from_millis(400)), false),
+            times_out("dropped", Some(Duration::MAX), true),
+        );
+    });
+}
+
+#[test]
+fn a_worker_completes_a_delivery_after_its_lease_has_ended() {
+    let node = Node::start("late-ack");
+    // A new cluster activates schema 2 shortly after it starts, so the first rounds may be refused.
+    wait_until("a late ack is accepted", || {
+        node.json("publish t x");
+        let claimed = node.json("effect claim t g --within 20s --lease 50ms");
+        wait_until("the lease ends", || node.json("consumers describe t g")["partitions"][0]["open"] == 0);
+        let complete = format!("effect complete {}", claimed[0]["delivery"].as_str().unwrap());
+        node.command(&complete).output().unwrap().status.success()
+    });
+}
+
+#[test]
+fn subscribe_renews_a_delivery_until_it_is_printed_and_no_longer() {
+    let node = Node::start("renewal-cli");
+    // The line is longer than a pipe holds, so printing it waits for the reader.
+    node.with_events(&[&[b'x'; 200_000]], async |_| {});
+    node.json(&format!("consumers create t slow --ack-timeout {}ms", ACK_TIMEOUT.as_millis()));
+    node.json("consumers create t manual --ack-timeout 200ms");
+    let spawn = |words: &str| node.command(words).arg("--json").stdout(Stdio::piped()).spawn().unwrap();
+    let slow = spawn("subscribe t --group slow --count 1");
+    let mut manual = spawn("subscribe t --group manual --ack manual --count 2");
+    let open = || node.json("consumers describe t slow")["partitions"][0]["open"] == 1;
+    wait_until("the delivery is open", open);
+    let until = std::time::Instant::now() + ACK_TIMEOUT * 4 / 3;
+
+    let lines = BufReader::new(manual.stdout.take().unwrap()).lines();
+    let lines: Vec<Value> = lines.map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
+    assert!(lines[1]["attempt"].as_u64() > lines[0]["attempt"].as_u64());
+    assert!(manual.wait().unwrap().success());
+
+    while std::time::Instant::now() < until {
+        assert!(open(), "the delivery timed out while it was being printed");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    assert!(slow.wait_with_output().unwrap().status.success());
+    assert_eq!(node.json("consumers describe t slow")["lag"], 0);
+}
+
+#[test]
+fn a_paused_endpoint_is_listed_with_its_remedy_and_keeps_its_events() {
+    let node = Node::start("endpoint-pause");
+    node.json("topic create copies");
+    node.json("endpoint set t copy topic:copies");
+    assert_eq!(node.json("endpoint pause t copy")["paused"], true);
+    node.json("publish t x");
+    let listed = node.json("endpoint list");
+    assert_eq!(listed[0]["paused"], true);
+    assert_eq!(listed[0]["remedy"], "chronon endpoint resume t copy");
+    let text = node.command("endpoint list t").output().unwrap();
+    assert!(String::from_utf8_lossy(&text.stdout).trim_end().ends_with("yes"), "{text:?}");
+    assert!(String::from_utf8_lossy(&text.stderr).contains("chronon endpoint resume t copy"), "{text:?}");
+    let lag = || node.json("consumers describe t endpoint:copy")["lag"].clone();
+    assert_eq!(lag(), 1);
+
+    assert_eq!(node.json("endpoint resume t copy")["paused"], false);
+    assert_eq!(node.json("endpoint list")[0]["paused"], false);
+    wait_until("the event is forwarded", || lag() == 0);
+    let unknown = node.command("endpoint pause t other").output().unwrap();
+    assert!(!unknown.status.success());
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains("has no endpoint other"), "{unknown:?}");
+}
+
+/// Long enough for a renewal to arrive in time on a busy machine.
+const ACK_TIMEOUT: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(30);
