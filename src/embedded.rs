@@ -33,10 +33,10 @@ use tokio::sync::oneshot;
 
 use chronon_client::events::{Events, EventsError};
 use chronon_frontend::grpc::{NodeHandle, Serving};
-use chronon_gateway::cluster::ClusterMap;
 use chronon_server::allowed::Allowed;
 use chronon_server::any_runtime::{RuntimeParts, start_builtin};
 use chronon_server::bootstrap::{FoundingError, lone_node};
+use chronon_server::broker::ClusterMap;
 use chronon_server::disk::backend::Backend;
 use chronon_server::disk::usage::DiskUsage;
 use chronon_server::disk::{DataDirectory, DirectoryError};

@@ -24,7 +24,7 @@ pub mod cli {
 /// The gRPC interface of the event database.
 pub mod gateway {
     pub use chronon_frontend::grpc::{NodeHandle, Serving, is_wanted, start};
-    pub use chronon_gateway::cluster::ClusterMap;
+    pub use chronon_server::broker::ClusterMap;
     pub use chronon_wire::proto;
 
     /// The former name of [`NodeHandle`].

@@ -21,8 +21,8 @@ use crate::output::{Format, counted};
 use crate::status::survey::Survey;
 use crate::status::{self, view};
 use chronon_client::{self, ClientError};
-use chronon_server::members;
 use chronon_server::net::peer_resolver::Place;
+use chronon_wire::status::members;
 use chronon_wire::status::{GroupReport, MemberReport};
 
 /// Add, remove and replace nodes; back up and restore topics.

@@ -2,16 +2,16 @@
 //!
 //! The node in `chronon-core` is a pure state machine. This crate is its production driver: the
 //! [`runtime`] feeds it inputs and performs its effects, and makes no protocol decisions. The crate
-//! also holds the node's configuration, metrics and webhook client. Use it through
+//! also holds the driver of the [`broker`], and the node's configuration, metrics and webhook client. Use it through
 //! `chronon::server`, which re-exports the supported API.
 
 pub mod allowed;
 pub mod any_runtime;
 pub mod bootstrap;
+pub mod broker;
 pub mod config;
 pub mod disk;
 mod guard;
-pub mod members;
 pub mod metrics;
 pub mod net;
 pub mod open_files;
@@ -19,6 +19,7 @@ mod platform;
 pub mod poster;
 pub mod runtime;
 pub mod status_cell;
+mod status_log;
 pub mod stop;
 pub mod wake;
 mod webhooks;

@@ -15,8 +15,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener as StdListener;
 use std::os::fd::AsRawFd;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use chronon_broker::io::{NodeReply, RequestId};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
 use chronon_core::node::{Effect, Effects, HaltReason, Input, Message, Node, NodeConfig, Role};
@@ -37,10 +39,12 @@ use crate::disk::backend::Backend;
 use crate::net::address_book::AddressBook;
 use crate::net::clients::{ClientRequest, Clients};
 use crate::net::connection::SCRATCH_BYTES;
+use crate::net::local::{self, LocalQueue};
 use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
 use crate::platform::BOOT_CLOCK;
 use crate::status_cell::StatusCell;
+use crate::status_log;
 use chronon_wire::protocol::{Greeting, LookUp, Worked};
 use chronon_wire::status::StatusReport;
 
@@ -119,6 +123,9 @@ pub struct Runtime<A: ChrApplication> {
     request_listener: TcpListener,
     peers: Peers,
     clients: Clients,
+    broker: Arc<LocalQueue>,
+    /// The replies to the broker from the current round.
+    broker_replies: Vec<(RequestId, NodeReply)>,
     webhooks: Webhooks,
     next_token: usize,
     clock: Clock,
@@ -183,7 +190,8 @@ impl<A: ChrApplication> Runtime<A> {
         let mut entropy = [0; 32];
         getrandom::fill(&mut entropy).map_err(RuntimeError::Entropy)?;
         let identity = Greeting { cluster: config.node.cluster, node: config.node.node };
-        let now = Instant::now();
+        let (now, broker) = (Instant::now(), status.local_queue());
+        broker.attach(wake.clone());
         Ok(Self {
             node: Node::with_marks(config.node, application, entropy, metrics.marks.clone()).guarded(GUARD),
             disk,
@@ -196,6 +204,8 @@ impl<A: ChrApplication> Runtime<A> {
                 now,
             ),
             clients: Clients::new(identity, config.clients_max),
+            broker,
+            broker_replies: Vec::new(),
             webhooks,
             next_token: FIRST_CONNECTION,
             clock: Clock::start(),
@@ -255,6 +265,7 @@ impl<A: ChrApplication> Runtime<A> {
         self.disk.kick();
         let now = Instant::now();
         self.peers.flush(now);
+        self.broker.reply(&mut self.broker_replies);
         self.clients.flush();
         let token = &mut self.next_token;
         self.peers.tend(self.poll.registry(), &mut || take_token(token), now);
@@ -351,6 +362,7 @@ impl<A: ChrApplication> Runtime<A> {
         self.disk.poll(&mut inbox.disk);
         self.peers.receive(&mut self.scratch, &mut inbox.messages, Instant::now());
         self.clients.receive(&mut self.scratch, &mut inbox.questions);
+        self.broker.receive(&mut inbox.questions);
         self.webhooks.ended(&mut inbox.attempts);
         let fed = !(inbox.disk.is_empty()
             && inbox.messages.is_empty()
@@ -381,7 +393,10 @@ impl<A: ChrApplication> Runtime<A> {
                 ClientRequest::Work { route, work } => self.step(Input::Work { route, work })?,
                 ClientRequest::Status { route } => {
                     let report = self.report();
-                    self.clients.report(route, &report);
+                    match local::request_id(route) {
+                        Some(id) => self.broker_replies.push((id, NodeReply::Status(Box::new(report)))),
+                        None => self.clients.report(route, &report),
+                    }
                 }
             }
         }
@@ -407,6 +422,15 @@ impl<A: ChrApplication> Runtime<A> {
                     }
                     self.disk.submit(op);
                 }
+                Effect::Reply { route, reply } if let Some(id) = local::request_id(route) => {
+                    self.broker_replies.push((id, NodeReply::Answer(reply.answer)));
+                }
+                Effect::Answer { route, answer, .. } if let Some(id) = local::request_id(route) => {
+                    self.broker_replies.push((id, NodeReply::Query(answer)));
+                }
+                Effect::Found { route, found } if let Some(id) = local::request_id(route) => {
+                    self.broker_replies.push((id, NodeReply::LookUp(found)));
+                }
                 Effect::Reply { route, reply } => self.clients.reply(route, &reply),
                 Effect::Answer { route, number, answer } => self.clients.answer(route, number, answer),
                 Effect::Execute { group, attempt } => self.webhooks.execute(group, attempt),
@@ -422,7 +446,8 @@ impl<A: ChrApplication> Runtime<A> {
     }
 
     fn report(&self) -> StatusReport {
-        let report = StatusReport::of(self.identity, &self.node, self.peers.report());
+        let report =
+            StatusReport::of(self.identity.cluster, self.identity.node, &self.node, self.peers.report());
         StatusReport { endpoints: self.status.endpoints(), ..report }
     }
 
@@ -432,7 +457,7 @@ impl<A: ChrApplication> Runtime<A> {
         let groups = report.groups.iter().map(|group| GroupId::new(group.group));
         let pinned = groups.filter_map(|group| Some((group, self.node.pinned_archive(group)?)));
         self.status.set_pinned_archives(pinned.collect());
-        report.tell_changes_since(&self.status.get());
+        status_log::log_changes(&self.status.get(), &report);
         self.metrics.seen(&report);
         self.status.set(report);
     }
@@ -491,7 +516,7 @@ fn take_token(next: &mut usize) -> Token {
     token
 }
 
-/// The token for disk completions and finished side-effect attempts.
+/// The token for disk completions, finished side-effect attempts and requests of the broker.
 const DISK: Token = Token(0);
 const PEER_LISTENER: Token = Token(1);
 const REQUEST_LISTENER: Token = Token(2);

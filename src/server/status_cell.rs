@@ -1,12 +1,16 @@
 //! The latest status report of a node, shared between its threads.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use chronon_broker::io::LocalStatus;
 use chronon_core::node::PinnedArchive;
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, NodeId};
 
-use chronon_wire::status::{AHEAD_TOLD, CutOff, EndpointReport, OverlongReport, StatusReport};
+use chronon_wire::status::{EndpointReport, StatusReport};
+
+use crate::net::local::LocalQueue;
 
 /// The latest status report, readable from any thread.
 #[derive(Clone, Debug, Default)]
@@ -14,18 +18,8 @@ pub struct StatusCell {
     report: Arc<Mutex<StatusReport>>,
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
     pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
-    holds: Arc<HoldCount>,
-}
-
-/// Each [`ArchiveHold`] owns a clone of this `Arc`, so its strong count tells how many exist.
-#[derive(Debug, Default)]
-struct HoldCount(Arc<()>);
-
-/// Keeps this node from dropping unreferenced chunks while it exists, unless the disk is full.
-#[derive(Debug)]
-#[must_use]
-pub struct ArchiveHold {
-    _count: Arc<()>,
+    are_archives_held: Arc<AtomicBool>,
+    queue: Arc<LocalQueue>,
 }
 
 impl StatusCell {
@@ -35,49 +29,28 @@ impl StatusCell {
         report.groups.iter().any(|report| report.group == group.get() && report.role == "primary")
     }
 
-    /// Returns true if the node runs but does not participate: it is not a cluster member, or its
-    /// disk was rolled back.
-    pub fn is_outside(&self) -> bool {
-        let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_outside =
-            !report.groups.is_empty() && report.groups.iter().all(|group| group.role == "outside");
-        is_outside || report.amnesia.is_some()
+    /// Returns the node's state as its broker takes it.
+    pub(crate) fn for_broker(&self, nodes: Vec<NodeId>) -> LocalStatus {
+        let pinned = self.pinned.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        LocalStatus { report: self.get(), pinned, nodes }
     }
 
-    /// Returns true if this machine's clock agrees with the cluster's time.
-    pub fn tells_time(&self) -> bool {
-        let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
-        !report.clock_leaps && !report.is_outvoted() && !report.lacks_clock() && report.ahead() < AHEAD_TOLD
-    }
-
-    /// Returns [`StatusReport::cut_off`] of the latest report.
-    pub fn cut_off(&self) -> Option<CutOff> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).cut_off()
-    }
-
-    /// Returns the excess of a group's archive, if the node is the group's primary.
-    pub fn overlong(&self, group: GroupId) -> Option<OverlongReport> {
-        let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
-        let led = report.groups.iter().find(|known| known.group == group.get() && known.role == "primary");
-        led?.overlong
-    }
-
-    /// The part of a group's archive that only references keep, if the node leads the group.
-    pub fn pinned_archive(&self, group: GroupId) -> Option<PinnedArchive> {
-        self.pinned.lock().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+    /// Returns the queue between the node and its broker, which find each other through this cell.
+    pub(crate) fn local_queue(&self) -> Arc<LocalQueue> {
+        Arc::clone(&self.queue)
     }
 
     pub(super) fn set_pinned_archives(&self, pinned: BTreeMap<GroupId, PinnedArchive>) {
         *self.pinned.lock().unwrap_or_else(PoisonError::into_inner) = pinned;
     }
 
-    /// Holds the archives for a reader that uses log positions long after it has learned them.
-    pub fn hold_archives(&self) -> ArchiveHold {
-        ArchiveHold { _count: Arc::clone(&self.holds.0) }
+    /// While `is_held`, the node keeps unreferenced archive chunks, unless its disk is full.
+    pub(crate) fn hold_archives(&self, is_held: bool) {
+        self.are_archives_held.store(is_held, Ordering::Relaxed);
     }
 
     pub(super) fn are_archives_held(&self) -> bool {
-        Arc::strong_count(&self.holds.0) > 1
+        self.are_archives_held.load(Ordering::Relaxed)
     }
 
     /// The latest report.
@@ -91,7 +64,7 @@ impl StatusCell {
     }
 
     /// Publishes the status of the gateway's webhook endpoints.
-    pub fn set_endpoints(&self, endpoints: Vec<EndpointReport>) {
+    pub(crate) fn set_endpoints(&self, endpoints: Vec<EndpointReport>) {
         *self.endpoints.lock().unwrap_or_else(PoisonError::into_inner) = endpoints;
     }
 

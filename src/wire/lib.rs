@@ -4,5 +4,6 @@ pub mod causes;
 pub mod limits;
 pub mod proto;
 pub mod protocol;
-pub mod status;
 pub mod tls;
+
+pub use chronon_status as status;

@@ -29,14 +29,6 @@ pub fn content_bytes(event: &NewEvent) -> usize {
     event.payload.as_slice().len() + event.meta.iter().map(entry).sum::<usize>()
 }
 
-/// Returns an upper bound on the encoded size of an event's delivery in a list of deliveries.
-pub fn delivery_bytes(event: &NewEvent, topic: &str, group: &str) -> usize {
-    /// Tags, lengths, times, counters, and the numbers in the delivery id.
-    const FIXED_BYTES: usize = 224;
-    let names = event.name.message_id.len() + event.ordering_key.len() + topic.len() + group.len();
-    content_bytes(event) + names + FIXED_BYTES
-}
-
 /// The bytes of a length-delimited field whose number is below 16.
 fn field_bytes(length: usize) -> usize {
     1 + prost::length_delimiter_len(length) + length

@@ -76,8 +76,7 @@ pub const WORKED: u16 = 14;
 /// Frame kind of [`Listening`], sent once in each direction on a peer link.
 pub const LISTENING: u16 = 15;
 
-/// The error message for `Answer::NoTime`.
-pub const CLOCKS_DISAGREE: &str = "no majority of the nodes' clocks agrees, so requests are rejected; check time synchronization (NTP) on the nodes";
+pub use chronon_status::CLOCKS_DISAGREE;
 
 /// The response to a worker's request.
 #[derive(Clone, Debug, Eq, PartialEq, EncodeDerive, DecodeDerive)]

@@ -570,14 +570,18 @@ def endpoints(client):
     assert first["Idempotency-Key"] == second["Idempotency-Key"] != headers["Idempotency-Key"]
     token = lambda headers: tuple(map(int, headers["Fencing-Token"].split(":")))
     assert token(first)[0] == token(second)[0] and token(first)[1] < token(second)[1]
-    # What is refused is tried again, but for what is gone: that is a dead letter. It can be redriven.
-    letters = ext_rpc.DeadLetterServiceStub(client.channel)
-    dead = ext.ListDeadRequest(topic="posted", consumer_group="endpoint:never")
-    until("the refused event is a dead letter", lambda: letters.List(dead, timeout=WAIT_S).letters)
-    assert "410" in letters.List(dead, timeout=WAIT_S).letters[0].why
+    # A rejected post is retried. A 410 pauses the endpoint, which keeps the event until it is resumed.
+    groups = ext_rpc.GroupServiceStub(client.channel)
+    never = dict(topic="posted", consumer_group="endpoint:never")
+    described = lambda: groups.DescribeGroup(ext.DescribeGroupRequest(**never), timeout=WAIT_S)
+    until("the endpoint is paused", lambda: described().paused)
+    time.sleep(1)
+    counts = [(part.lag, part.dead) for part in described().partitions if part.lag or part.dead]
+    assert counts == [(1, 0)] and len(sink.to("never")) == 2, (counts, sink.to("never"))
     sink.answers["/in/never"] = [(204, {})]
-    assert letters.Redrive(ext.ReviveRequest(topic="posted", consumer_group="endpoint:never"), timeout=WAIT_S).count == 1
-    until("the dead letter is posted again", lambda: len(sink.to("never")) == 3)
+    groups.ResumeGroup(ext.GroupRequest(**never), timeout=WAIT_S)
+    until("the kept event is posted again", lambda: len(sink.to("never")) == 3)
+    assert sink.to("never")[2][0]["Chronon-Attempt"] == "2", sink.to("never")
     # The other topic has it once.
     member = client.subscribe("g", topic="copied")
     copy = member.take()

@@ -3,24 +3,26 @@
 //! The core must stay deterministic and free of I/O. Review a package before adding it to its list.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 
-use crate::sources::{crate_folders, root};
+use crate::sources::{all_files, crate_folders, is_rust, read, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 12] = [
+const CRATES: [(&str, &[&str]); 13] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
     ("sim", &["core", "text", "commit"]),
-    ("wire", &["core", "text"]),
+    ("status", &["core"]),
+    ("broker", &["core", "text", "status"]),
+    ("wire", &["core", "text", "status"]),
     ("client", &["core", "text", "wire"]),
-    ("server", &["core", "text", "wire"]),
-    ("gateway", &["core", "text", "wire", "server"]),
-    ("frontend", &["core", "text", "wire", "server", "gateway"]),
+    ("server", &["core", "text", "wire", "broker"]),
+    ("frontend", &["core", "text", "wire", "server", "broker"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
-    ("cli", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab"]),
-    ("chronon", &["core", "text", "wire", "client", "server", "gateway", "frontend", "lab", "cli", "commit"]),
+    ("cli", &["core", "text", "wire", "client", "server", "frontend", "lab"]),
+    ("chronon", &["core", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit"]),
 ];
 
 /// The packages that the core may link, directly or indirectly, grouped by the package that needs
@@ -113,6 +115,26 @@ fn the_simulator_needs_neither_the_product_nor_a_runtime() {
     assert_eq!(Vec::from_iter(own_crates(&linked)), ["commit", "core", "sim", "text"]);
     let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert_eq!(found, Vec::<&str>::new());
+}
+
+#[test]
+fn the_broker_links_no_runtime_and_no_protobuf() {
+    let linked = tree("chronon-broker", "normal");
+    let banned = RUNTIMES.into_iter().chain(["prost", "tonic", "hyper", "tracing", "getrandom"]);
+    assert_eq!(banned.filter(|name| linked.contains(*name)).collect::<Vec<_>>(), Vec::<&str>::new());
+}
+
+/// A front end or a driver that cannot name these can only act through the broker's API.
+#[test]
+fn only_the_pure_crates_make_commands_for_topics_and_events() {
+    let commands = ["EventsCommand", "ExtendedCommand", "CatalogCommand", "EventsQuery", "FateQuery"];
+    let is_impure =
+        |path: &PathBuf| ["src/server", "src/frontend"].iter().any(|of| path.starts_with(root().join(of)));
+    let files: Vec<PathBuf> =
+        all_files().into_iter().filter(|path| is_rust(path) && is_impure(path)).collect();
+    assert!(files.len() > 50, "only {} files were searched", files.len());
+    let deciding = files.iter().filter(|path| commands.iter().any(|name| read(path).contains(name)));
+    assert_eq!(deciding.collect::<Vec<_>>(), Vec::<&PathBuf>::new(), "move this logic to src/broker");
 }
 
 #[test]

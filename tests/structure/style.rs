@@ -6,8 +6,6 @@ use std::path::PathBuf;
 use crate::sources::{all_files, is_rust, read, relative, root};
 
 const FOLDER_FILES_MAX: usize = 20;
-/// The folders that may exceed [`FOLDER_FILES_MAX`].
-const EXEMPT_FOLDERS: [&str; 1] = ["src/gateway"];
 /// A folder without any such file is a data folder, and has no limit.
 const SOURCE_EXTENSIONS: [&str; 4] = ["js", "proto", "py", "rs"];
 
@@ -50,7 +48,6 @@ fn a_crowded_source_folder_is_caught_and_a_data_folder_is_not() {
         files("src/full", "rs", 20),
         files("src/full/crowded", "rs", 20),
         files("src/full/crowded", "md", 1),
-        files("src/gateway", "rs", 21),
         files("seeds", "toml", 21),
     ];
     assert_eq!(crowded_folders(&planted.concat()), ["src/full/crowded: 21 files"]);
@@ -76,11 +73,7 @@ fn crowded_folders(files: &[PathBuf]) -> Vec<String> {
     let is_source = |path: &&PathBuf| {
         path.extension().is_some_and(|extension| SOURCE_EXTENSIONS.iter().any(|source| extension == *source))
     };
-    folders.retain(|folder, files| {
-        files.len() > FOLDER_FILES_MAX
-            && files.iter().any(is_source)
-            && !EXEMPT_FOLDERS.contains(&folder.as_str())
-    });
+    folders.retain(|_, files| files.len() > FOLDER_FILES_MAX && files.iter().any(is_source));
     folders.iter().map(|(folder, files)| format!("{folder}: {} files", files.len())).collect()
 }
 

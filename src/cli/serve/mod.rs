@@ -27,10 +27,9 @@ use banner::Banner;
 use chronon_frontend::grpc::{self, NodeHandle};
 use chronon_frontend::http;
 use chronon_frontend::tls::ServerTls;
-use chronon_gateway::cluster::ClusterMap;
-use chronon_gateway::numbering::TopicPolicy;
 use chronon_server::any_runtime::{RuntimeParts, Started, start_builtin};
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node};
+use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
     Given, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
 };
@@ -73,6 +72,10 @@ pub(super) struct ServeArgs {
         default_missing_value = "true"
     )]
     chronosdb: Option<String>,
+    /// The memory for events in requests, responses, caches and webhook posts, such as 512MiB
+    /// [default: 1GiB].
+    #[arg(long, env = "CHRONON_BUFFER_MEMORY", value_name = "SIZE")]
+    buffer_memory: Option<String>,
     /// The node's data directory, created by `chronon format`.
     #[arg(long, env = "CHRONON_DATA_DIR", value_name = "DIR")]
     data_dir: Option<String>,
@@ -182,6 +185,7 @@ pub(super) fn run(
 /// Like [`run`], after the command line has been read.
 pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
+    let buffers = chronon_server::config::buffers(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
@@ -260,13 +264,11 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };
     http::start(http_listener, status, metrics, room.http).context("cannot serve HTTP")?;
-    let policy = TopicPolicy {
-        numbers_from_zero: for_chronosdb,
-        config: launch.topics,
-        ..TopicPolicy::new(&gateway, launch.dev || for_chronosdb)
-    };
+    let mut broker = broker::config(&gateway, launch.dev || for_chronosdb);
+    (broker.policy.numbers_from_zero, broker.policy.config) = (for_chronosdb, launch.topics);
+    broker.buffers = buffers;
     let serving = grpc.map(|listener| {
-        grpc::start_with(listener, tls, gateway, policy, poster, beside).context("cannot serve gRPC")
+        grpc::start_with(listener, tls, gateway.nodes, broker, poster, beside).context("cannot serve gRPC")
     });
     let serving = serving.transpose()?;
     let shutdown = shutdown.map_or_else(Shutdown::new, Ok);

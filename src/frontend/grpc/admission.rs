@@ -4,13 +4,25 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use chronon_gateway::drain::DrainSignal;
+use chronon_broker::drain::CallClass;
+use chronon_server::broker::BrokerHandle;
 use tonic::Status;
 
-/// Passes a call on, or rejects it with `UNAVAILABLE`.
-pub(super) async fn admit(State(draining): State<DrainSignal>, request: Request, next: Next) -> Response {
-    match draining.rejection(request.uri().path()) {
+/// Passes a call on, or rejects it with `UNAVAILABLE` before its body is read.
+pub(super) async fn admit(State(broker): State<BrokerHandle>, request: Request, next: Next) -> Response {
+    let rejection = broker.state().rejection(class(request.uri().path()));
+    match rejection {
         None => next.run(request).await,
         Some(why) => Status::unavailable(why).into_http::<Body>(),
+    }
+}
+
+fn class(path: &str) -> CallClass {
+    if path.contains(".ClusterService/") {
+        CallClass::Cluster
+    } else if ["/Subscribe", "/Ack", "/PublishStream"].iter().any(|stream| path.ends_with(stream)) {
+        CallClass::Stream
+    } else {
+        CallClass::Other
     }
 }

@@ -11,7 +11,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use chronon_gateway::drain::DrainSignal;
+use chronon_broker::drain::ServingState;
+use chronon_server::broker::BrokerHandle;
 use chronon_server::status_cell::StatusCell;
 
 /// Reads the node's status at each call, so that it never lags behind `/readyz`.
@@ -19,7 +20,7 @@ use chronon_server::status_cell::StatusCell;
 pub(crate) struct Health {
     services: BTreeSet<String>,
     status: StatusCell,
-    draining: DrainSignal,
+    broker: BrokerHandle,
 }
 
 impl Health {
@@ -27,16 +28,16 @@ impl Health {
     pub(crate) fn server(
         mut services: BTreeSet<String>,
         status: StatusCell,
-        draining: DrainSignal,
+        broker: BrokerHandle,
     ) -> HealthServer<Self> {
         services.insert(String::new());
-        HealthServer::new(Self { services, status, draining })
+        HealthServer::new(Self { services, status, broker })
     }
 
     fn of(&self, service: &str) -> ServingStatus {
         if !self.services.contains(service) {
             ServingStatus::ServiceUnknown
-        } else if self.draining.is_open() && self.status.get().ready {
+        } else if *self.broker.state() == ServingState::Open && self.status.get().ready {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing
@@ -54,7 +55,10 @@ impl Health {
             if has_ended {
                 return None;
             }
-            has_ended = timeout(POLL_INTERVAL, self.draining.ends()).await.is_ok();
+            has_ended =
+                timeout(POLL_INTERVAL, self.broker.until(|state| *state == ServingState::ShuttingDown))
+                    .await
+                    .is_ok();
         }
     }
 }

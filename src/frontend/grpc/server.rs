@@ -1,4 +1,4 @@
-//! The gRPC server thread. It starts the gateway's background tasks, serves the API, and drains
+//! The gRPC server thread. It runs the broker's driver, serves the API, and drains
 //! clients at shutdown.
 
 use std::convert::Infallible;
@@ -6,11 +6,11 @@ use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
 use tokio::sync::{Semaphore, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::service::Routes;
 
 use super::health::Health;
@@ -19,18 +19,11 @@ use super::transport::{Schema, Transport};
 use super::{admission, service};
 use crate::tls;
 use crate::tls::ServerTls;
-use chronon_gateway::cluster::Cluster;
-use chronon_gateway::cluster::ClusterMap;
-use chronon_gateway::compaction::Compactor;
-use chronon_gateway::drain::{DrainController, DrainState};
-use chronon_gateway::numbering::TopicPolicy;
-use chronon_gateway::planning::Planning;
-use chronon_gateway::posting::Posting;
-use chronon_gateway::topics::Topics;
-use chronon_gateway::{balancing, drain, fate_tracking, planning, sampling, topic_deletion};
+use chronon_broker::config::Config;
+use chronon_server::broker::{self, ClusterMap, Driver};
+use chronon_server::net::address_book::AddressBook;
 use chronon_server::net::listening::{Accepted, Listening};
 use chronon_server::poster::Poster;
-use chronon_server::status_cell::StatusCell;
 use chronon_wire::proto;
 
 /// Returns true if the cluster has the groups that a gateway needs: a catalog and at least one of
@@ -56,46 +49,26 @@ pub fn start(
     poster: Poster,
     node: NodeHandle,
 ) -> io::Result<Serving> {
-    let policy = TopicPolicy::new(&map, makes_topics);
-    start_with(listener, tls, map, policy, poster, node)
+    let config = broker::config(&map, makes_topics);
+    start_with(listener, tls, map.nodes, config, poster, node)
 }
 
-/// Like [`start`], with the full policy for topics.
+/// Like [`start`], with the broker's full configuration.
 pub fn start_with(
     listener: TcpListener,
     tls: Option<ServerTls>,
-    map: ClusterMap,
-    policy: TopicPolicy,
+    nodes: AddressBook,
+    mut config: Config,
     poster: Poster,
-    node: NodeHandle,
+    NodeHandle { status, disk, metrics, room }: NodeHandle,
 ) -> io::Result<Serving> {
-    let topics = Topics::new(Cluster::new(map), policy).ok_or_else(|| {
-        io::Error::other(
-            "a gateway needs a group of kind `catalog` and one of kind `events`; the groups are chosen by \
-             `chronon format`",
-        )
-    })?;
-    let (room, status, (controller, draining)) = (node.room, node.status.clone(), drain::channel());
-    let gateway = Arc::new(Gateway::new(topics, poster, node, draining.clone()));
-    let planning = Arc::new(Planning {
-        topics: Arc::clone(&gateway.topics),
-        payloads: Arc::clone(&gateway.payloads),
-        status: gateway.status.clone(),
-    });
-    let compactor = Arc::new(Compactor {
-        topics: Arc::clone(&gateway.topics),
-        payloads: Arc::clone(&gateway.payloads),
-        status: gateway.status.clone(),
-    });
-    let posting = Posting {
-        consuming: Arc::clone(&gateway.consuming),
-        publishing: Arc::clone(&gateway.publishing),
-        poster: Arc::clone(&gateway.poster),
-        posts_max: room.posts,
-        room: Semaphore::new(room.posts),
-        status: gateway.status.clone(),
-        metrics: gateway.metrics.clone(),
-    };
+    config.limits.posts = room.posts;
+    let poster = Arc::new(poster);
+    let (driver, broker) =
+        Driver::new(config.clone(), nodes, Arc::clone(&poster), status.clone(), metrics.clone())?;
+    let streamed_kib = Arc::new(Semaphore::new(config.buffers.publishes >> 10));
+    let gateway =
+        Arc::new(Gateway { broker: broker.clone(), config, metrics, status, disk, poster, streamed_kib });
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let described = || {
@@ -111,23 +84,13 @@ pub fn start_with(
     let (close, closing) = watch::channel(false);
     let serve = async move {
         let listening = Listening::new(listener, "gRPC", room.grpc)?;
-        tokio::spawn(Arc::new(posting).run());
-        for group in gateway.topics.groups() {
-            tokio::spawn(Arc::clone(&planning).run(group));
-            tokio::spawn(Arc::clone(&compactor).run(group));
-            tokio::spawn(fate_tracking::run(Arc::clone(&gateway.topics), group, gateway.status.clone()));
-        }
-        tokio::spawn(planning::log_zone_table());
-        tokio::spawn(balancing::run(Arc::clone(&gateway.topics), gateway.status.clone()));
-        tokio::spawn(topic_deletion::run(Arc::clone(&gateway.topics), gateway.status.clone()));
-        tokio::spawn(sampling::run(Arc::clone(&gateway.topics), gateway.metrics.clone()));
-        let health = Health::server(schema.services(), gateway.status.clone(), draining.clone());
-        let let_in = from_fn_with_state(draining.clone(), admission::admit);
+        let health = Health::server(schema.services(), gateway.status.clone(), gateway.broker.clone());
+        let let_in = from_fn_with_state(gateway.broker.clone(), admission::admit);
         let routes = Routes::from(service::routes(&gateway).into_axum_router().layer(let_in))
             .add_service(reflection)
             .add_service(reflection_before)
             .add_service(health);
-        let transport = Transport::new(routes, schema, closing);
+        let transport = Transport::new(routes, schema, gateway.config.buffers.requests, closing);
         match tls {
             Some(server_tls) => {
                 let incoming = tls::incoming(listening, server_tls, gateway.metrics.clone());
@@ -140,17 +103,17 @@ pub fn start_with(
     let thread = thread::Builder::new().name("grpc".to_owned()).spawn(move || {
         let until_ended = async {
             tokio::pin!(serve);
+            let mut driver = tokio::spawn(driver.run());
             tokio::select! {
                 served = &mut serve => return served,
-                () = track_status(&controller, &status) => {}
+                panicked = &mut driver => return panicked.map_err(io::Error::other),
                 _ = ended => {}
             }
-            controller.set(DrainState::ShuttingDown);
             tokio::select! {
                 // Keep answering health checks while draining.
                 served = &mut serve => return served,
                 // Leaving a group is a command, which a busy disk may delay.
-                _ = timeout(DRAIN_TIMEOUT, controller.drained()) => {}
+                _ = timeout(DRAIN_TIMEOUT, broker.drain()) => {}
             }
             close.send_replace(true);
             // Calls still open after this are dropped with the runtime.
@@ -161,24 +124,6 @@ pub fn start_with(
         }
     })?;
     Ok(Serving(Some((end, thread))))
-}
-
-/// Updates the serving state from the node's status. The gateway serves while the node is a cluster
-/// member and has not been cut off for [`CUT_OFF_FOR`].
-async fn track_status(controller: &DrainController, status: &StatusCell) {
-    let mut reached = Instant::now();
-    loop {
-        let cut_off = status.cut_off();
-        if cut_off.is_none() {
-            reached = Instant::now();
-        }
-        controller.set(match cut_off {
-            _ if status.is_outside() => DrainState::Outside,
-            Some(why) if reached.elapsed() >= CUT_OFF_FOR => DrainState::CutOff(why),
-            Some(_) | None => DrainState::Open,
-        });
-        sleep(POLL_INTERVAL).await;
-    }
 }
 
 /// A handle to the gRPC thread. Dropping it shuts the server down gracefully: open calls finish,
@@ -196,10 +141,6 @@ impl Drop for Serving {
     }
 }
 
-/// The interval between checks of the node's status.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Longer than a view change, so that a failover does not drain clients.
-const CUT_OFF_FOR: Duration = Duration::from_secs(3);
 /// The shutdown timeouts: first for consumers to leave their groups, then for calls to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,15 +1,11 @@
-//! The state that the gRPC services share: the gateway's components and the node that they run on.
+//! The state that the gRPC services share: the broker and the node that it runs on.
 
 use std::sync::Arc;
 
-use chronon_gateway::consuming::Consuming;
-use chronon_gateway::drain::DrainSignal;
-use chronon_gateway::payloads::Payloads;
-use chronon_gateway::publishing::Publishing;
-use chronon_gateway::pulling::Pulling;
-use chronon_gateway::settling::Settling;
-use chronon_gateway::slots::Slots;
-use chronon_gateway::topics::Topics;
+use tokio::sync::Semaphore;
+
+use chronon_broker::config::Config;
+use chronon_server::broker::BrokerHandle;
 use chronon_server::disk::usage::DiskUsage;
 use chronon_server::metrics::GatewayMetrics;
 use chronon_server::open_files::ConnectionLimits;
@@ -32,63 +28,12 @@ pub struct NodeHandle {
 /// The state shared by all gRPC services.
 #[derive(Debug)]
 pub(crate) struct Gateway {
+    pub(super) broker: BrokerHandle,
+    pub(super) config: Config,
     pub(super) metrics: GatewayMetrics,
-    pub(super) draining: DrainSignal,
     pub(super) status: StatusCell,
     pub(super) disk: DiskUsage,
-    pub(super) topics: Arc<Topics>,
-    pub(super) publishing: Arc<Publishing>,
-    pub(super) payloads: Arc<Payloads>,
-    pub(super) settling: Arc<Settling>,
-    pub(super) consuming: Arc<Consuming>,
-    pub(super) pulling: Arc<Pulling>,
     pub(super) poster: Arc<Poster>,
-    /// The limit on consumer-group members, counted once per partition.
-    pub(super) members: Slots,
-    /// The limit on `WatchEvent` streams.
-    pub(super) watching: Slots,
+    /// The memory for events that publish streams have read and the broker has not answered, in KiB.
+    pub(super) streamed_kib: Arc<Semaphore>,
 }
-
-impl Gateway {
-    pub(super) fn new(
-        topics: Topics,
-        poster: Poster,
-        NodeHandle { status, disk, metrics, .. }: NodeHandle,
-        draining: DrainSignal,
-    ) -> Self {
-        let topics = Arc::new(topics);
-        let payloads = Arc::new(Payloads::new(Arc::clone(&topics)));
-        let settling = Settling::new(Arc::clone(&topics));
-        let consuming = Arc::new(Consuming {
-            topics: Arc::clone(&topics),
-            payloads: Arc::clone(&payloads),
-            settling: Arc::clone(&settling),
-            metrics: metrics.clone(),
-            status: status.clone(),
-            draining: draining.clone(),
-        });
-        let pulling =
-            Pulling::new(Arc::clone(&topics), Arc::clone(&payloads), Arc::clone(&settling), metrics.clone());
-        Self {
-            metrics,
-            draining,
-            pulling: Arc::new(pulling),
-            poster: Arc::new(poster),
-            status,
-            disk,
-            publishing: Arc::new(Publishing::new(Arc::clone(&topics))),
-            topics,
-            payloads,
-            settling,
-            consuming,
-            members: Slots::new("members of consumer groups", MEMBERS_MAX),
-            watching: Slots::new("watchers of events", WATCHERS_MAX),
-        }
-    }
-}
-
-/// Maximum number of consumer-group members per gateway, counted once per partition. Each holds a
-/// long poll at the node, which has room for more than this.
-const MEMBERS_MAX: usize = 10_000;
-/// Maximum number of event watchers per gateway.
-const WATCHERS_MAX: usize = 1000;

@@ -3,7 +3,18 @@
 //! Every absolute time in a request is in milliseconds since the Unix epoch. Read as milliseconds,
 //! today's time in seconds lies in January 1970, and in microseconds 55,000 years ahead.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use chronon_wire::proto::cronos_db::Event;
+
+/// Returns this machine's time in milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> i64 {
+    unix_ms(SystemTime::now())
+}
+
+pub(crate) fn unix_ms(at: SystemTime) -> i64 {
+    i64::try_from(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
+}
 
 /// Refuses a value that is within ten years of `now_ms` when read in another unit.
 pub(crate) fn check_millis(field: &str, value: i64, now_ms: i64) -> Result<(), String> {

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use chronon_broker::config::Buffers;
 use chronon_core::engine::EngineConfig;
 use chronon_core::types::{ClusterId, Hash, Nanos, NodeId};
 use toml::Spanned;
@@ -96,7 +97,10 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const SWITCHES: [(&str, &str); 1] = [("chronosdb", "true or false")];
+const OTHER_KEYS: [(&str, &str); 2] = [
+    ("chronosdb", "true or false"),
+    ("buffer_memory", "a size from 128MiB to 1024GiB, such as 512MiB or 2GiB"),
+];
 
 const AUTHORITY: &str = "the path of a CA certificate in PEM";
 const ADDRESS: &str = "an IP address and a port, such as 127.0.0.1:9100";
@@ -278,12 +282,37 @@ impl ServeConfig {
 
 /// Returns every key with a description of its values.
 pub fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    KEYS.into_iter().chain(SWITCHES)
+    KEYS.into_iter().chain(OTHER_KEYS)
 }
 
 /// Reads a key that is on or off; a missing one is off.
 pub fn switch(settings: &Settings, key: &'static str) -> Result<bool, ConfigError> {
     if settings.contains_key(key) { get(settings, key, parse_switch) } else { Ok(false) }
+}
+
+/// Reads the key `buffer_memory`, or returns its default.
+pub fn buffers(settings: &Settings) -> Result<Buffers, ConfigError> {
+    const KEY: &str = "buffer_memory";
+    let is_allowed = |bytes: &usize| (Buffers::BYTES_MIN..=1 << 40).contains(bytes);
+    let parse = |text: &str| parse_size(text).filter(is_allowed).map(Buffers::of);
+    if settings.contains_key(KEY) { get(settings, KEY, parse) } else { Ok(Buffers::default()) }
+}
+
+/// Parses a whole number with an optional unit. As in Kubernetes, `M` and `MB` are decimal, and `Mi`
+/// and `MiB` binary.
+fn parse_size(text: &str) -> Option<usize> {
+    let text = text.trim().to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit = unit.trim_start();
+    let factor = match unit.strip_suffix('b').unwrap_or(unit) {
+        "" => 1,
+        "m" => 1_000_000,
+        "mi" => 1 << 20,
+        "g" => 1_000_000_000,
+        "gi" => 1 << 30,
+        _ => return None,
+    };
+    number.parse::<usize>().ok()?.checked_mul(factor)
 }
 
 /// Reads a boolean as flags and variables commonly spell it.

@@ -179,3 +179,15 @@ fn hex_is_a_cluster_id_and_a_name_maps_to_a_fixed_one() {
         assert_eq!(id(text), None, "{text:?}");
     }
 }
+
+#[test]
+fn a_size_is_read_as_people_write_it() {
+    let sizes = ["134217728", "128MiB", " 128 mib ", "128Mi", "2GB", "1g", "1GiB"].map(super::parse_size);
+    assert_eq!(
+        sizes,
+        [128 << 20, 128 << 20, 128 << 20, 128 << 20, 2_000_000_000, 1_000_000_000, 1 << 30].map(Some)
+    );
+    for nonsense in ["", "MiB", "-1G", "1.5G", "1 tons", "99999999999999999999", "9999999999999GiB"] {
+        assert_eq!(super::parse_size(nonsense), None, "{nonsense}");
+    }
+}

@@ -1,65 +1,15 @@
 //! Lease renewal and late acknowledgements on a real node, and paused endpoints.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-use chronon::cli::local_cluster::LocalCluster;
-use chronon::client::events::{Delivered, Events, NewEvent, Subscribe, Subscription};
+use chronon::client::events::Subscribe;
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::folder::{CHRONON, Folder};
+use super::node::{Node, PATIENCE, next};
 use crate::support::wait_until;
-
-/// One node with the topic `t`, which has one partition.
-struct Node {
-    server: String,
-    _cluster: LocalCluster,
-    _folder: Folder,
-}
-
-impl Node {
-    fn start(name: &str) -> Self {
-        let folder = Folder::new(name);
-        let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 1).unwrap().for_events();
-        cluster.format_all().unwrap();
-        cluster.start_all().unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
-        let server = format!("http://{}", cluster.grpc_address(0));
-        let node = Self { server, _cluster: cluster, _folder: folder };
-        node.json("topic create t --partitions 1");
-        node
-    }
-
-    fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(CHRONON);
-        command.args(words.split(' ')).args(["--server", &self.server]);
-        command
-    }
-
-    fn json(&self, words: &str) -> Value {
-        let output = self.command(words).arg("--json").output().unwrap();
-        assert!(output.status.success(), "{words}: {output:?}");
-        serde_json::from_slice(&output.stdout).unwrap()
-    }
-
-    /// Publishes one event for each payload, and runs `work` with a client.
-    fn with_events(&self, payloads: &[&[u8]], work: impl AsyncFnOnce(Events)) {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let events = Events::connect([self.server.clone()], PATIENCE).await.unwrap();
-            for payload in payloads {
-                events.publish(NewEvent::new("t", payload.to_vec())).await.unwrap();
-            }
-            work(events).await;
-        });
-    }
-}
-
-async fn next(deliveries: &mut Subscription) -> Delivered {
-    timeout(PATIENCE, deliveries.next()).await.expect("a delivery in time").unwrap().unwrap()
-}
 
 #[test]
 fn a_held_delivery_is_renewed_and_a_buffered_one_uses_no_attempt() {
@@ -163,4 +113,3 @@ fn a_paused_endpoint_is_listed_with_its_remedy_and_keeps_its_events() {
 
 /// Long enough for a renewal to arrive in time on a busy machine.
 const ACK_TIMEOUT: Duration = Duration::from_secs(3);
-const PATIENCE: Duration = Duration::from_secs(30);

@@ -11,8 +11,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{Api, convert};
-use chronon_gateway::flow_control::Membership;
-use chronon_gateway::settling::{Begun, Ends};
+use chronon_broker::api::{Membership, Settle, Settlements};
+use chronon_broker::drain::ServingState;
+use chronon_server::broker::Pending;
 use chronon_wire::limits::shorten;
 use chronon_wire::proto::cronos_db as pb;
 
@@ -20,7 +21,7 @@ use chronon_wire::proto::cronos_db as pb;
 struct Burst {
     /// One response per acknowledgement, none marked as successful yet.
     answers: Vec<pb::AckResponse>,
-    by_member: Vec<(Vec<PendingAck>, Begun)>,
+    by_member: Vec<(Vec<PendingAck>, Pending<Settle>)>,
 }
 
 /// One acknowledgement of a batch.
@@ -48,11 +49,11 @@ impl Api {
                         Some(Err(TryReadyChunksError(acks, error))) => (acks, Some(error)),
                         None => return,
                     },
-                    why = api.0.draining.is_draining() => (Vec::new(), Some(Status::unavailable(why))),
+                    why = api.0.broker.until(|state| *state != ServingState::Open) => (Vec::new(), Some(Status::unavailable(why))),
                 };
                 // Start nothing while cut off: it might take effect without the client learning of
                 // it.
-                let burst = api.unless_cut_off(api.begin_to_settle(acks)).await;
+                let burst = api.unless_cut_off(async { api.begin_to_settle(acks) }).await;
                 if sender.send(burst).await.is_err() {
                     return;
                 }
@@ -71,19 +72,19 @@ impl Api {
     }
 
     pub(super) async fn settle_one(&self, ack: pb::AckRequest) -> pb::AckResponse {
-        let burst = self.begin_to_settle(vec![shortened(ack)]).await;
+        let burst = self.begin_to_settle(vec![shortened(ack)]);
         self.settled(burst).await.remove(0)
     }
 
     async fn unless_cut_off<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
         tokio::select! {
             biased;
-            why = self.0.draining.is_cut_off() => Err(Status::unavailable(why)),
+            why = self.0.broker.until(|state| matches!(state, ServingState::CutOff(_))) => Err(Status::unavailable(why)),
             done = work => Ok(done),
         }
     }
 
-    async fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
+    fn begin_to_settle(&self, acks: Vec<pb::AckRequest>) -> Burst {
         let mut answers = Vec::with_capacity(acks.len());
         let mut members: BTreeMap<Membership, (Vec<PendingAck>, Vec<Settlement>)> = BTreeMap::new();
         for (place, ack) in acks.into_iter().enumerate() {
@@ -104,22 +105,16 @@ impl Api {
             }
             answers.push(answer);
         }
-        let mut by_member = Vec::with_capacity(members.len());
-        for (of, (pending, settlements)) in members {
-            match self.0.settling.begin(&of, settlements).await {
-                Ok(begun) => by_member.push((pending, begun)),
-                Err(error) => {
-                    pending.iter().for_each(|pending| answers[pending.place].error = error.to_string())
-                }
-            }
-        }
-        Burst { answers, by_member }
+        let begin = |(membership, (pending, settlements))| {
+            (pending, self.0.broker.begin(None, Settle { membership, settlements }))
+        };
+        Burst { answers, by_member: members.into_iter().map(begin).collect() }
     }
 
     async fn settled(&self, Burst { mut answers, by_member }: Burst) -> Vec<pb::AckResponse> {
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for (pending, begun) in by_member {
-            let Ends { settled, floor, .. } = match begun.end().await {
+            let Settlements { results: settled, floor } = match begun.reply().await {
                 Ok(ends) => ends,
                 Err(error) => {
                     pending.iter().for_each(|pending| answers[pending.place].error = error.to_string());

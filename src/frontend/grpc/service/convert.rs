@@ -5,18 +5,27 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use chronon_core::events::{
-    Due, EventName, Expires, GrantId, GroupOptions, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, MemberId, Mode,
-    NameHash, NewEvent, PastEnd, PastName, Published, Refusal, Start,
+    Due, EventName, Expires, GrantId, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, MemberId, Mode, NameHash,
+    NewEvent, PastEnd, PastName, Published, Refusal, Start,
 };
-use chronon_core::types::{Blob, Hash, Nanos, Op, Timestamp};
+use chronon_core::types::{Blob, Nanos, Op, Timestamp};
 
-use chronon_gateway::consuming::Delivered;
-use chronon_gateway::error_text;
-use chronon_gateway::flow_control::Membership;
-use chronon_gateway::topics::{Partition, Refused};
+use crate::grpc::timestamps::check_event;
+use chronon_broker::api::{Delivered, GroupRequest, Membership, Receipt, Refused, StoredEvent, error_text};
 use chronon_wire::limits::{CONTENT_BYTES_MAX, PAYLOAD_BYTES_MAX, content_bytes};
 use chronon_wire::proto::cronos_db::{Delivery, Event, GroupMode, PublishResponse, PublishStatus};
 use chronon_wire::proto::ext::{BackedUpEnd, BackedUpName};
+
+/// Validates and converts the event of a publish, and returns it with its topic.
+pub(super) fn published(
+    event: Option<Event>,
+    allow_duplicate: bool,
+    now_ms: i64,
+) -> Result<(String, NewEvent), Refused> {
+    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
+    check_event(&event, now_ms).map_err(Refused::Invalid)?;
+    Ok((std::mem::take(&mut event.topic), new_event(event, allow_duplicate)?))
+}
 
 /// Converts an event that a client publishes. Refuses one that a default gRPC client could not
 /// receive.
@@ -86,9 +95,8 @@ pub(super) fn stored_event(event: Event, allow_duplicate: bool) -> Result<NewEve
     })
 }
 
-pub(super) fn response(partition: &Partition, published: &Published) -> PublishResponse {
-    let partition_id = partition.shown_id;
-    match published {
+pub(super) fn response(Receipt { partition_id, published, was_cancelled }: Receipt) -> PublishResponse {
+    match &published {
         Published::Accepted { offset, due_ms } => PublishResponse {
             success: true,
             offset: signed(*offset),
@@ -98,7 +106,12 @@ pub(super) fn response(partition: &Partition, published: &Published) -> PublishR
             ..PublishResponse::default()
         },
         Published::Duplicate { offset } => PublishResponse {
-            error: "duplicate message_id".to_owned(),
+            error: if was_cancelled {
+                "duplicate message_id: it was cancelled"
+            } else {
+                "duplicate message_id"
+            }
+            .to_owned(),
             offset: signed(*offset),
             partition_id,
             status: PublishStatus::Duplicate.into(),
@@ -121,15 +134,22 @@ pub(super) fn invalid(error: String) -> PublishResponse {
     PublishResponse { error, status: PublishStatus::Refused.into(), ..PublishResponse::default() }
 }
 
-pub(super) fn event(partition: &Partition, offset: u64, due_ms: i64, event: NewEvent) -> Event {
+pub(super) fn event(StoredEvent { partition, offset, due_ms, event }: StoredEvent) -> Event {
+    Event {
+        topic: partition.topic.name.clone(),
+        partition_id: partition.shown_id,
+        ..unplaced_event(offset, due_ms, event)
+    }
+}
+
+/// Converts an event, without its topic and partition.
+pub(super) fn unplaced_event(offset: u64, due_ms: i64, event: NewEvent) -> Event {
     Event {
         message_id: event.name.message_id,
         schedule_ts: due_ms,
         payload: event.payload.0,
-        topic: partition.topic.name.clone(),
         meta: event.meta.into_iter().collect(),
         offset: signed(offset),
-        partition_id: partition.shown_id,
         ordering_key: event.ordering_key,
         expires_ts: expires_ts(event.expires, due_ms),
         ..Event::default()
@@ -138,7 +158,7 @@ pub(super) fn event(partition: &Partition, offset: u64, due_ms: i64, event: NewE
 
 /// The expiry time of an event, or 0. A time to live counts from `start_ms`: the due time, or the
 /// time of acceptance if the event was due before that.
-pub(super) fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
+fn expires_ts(expires: Option<Expires>, start_ms: i64) -> i64 {
     match expires {
         Some(Expires::At(at)) => at,
         Some(Expires::After(ttl_ms)) => start_ms.saturating_add(signed(ttl_ms)),
@@ -158,7 +178,15 @@ pub(super) fn delivery(delivered: Delivered) -> Delivery {
         fencing_token: delivery.grant.op.get(),
         lease_expires_ts: millis(delivery.until),
         ready_seq: signed(delivery.grant.seq),
-        event: Some(Event { expires_ts, ..event(&partition, delivery.offset, delivery.due_ms, published) }),
+        event: Some(Event {
+            expires_ts,
+            ..event(StoredEvent {
+                partition,
+                offset: delivery.offset,
+                due_ms: delivery.due_ms,
+                event: published,
+            })
+        }),
     }
 }
 
@@ -196,59 +224,36 @@ pub(super) struct Wanted {
     pub filter: HashMap<String, String>,
 }
 
-impl Wanted {
-    /// Returns true if the request sets any option that an existing group must then match.
-    pub(super) fn insists(&self) -> bool {
-        self.mode != GroupMode::Unspecified
-            || !self.filter.is_empty()
-            || [self.attempts_max, self.ack_timeout_ms, self.rest_ms, self.rest_max_ms] != [0; 4]
+impl From<Wanted> for GroupRequest {
+    fn from(wanted: Wanted) -> Self {
+        Self {
+            mode: match wanted.mode {
+                GroupMode::Unspecified => None,
+                GroupMode::Shared => Some(Mode::Shared),
+                GroupMode::Ordered => Some(Mode::Ordered),
+            },
+            start: match u64::try_from(wanted.start_offset) {
+                Ok(0) => None,
+                Ok(seq) => Some(Start::At(seq)),
+                Err(_) => Some(Start::Latest),
+            },
+            attempts_max: Some(wanted.attempts_max).filter(|attempts| *attempts > 0),
+            ack_timeout: given_span(wanted.ack_timeout_ms),
+            backoff: given_span(wanted.rest_ms),
+            backoff_max: given_span(wanted.rest_max_ms),
+            filter: wanted.filter.into_iter().collect(),
+        }
     }
 }
 
-/// Resolves requested options. Unset ones come from the existing group, or else from the defaults.
-pub(super) fn options(wanted: Wanted, already: Option<GroupOptions>) -> GroupOptions {
-    let already = already.unwrap_or_else(|| GroupOptions {
-        mode: Mode::Shared,
-        start: Start::Earliest,
-        ack_timeout: Nanos::from_millis(ACK_TIMEOUT_MS),
-        attempts_max: 0,
-        rest: Nanos::from_millis(REST_MS),
-        rest_max: Nanos::from_millis(REST_MS_MAX),
-        filter: Vec::new(),
-    });
-    let ms = |ms: u32, already| if ms == 0 { already } else { Nanos::from_millis(u64::from(ms)) };
-    let mut filter: Vec<_> = wanted.filter.into_iter().collect();
-    filter.sort();
-    GroupOptions {
-        filter: if filter.is_empty() { already.filter } else { filter },
-        mode: match wanted.mode {
-            GroupMode::Unspecified => already.mode,
-            GroupMode::Shared => Mode::Shared,
-            GroupMode::Ordered => Mode::Ordered,
-        },
-        start: match u64::try_from(wanted.start_offset) {
-            Ok(0) => Start::Earliest,
-            Ok(seq) => Start::At(seq),
-            Err(_) => Start::Latest,
-        },
-        ack_timeout: ms(wanted.ack_timeout_ms, already.ack_timeout),
-        attempts_max: if wanted.attempts_max == 0 { already.attempts_max } else { wanted.attempts_max },
-        rest: ms(wanted.rest_ms, already.rest),
-        rest_max: ms(wanted.rest_max_ms, already.rest_max),
-    }
+/// Converts a duration in milliseconds, where 0 means unset.
+pub(super) fn given_span(ms: u32) -> Option<Nanos> {
+    (ms > 0).then(|| span(u64::from(ms)))
 }
 
-/// Returns a subscription's member id: a hash of `subscription_id`, or random if that is empty.
-pub(super) fn member(subscription_id: &str) -> Result<MemberId, Refused> {
-    let mut bytes = [0; 16];
-    if subscription_id.is_empty() {
-        getrandom::fill(&mut bytes).map_err(|error| {
-            Refused::Unavailable(format!("cannot get random bytes from the operating system: {error}"))
-        })?;
-    } else {
-        bytes.copy_from_slice(&Hash::of(subscription_id.as_bytes()).as_bytes()[..16]);
-    }
-    Ok(MemberId(u128::from_le_bytes(bytes)))
+/// Converts a duration to milliseconds, saturating.
+pub(super) fn span_ms(span: Nanos) -> u32 {
+    u32::try_from(span.as_nanos() / NANOS_PER_MS).unwrap_or(u32::MAX)
 }
 
 pub(super) fn millis(at: Timestamp) -> i64 {
@@ -297,9 +302,6 @@ pub(super) fn signed(number: u64) -> i64 {
 /// The typical length of a delivery id, without the group's name.
 const DELIVERY_ID_BYTES: usize = 64;
 const NANOS_PER_MS: u64 = 1_000_000;
-const ACK_TIMEOUT_MS: u64 = 30_000;
-const REST_MS: u64 = 1000;
-const REST_MS_MAX: u64 = 60_000;
 
 #[cfg(test)]
 mod tests {
@@ -308,7 +310,8 @@ mod tests {
     use prost::Message as _;
 
     use super::{CONTENT_BYTES_MAX, Membership, delivery_id, new_event, read_delivery_id, stored_event};
-    use chronon_wire::limits::{ANSWER_BYTES_MAX, delivery_bytes};
+    use chronon_broker::api::delivery_bytes;
+    use chronon_wire::limits::ANSWER_BYTES_MAX;
     use chronon_wire::proto::cronos_db::{Delivery, Event};
     use chronon_wire::proto::ext;
 
@@ -356,7 +359,7 @@ mod tests {
             ready_seq: i64::MAX,
         };
         let claim = ext::ClaimResponse { deliveries: vec![delivery] }.encoded_len();
-        let bound = delivery_bytes(&stored_event(event.clone(), false).unwrap(), &event.topic, &group);
+        let bound = delivery_bytes(&event.topic, &stored_event(event.clone(), false).unwrap()) + group.len();
         assert!(claim <= bound && bound <= ANSWER_BYTES_MAX, "{claim} bytes, estimated as {bound}");
         let (event, ready_seq, attempts) = (Some(event), i64::MAX, u32::MAX);
         let letter =

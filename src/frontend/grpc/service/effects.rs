@@ -1,13 +1,11 @@
 //! `EffectService`: manages webhook endpoints, and serves pull workers (see `pull.rs`).
 
-use chronon_core::catalog::{CatalogCommand, Endpoint, TOPIC_SCHEME};
-use chronon_core::events::{EventsCommand, GroupChange, GroupOptions};
-use chronon_core::types::Nanos;
+use chronon_core::catalog::{Endpoint, TOPIC_SCHEME};
 use tonic::{Request, Response, Status};
 
-use super::{Api, convert, status};
-use chronon_gateway::signature;
-use chronon_gateway::topics::{Partition, Refused};
+use super::convert::{self, given_span, span_ms};
+use super::{Api, given, respond, status};
+use chronon_broker::api::{EndpointState, ListEndpoints, Refused, RemoveEndpoint, Resolution, SetEndpoint};
 use chronon_server::allowed::Allowed;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext;
@@ -21,35 +19,11 @@ use chronon_wire::proto::ext::{
 use chronon_wire::status::{BreakerReport, EndpointReport};
 
 impl Api {
-    /// Returns an endpoint's current definition from the catalog.
-    async fn endpoint(&self, topic: &str, name: &str) -> Result<Option<Endpoint>, Refused> {
-        let topics = self.0.topics.list().await?;
-        let known = topics.iter().find(|known| known.name == topic);
-        let mut endpoints = known.into_iter().flat_map(|known| &known.topic.endpoints);
-        Ok(endpoints.find(|endpoint| endpoint.name == name).cloned())
-    }
-
-    /// Returns true if this node's allow-list excludes the target. Such an endpoint is still
-    /// accepted, because nodes are configured one at a time and a backup must restore completely.
-    fn forbids(&self, Endpoint { target, .. }: &Endpoint) -> bool {
-        !target.starts_with(TOPIC_SCHEME) && !self.0.poster.allows(target)
-    }
-
-    /// Applies an endpoint's settings to its consumer group, which may be left over from an earlier
-    /// endpoint of the same name.
-    async fn alter_group_of(&self, endpoint: &Endpoint, partition: &Partition) -> Result<(), Refused> {
-        let GroupOptions { ack_timeout, attempts_max, rest, rest_max, .. } = endpoint.group_options();
-        let change = GroupChange {
-            ack_timeout: Some(ack_timeout),
-            attempts_max: Some(attempts_max),
-            rest: Some(rest),
-            rest_max: Some(rest_max),
-        };
-        let (topic, group) = (partition.topic.name.clone(), endpoint.group());
-        match self.0.topics.command(partition, &EventsCommand::AlterGroup { topic, group, change }).await {
-            Ok(_) | Err(Refused::NotFound(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
+    /// Describes an endpoint. One that this node's allow-list excludes is still accepted, because
+    /// nodes are configured one at a time and a backup must restore completely.
+    fn endpoint_message(&self, topic: String, endpoint: &Endpoint) -> ext::Endpoint {
+        let forbidden = !endpoint.target.starts_with(TOPIC_SCHEME) && !self.0.poster.allows(&endpoint.target);
+        ext::Endpoint { forbidden, ..to_message(SetEndpoint::to(topic, endpoint)) }
     }
 }
 
@@ -59,25 +33,9 @@ impl EffectService for Api {
         &self,
         request: Request<SetEndpointRequest>,
     ) -> Result<Response<ext::Endpoint>, Status> {
-        let SetEndpointRequest { endpoint, secrets } = request.into_inner();
-        let set = async {
-            let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
-            let topic = self.0.topics.get(&wanted.topic).await?.name.clone();
-            let before = self.endpoint(&topic, &wanted.name).await?;
-            let endpoint = read(wanted, secrets, before)?;
-            let command = CatalogCommand::SetEndpoint { topic: topic.clone(), endpoint: endpoint.clone() };
-            let known = self.0.topics.change(&topic, &command).await?;
-            // Create the group now, so that events that become ready before posting starts are not
-            // missed.
-            for partition in self.0.topics.partitions(&known) {
-                self.alter_group_of(&endpoint, &partition).await?;
-                let (group, options) = (endpoint.group(), endpoint.group_options());
-                let make = EventsCommand::MakeGroup { topic: topic.clone(), group, options };
-                self.0.topics.command(&partition, &make).await?;
-            }
-            Ok(ext::Endpoint { forbidden: self.forbids(&endpoint), ..to_message(&topic, &endpoint) })
-        };
-        set.await.map(Response::new).map_err(|error: Refused| status(&error))
+        let call = read(request.into_inner()).map_err(|error| status(&error))?;
+        let topic = call.topic.clone();
+        Ok(Response::new(self.endpoint_message(topic, &self.ask(call).await?)))
     }
 
     async fn remove_endpoint(
@@ -85,34 +43,19 @@ impl EffectService for Api {
         request: Request<RemoveEndpointRequest>,
     ) -> Result<Response<RemoveEndpointResponse>, Status> {
         let RemoveEndpointRequest { topic, name } = request.into_inner();
-        let command = CatalogCommand::RemoveEndpoint { topic: topic.clone(), endpoint: name };
-        let removed = self.0.topics.change(&topic, &command).await;
-        removed.map(|_| Response::new(RemoveEndpointResponse {})).map_err(|error| status(&error))
+        respond(self.call(RemoveEndpoint { topic, name }).await.map(|()| RemoveEndpointResponse {}))
     }
 
     async fn list_endpoints(
         &self,
         request: Request<ListEndpointsRequest>,
     ) -> Result<Response<ListEndpointsResponse>, Status> {
-        let topic = request.into_inner().topic;
-        let topics = self.0.topics.list().await.map_err(|error| status(&error))?;
-        let topics = topics.iter().filter(|known| topic.is_empty() || known.name == topic);
-        let statuses = self.0.topics.cluster.statuses().await;
-        let said = || {
-            statuses.values().flatten().flat_map(|report| report.endpoints.iter().map(|of| (report.node, of)))
-        };
-        let endpoints = topics.flat_map(|known| {
-            known.topic.endpoints.iter().map(|endpoint| {
-                let of_it = said().filter(|(_, of)| of.topic == known.name && of.endpoint == endpoint.name);
-                let worst = of_it.max_by_key(|(_, of)| (of.breaker, of.failures));
-                let breaker = worst.map(|(node, of)| breaker(node, of)).unwrap_or_default();
-                ext::Endpoint {
-                    breaker: Some(breaker),
-                    forbidden: self.forbids(endpoint),
-                    ..to_message(&known.name, endpoint)
-                }
-            })
-        });
+        let states = self.ask(ListEndpoints { topic: given(request.into_inner().topic) }).await?;
+        let endpoints =
+            states.into_iter().map(|EndpointState { topic, endpoint, breaker: worst }| ext::Endpoint {
+                breaker: Some(worst.map(|(node, report)| breaker(node, &report)).unwrap_or_default()),
+                ..self.endpoint_message(topic, &endpoint)
+            });
         Ok(Response::new(ListEndpointsResponse { endpoints: endpoints.collect() }))
     }
 
@@ -151,8 +94,7 @@ impl EffectService for Api {
     }
 
     async fn retry(&self, request: Request<ReviveRequest>) -> Result<Response<ReviveResponse>, Status> {
-        let redrive = |topic, group, letters| EventsCommand::Redrive { topic, group, letters };
-        self.revive(request.into_inner(), redrive).await
+        respond(self.resolve_dead(request.into_inner(), Resolution::Redrive).await)
     }
 
     async fn abandon(&self, request: Request<ReviveRequest>) -> Result<Response<ReviveResponse>, Status> {
@@ -160,75 +102,51 @@ impl EffectService for Api {
         if request.letters.is_empty() {
             return Err(Status::invalid_argument("letters is required: list the dead letters to abandon"));
         }
-        let discard = |topic, group, letters| EventsCommand::Discard { topic, group, letters };
-        self.revive(request, discard).await
+        respond(self.resolve_dead(request, Resolution::Discard).await)
     }
 }
 
-/// Validates an endpoint. Unset fields keep their values from `before`, or get the defaults.
-fn read(wanted: ext::Endpoint, secrets: Vec<String>, before: Option<Endpoint>) -> Result<Endpoint, Refused> {
+/// Decodes an endpoint. A number that is 0 is not given.
+pub(super) fn read(
+    SetEndpointRequest { endpoint, secrets }: SetEndpointRequest,
+) -> Result<SetEndpoint, Refused> {
+    let wanted = endpoint.ok_or_else(|| Refused::Invalid("endpoint is required".to_owned()))?;
     if !Allowed::is_target(&wanted.target) && !wanted.target.starts_with(TOPIC_SCHEME) {
         return Err(Refused::Invalid(format!(
             "target {:?} is neither topic:NAME nor an http or https URL with a path, as in https://hooks.example.com/in",
             wanted.target
         )));
     }
-    if !secrets.iter().all(|secret| signature::is_secret(secret)) {
-        // Do not quote the secret: the error may be logged.
-        return Err(Refused::Invalid(
-            "invalid secret: it must be `whsec_` followed by the base64 of 24 to 64 bytes".to_owned(),
-        ));
-    }
-    let before = before.unwrap_or_else(default_endpoint);
-    let or = |value: u32, before: u32| if value == 0 { before } else { value };
-    let ms =
-        |value: u32, before: Nanos| if value == 0 { before } else { Nanos::from_millis(u64::from(value)) };
-    Ok(Endpoint {
+    Ok(SetEndpoint {
+        topic: wanted.topic,
         name: wanted.name,
         target: wanted.target,
-        concurrency: or(wanted.concurrency, before.concurrency),
-        timeout: ms(wanted.timeout_ms, before.timeout),
-        is_ordered: wanted.ordered.unwrap_or(before.is_ordered),
-        attempts_max: or(wanted.attempts_max, before.attempts_max),
-        rest: ms(wanted.backoff_ms, before.rest),
-        rest_max: ms(wanted.backoff_max_ms, before.rest_max),
-        secrets: if secrets.is_empty() { before.secrets } else { secrets },
-        rate: wanted.rate_per_s.unwrap_or(before.rate),
-        failures_max: wanted.breaker_failures.unwrap_or(before.failures_max),
+        concurrency: Some(wanted.concurrency).filter(|count| *count > 0),
+        timeout: given_span(wanted.timeout_ms),
+        is_ordered: wanted.ordered,
+        attempts_max: Some(wanted.attempts_max).filter(|count| *count > 0),
+        backoff: given_span(wanted.backoff_ms),
+        backoff_max: given_span(wanted.backoff_max_ms),
+        secrets,
+        rate_per_s: wanted.rate_per_s,
+        breaker_failures: wanted.breaker_failures,
     })
 }
 
-/// Returns an endpoint with the default settings.
-fn default_endpoint() -> Endpoint {
-    Endpoint {
-        name: String::new(),
-        target: String::new(),
-        concurrency: 8,
-        timeout: Nanos::from_secs(10),
-        is_ordered: false,
-        attempts_max: 20,
-        rest: Nanos::from_secs(1),
-        rest_max: Nanos::from_secs(600),
-        secrets: Vec::new(),
-        rate: 0,
-        failures_max: 5,
-    }
-}
-
-pub(super) fn to_message(topic: &str, endpoint: &Endpoint) -> ext::Endpoint {
-    let ms = |span: Nanos| u32::try_from(span.as_nanos() / 1_000_000).unwrap_or(u32::MAX);
+/// Encodes an endpoint without its secrets.
+pub(super) fn to_message(endpoint: SetEndpoint) -> ext::Endpoint {
     ext::Endpoint {
-        topic: topic.to_owned(),
-        name: endpoint.name.clone(),
-        target: endpoint.target.clone(),
-        concurrency: endpoint.concurrency,
-        timeout_ms: ms(endpoint.timeout),
-        ordered: Some(endpoint.is_ordered),
-        attempts_max: endpoint.attempts_max,
-        backoff_ms: ms(endpoint.rest),
-        backoff_max_ms: ms(endpoint.rest_max),
-        rate_per_s: Some(endpoint.rate),
-        breaker_failures: Some(endpoint.failures_max),
+        topic: endpoint.topic,
+        name: endpoint.name,
+        target: endpoint.target,
+        concurrency: endpoint.concurrency.unwrap_or_default(),
+        timeout_ms: endpoint.timeout.map_or(0, span_ms),
+        ordered: endpoint.is_ordered,
+        attempts_max: endpoint.attempts_max.unwrap_or_default(),
+        backoff_ms: endpoint.backoff.map_or(0, span_ms),
+        backoff_max_ms: endpoint.backoff_max.map_or(0, span_ms),
+        rate_per_s: endpoint.rate_per_s,
+        breaker_failures: endpoint.breaker_failures,
         breaker: None,
         forbidden: false,
     }

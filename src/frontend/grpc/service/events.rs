@@ -1,33 +1,21 @@
 //! `EventService`: publish, subscribe, acknowledge and replay.
 
-use std::collections::BTreeMap;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Instant;
 
-use chronon_core::events::{CREDITS_MAX, NewEvent};
+use chronon_core::events::CREDITS_MAX;
+use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
-use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::convert::{self, Wanted};
-use super::{Api, status};
-use crate::grpc::timestamps::check_event;
-use chronon_gateway::clock::now_ms;
-use chronon_gateway::consuming::Subscription;
-use chronon_gateway::flow_control::Membership;
-use chronon_gateway::publishing::{WhenFull, routing_key};
-use chronon_gateway::topics::{Partition, Refused};
-use chronon_gateway::trace_context::Traced;
+use super::{Answers, Api, results, status, wrong_item};
+use crate::grpc::timestamps::now_ms;
+use chronon_broker::api::{Item, Publish, PublishBatch, Refused, SetCredits, Subscribe, WhenFull};
 use chronon_server::net::idle::IDLE_TIMEOUT;
 use chronon_wire::limits::{ANSWER_BYTES_MAX, shorten};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_server::EventService;
-
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Api {
     /// Publishes one event. An invalid event is reported in the response, and other failures as a
@@ -39,8 +27,14 @@ impl Api {
         when_full: WhenFull,
     ) -> Result<pb::PublishResponse, Status> {
         let asked_at = Instant::now();
-        let answer = match self.try_publish(event, allow_duplicate, when_full).await {
-            Ok(response) => response,
+        let receipt = match convert::published(event, allow_duplicate, now_ms()) {
+            Ok((topic, event)) => {
+                self.0.broker.begin(None, Publish { topic, event, when_full }).reply().await
+            }
+            Err(invalid) => Err(invalid),
+        };
+        let answer = match receipt {
+            Ok(receipt) => convert::response(receipt),
             Err(Refused::Invalid(why)) => convert::invalid(why),
             Err(other) => return Err(status(&other)),
         };
@@ -48,91 +42,29 @@ impl Api {
         Ok(answer)
     }
 
-    async fn try_publish(
-        &self,
-        event: Option<pb::Event>,
-        allow_duplicate: bool,
-        when_full: WhenFull,
-    ) -> Result<pb::PublishResponse, Refused> {
-        let event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
-        let (partition, event) = self.placed(event, allow_duplicate).await?;
-        let traced = Traced::of(&event);
-        let published = self.0.publishing.publish(&partition, event, when_full).await?;
-        if let Some(traced) = traced {
-            traced.published(&partition, &published);
-        }
-        let mut response = convert::response(&partition, &published);
-        self.name_cancellations(&partition, std::iter::once(&mut response)).await;
-        Ok(response)
-    }
-
-    /// Publishes the valid events of a batch. Those of one partition go into one log entry if they
-    /// fit.
+    /// Publishes the valid events of a batch.
     async fn publish_batch_of(
         &self,
         events: Vec<pb::Event>,
         allow_duplicate: bool,
     ) -> Result<Vec<pb::PublishResponse>, Refused> {
-        let mut results = vec![pb::PublishResponse::default(); events.len()];
-        let mut by_partition: BTreeMap<i32, (_, Vec<usize>, Vec<_>)> = BTreeMap::new();
-        for (place, event) in events.into_iter().enumerate() {
-            match self.placed(event, allow_duplicate).await {
-                Ok((partition, event)) => {
-                    let (_, places, events) = by_partition
-                        .entry(partition.id)
-                        .or_insert_with(|| (partition, Vec::new(), Vec::new()));
-                    places.push(place);
-                    events.push(event);
-                }
-                Err(Refused::Invalid(why) | Refused::NotFound(why)) => results[place] = convert::invalid(why),
-                Err(other) => return Err(other),
+        let (now_ms, count) = (now_ms(), events.len());
+        let (mut valid, mut invalid) = (Vec::with_capacity(count), Vec::new());
+        for (index, event) in events.into_iter().enumerate() {
+            match convert::published(Some(event), allow_duplicate, now_ms) {
+                Ok(event) => valid.push(event),
+                Err(why) => invalid.push((index, why.to_string())),
             }
         }
-        // Publish to the partitions concurrently, since each waits for its own commit.
-        let publishing = by_partition.into_values().map(|(partition, places, events)| {
-            let publishing = Arc::clone(&self.0.publishing);
-            tokio::spawn(async move {
-                let traced: Vec<Option<Traced>> = events.iter().map(Traced::of).collect();
-                let published = publishing.publish_all(&partition, events).await;
-                (partition, places, traced, published)
-            })
-        });
-        for published in publishing.collect::<Vec<_>>() {
-            let stops =
-                |_| Refused::Unavailable("this node is shutting down; retry on another node".to_owned());
-            let (partition, places, traced, published) = published.await.map_err(stops)?;
-            match published {
-                Ok(published) => {
-                    let mut responses = Vec::with_capacity(published.len());
-                    for (published, traced) in published.iter().zip(traced) {
-                        if let Some(traced) = traced {
-                            traced.published(&partition, published);
-                        }
-                        responses.push(convert::response(&partition, published));
-                    }
-                    self.name_cancellations(&partition, responses.iter_mut()).await;
-                    places.into_iter().zip(responses).for_each(|(place, response)| results[place] = response);
-                }
-                Err(Refused::Invalid(why)) => {
-                    places.into_iter().for_each(|place| results[place] = convert::invalid(why.clone()));
-                }
-                Err(other) => return Err(other),
-            }
-        }
-        Ok(results)
-    }
-
-    /// Validates and converts an event, and returns it with its partition.
-    pub(super) async fn placed(
-        &self,
-        mut event: pb::Event,
-        allow_duplicate: bool,
-    ) -> Result<(Partition, NewEvent), Refused> {
-        let topic = std::mem::take(&mut event.topic);
-        check_event(&event, now_ms()).map_err(Refused::Invalid)?;
-        let event = convert::new_event(event, allow_duplicate)?;
-        let topic = self.0.topics.get(&topic).await?;
-        Ok((self.0.topics.partition_of(&topic, routing_key(&event)), event))
+        let mut receipts = self.call(PublishBatch { events: valid }).await?.into_iter();
+        let mut invalid = invalid.into_iter().peekable();
+        let result = |index| {
+            invalid.next_if(|(at, _)| *at == index).map(|(_, why)| Err(why)).or_else(|| receipts.next())
+        };
+        Ok((0..count)
+            .filter_map(result)
+            .map(|result| result.map_or_else(convert::invalid, convert::response))
+            .collect())
     }
 }
 
@@ -199,12 +131,6 @@ impl EventService for Api {
                 "the stream ended without a subscribe request; send one as the stream's first message",
             )
         })?;
-        if wanted.consumer_group.is_empty() {
-            return Err(Status::invalid_argument("consumer_group is required"));
-        }
-        let refused = |error: Refused| status(&error);
-        let topic = self.0.topics.get(&wanted.topic).await.map_err(refused)?;
-        let partitions = self.0.topics.some_partitions(&topic, wanted.partition_id).map_err(refused)?;
         let options = Wanted {
             mode: wanted.mode(),
             start_offset: wanted.start_offset,
@@ -214,42 +140,38 @@ impl EventService for Api {
             rest_max_ms: wanted.backoff_max_ms,
             filter: wanted.filter,
         };
-        let insists = options.insists();
-        let options = self.options(&topic, &wanted.consumer_group, options).await.map_err(refused)?;
-        let credits = credits(wanted.max_buffer_size)?.unwrap_or(CREDITS);
-        let shares = u32::try_from(partitions.len()).unwrap_or(1).max(1);
-        let share = credits.div_ceil(shares);
-        let slot = Arc::new(self.0.members.slots(partitions.len()).map_err(refused)?);
-        let group = wanted.consumer_group;
-        let member = convert::member(&wanted.subscription_id).map_err(refused)?;
-        let (sender, receiver) = mpsc::channel(STREAM_QUEUE);
-        let most = if wanted.max_events == 0 { u64::MAX } else { wanted.max_events };
-        let membership =
-            |partition: &Partition| Membership { partition: partition.id, group: group.clone(), member };
-        let window = self.0.settling.windows.open(partitions.iter().map(membership), credits, most);
-        for partition in partitions {
-            let (group, options) = (group.clone(), options.clone());
-            let wanted = Subscription { group, options, insists, member, credits: share, stays: false };
-            let consuming = Arc::clone(&self.0.consuming);
-            let (window, sender, slot) = (Arc::clone(&window), sender.clone(), Arc::clone(&slot));
-            tokio::spawn(async move {
-                consuming.consume(partition, wanted, window, sender).await;
-                drop(slot);
-            });
-        }
-        let deliveries = ReceiverStream::new(receiver).map(|delivered| match delivered {
-            Ok(delivered) => Ok(convert::delivery(delivered)),
-            Err(error) => Err(status(&error)),
-        });
-        let follow = move |request: Result<pb::SubscribeRequest, Status>| {
-            if let Some(credits) = changed_credits(&request?, &topic.name, &group)? {
-                window.set_credits(credits, credits.div_ceil(shares));
-            }
-            Ok(())
+        let (topic, group) = (wanted.topic, wanted.consumer_group);
+        let subscribe = Subscribe {
+            topic: topic.clone(),
+            group: group.clone(),
+            partition_id: wanted.partition_id,
+            options: options.into(),
+            subscription_id: wanted.subscription_id,
+            credits: credits(wanted.max_buffer_size)?.unwrap_or(CREDITS),
+            deliveries_max: if wanted.max_events == 0 { u64::MAX } else { wanted.max_events },
         };
+        let items = self.open(subscribe).await?;
+        let (api, subscription) = (self.clone(), items.call());
+        let deliveries = results(items).flat_map(|item| {
+            let (deliveries, error) = match item {
+                Ok(Item::Deliveries(deliveries)) => (deliveries, None),
+                Ok(_) => (Vec::new(), Some(wrong_item())),
+                Err(error) => (Vec::new(), Some(status(&error))),
+            };
+            stream::iter(deliveries.into_iter().map(convert::delivery).map(Ok).chain(error.map(Err)))
+        });
         // Later requests add nothing to the stream but an error, which ends it.
-        let errors = requests.map(follow).filter_map(|followed: Result<(), Status>| followed.err().map(Err));
-        Ok(Response::new(Box::pin(deliveries.merge(errors))))
+        let errors = requests.filter_map(move |request| {
+            let (api, credits) =
+                (api.clone(), request.and_then(|request| changed_credits(&request, &topic, &group)));
+            async move {
+                match credits.transpose()? {
+                    Ok(credits) => api.ask(SetCredits { subscription, credits }).await.err().map(Err),
+                    Err(error) => Some(Err(error)),
+                }
+            }
+        });
+        Ok(Response::new(stream::select(deliveries, errors).boxed()))
     }
 
     async fn ack(
@@ -263,10 +185,7 @@ impl EventService for Api {
         &self,
         request: Request<pb::ReplayRequest>,
     ) -> Result<Response<Self::ReplayStream>, Status> {
-        let (sender, receiver) = mpsc::channel(REPLAY_QUEUE);
-        self.begin_replay(request.into_inner(), sender).await.map_err(|error| status(&error))?;
-        let events = ReceiverStream::new(receiver).map(|event| event.map_err(|error| status(&error)));
-        Ok(Response::new(Box::pin(events)))
+        self.begin_replay(request.into_inner()).await.map(Response::new)
     }
 }
 
@@ -317,11 +236,6 @@ pub(super) fn status_word(status: pb::PublishStatus) -> &'static str {
 
 /// The default credits of a subscription.
 const CREDITS: u32 = 100;
-/// Capacity of a replay's queue. It is small because an event may have 4 MiB.
-const REPLAY_QUEUE: usize = 16;
-/// Capacity of a subscription's queue: small enough that deliveries are still in the CPU cache when
-/// they are sent.
-const STREAM_QUEUE: usize = 256;
 /// The longest batch has room for this much text in every result.
 const SHORT_ERROR_BYTES: usize = 32;
 

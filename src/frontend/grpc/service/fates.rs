@@ -6,63 +6,41 @@
 
 use chronon_core::events::{DeliveryState, EventStatus, FateReport};
 
-use super::Api;
 use super::convert::{millis, signed};
-use chronon_gateway::topics::{Partition, Refused};
+use chronon_broker::api::{Fate, Obstacle};
 use chronon_wire::proto::ext::{DeliveryFate, DescribedEvent, EventFate};
 
-impl Api {
-    /// Describes an event, and adds what its groups' settings explain: pauses, absent consumers and
-    /// filters. Returns the event's status beside the description.
-    pub(super) async fn describe_event(
-        &self,
-        partition: &Partition,
-        report: &FateReport,
-    ) -> Result<(EventStatus, DescribedEvent), Refused> {
-        let (view, mut status) = (&report.view, report.statuses.event);
-        let seen = if view.deliveries.is_empty() { None } else { self.partition_view(partition).await? };
-        let group = |name: &str| seen.iter().flat_map(|seen| &seen.groups).find(|group| group.name == name);
-        let mut statuses = report.statuses.deliveries.clone();
-        // The core learns of a filter's verdict only when a gateway has been granted the event.
-        if let Some((_, stored)) = view.open
-            && seen.iter().flat_map(|seen| &seen.groups).any(|group| !group.options.filter.is_empty())
-        {
-            let event = self.0.payloads.get(partition.group, stored).await?;
-            for ((name, _), status) in view.deliveries.iter().zip(&mut statuses) {
-                if *status != EventStatus::Skipped
-                    && group(name).is_some_and(|group| !group.options.want(&event))
-                {
-                    *status = EventStatus::Filtered;
-                }
-            }
-            if statuses != report.statuses.deliveries && status != EventStatus::Expired {
-                status = EventStatus::of_deliveries(&statuses);
-            }
-        }
-        let deliveries = view.deliveries.iter().zip(&statuses).map(|((name, state), status)| {
-            let mut fate = delivery_fate(name, state, *status);
-            let obstacle = match group(name) {
-                _ if *status != EventStatus::Buffered => None,
-                _ if seen.as_ref().is_some_and(|seen| seen.config.is_paused) => Some("the topic is paused"),
-                Some(group) if group.is_paused => Some("the group is paused"),
-                Some(group) if group.members == 0 => Some("the group has no consumer"),
-                _ => None,
-            };
-            fate.why = obstacle.map_or(fate.why, str::to_owned);
-            fate
-        });
-        let fate = EventFate {
-            found: true,
-            state: state_word(status).to_owned(),
-            offset: signed(view.offset),
-            partition_id: partition.shown_id,
-            accepted_ts: millis(view.accepted_at),
-            schedule_ts: view.open.map_or(0, |(due_ms, _)| due_ms),
-            deliveries: deliveries.collect(),
-            why: reason(status, &statuses).to_owned(),
+pub(super) fn described(fate: &Fate) -> DescribedEvent {
+    let statuses = &fate.report.statuses;
+    DescribedEvent {
+        fate: Some(event_fate(fate)),
+        status: statuses.event.word().to_owned(),
+        delivery_statuses: statuses.deliveries.iter().map(|status| status.word().to_owned()).collect(),
+    }
+}
+
+pub(super) fn event_fate(Fate { partition, report, obstacles }: &Fate) -> EventFate {
+    let FateReport { view, statuses, .. } = report;
+    let deliveries = view.deliveries.iter().zip(&statuses.deliveries).zip(obstacles);
+    let deliveries = deliveries.map(|(((name, state), status), obstacle)| {
+        let fate = delivery_fate(name, state, *status);
+        let why = match obstacle {
+            Some(Obstacle::TopicPaused) => "the topic is paused",
+            Some(Obstacle::GroupPaused) => "the group is paused",
+            Some(Obstacle::NoConsumer) => "the group has no consumer",
+            None => return fate,
         };
-        let delivery_statuses = statuses.iter().map(|status| status.word().to_owned()).collect();
-        Ok((status, DescribedEvent { fate: Some(fate), status: status.word().to_owned(), delivery_statuses }))
+        DeliveryFate { why: why.to_owned(), ..fate }
+    });
+    EventFate {
+        found: true,
+        state: state_word(statuses.event).to_owned(),
+        offset: signed(view.offset),
+        partition_id: partition.shown_id,
+        accepted_ts: millis(view.accepted_at),
+        schedule_ts: view.open.map_or(0, |(due_ms, _)| due_ms),
+        deliveries: deliveries.collect(),
+        why: reason(statuses.event, &statuses.deliveries).to_owned(),
     }
 }
 

@@ -1,17 +1,14 @@
 //! ChronosDB's `ConsumerGroupService`: creates, describes and rebalances consumer groups.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
-use chronon_core::events::{
-    EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions, GroupView, Mode,
-};
+use chronon_core::events::{GroupView, Mode};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use super::convert::{self, Wanted, signed};
-use super::{Api, status};
-use chronon_gateway::topics::{KnownTopic, Refused};
+use super::convert::{Wanted, signed};
+use super::{Api, given, status};
+use chronon_broker::api::{CreateGroup, DescribeTopics, PartitionState, Refused};
 use chronon_wire::limits::ANSWER_BYTES_MAX;
 use chronon_wire::proto::cronos_db::consumer_group_service_server::ConsumerGroupService;
 use chronon_wire::proto::cronos_db::{
@@ -26,7 +23,7 @@ impl ConsumerGroupService for Api {
         &self,
         request: Request<CreateConsumerGroupRequest>,
     ) -> Result<Response<CreateConsumerGroupResponse>, Status> {
-        match self.make_group(request.into_inner()).await {
+        match self.call(create_call(request.into_inner())).await {
             Ok(()) => Ok(Response::new(CreateConsumerGroupResponse { success: true, error: String::new() })),
             Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
                 Ok(Response::new(CreateConsumerGroupResponse { success: false, error }))
@@ -81,57 +78,6 @@ impl ConsumerGroupService for Api {
 }
 
 impl Api {
-    /// Resolves the options for creating or joining a group. Unset ones come from the existing
-    /// group.
-    pub(super) async fn options(
-        &self,
-        topic: &Arc<KnownTopic>,
-        group: &str,
-        wanted: Wanted,
-    ) -> Result<GroupOptions, Refused> {
-        if wanted.insists() {
-            for partition in self.0.topics.partitions(topic) {
-                let groups =
-                    self.partition_view(&partition).await?.map(|seen| seen.groups).unwrap_or_default();
-                if let Some(known) = groups.into_iter().find(|known| known.name == group) {
-                    return Ok(convert::options(wanted, Some(known.options)));
-                }
-            }
-        }
-        Ok(convert::options(wanted, None))
-    }
-
-    /// Creates a consumer group in every partition of its topic.
-    pub(super) async fn make_group(&self, wanted: CreateConsumerGroupRequest) -> Result<(), Refused> {
-        let topic = self.0.topics.get(&wanted.topic).await?;
-        let options = Wanted {
-            mode: wanted.mode(),
-            start_offset: wanted.start_offset,
-            attempts_max: wanted.max_deliver,
-            ack_timeout_ms: wanted.ack_timeout_ms,
-            rest_ms: wanted.backoff_ms,
-            rest_max_ms: wanted.backoff_max_ms,
-            filter: wanted.filter,
-        };
-        let options = self.options(&topic, &wanted.group_id, options).await?;
-        for partition in self.0.topics.partitions(&topic) {
-            let make = EventsCommand::MakeGroup {
-                topic: topic.name.clone(),
-                group: wanted.group_id.clone(),
-                options: options.clone(),
-            };
-            match self.0.topics.command(&partition, &make).await? {
-                (_, EventsAnswer::GroupMade) => {}
-                (_, other) => {
-                    return Err(Refused::Unavailable(format!(
-                        "unexpected answer to creating a consumer group: {other:?}"
-                    )));
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Finds a consumer group in `topic` or, if that is empty, in the first topic that has one of
     /// this name.
     async fn group_of(&self, group_id: &str, topic: &str) -> Result<ConsumerGroupMetadata, Refused> {
@@ -142,27 +88,29 @@ impl Api {
     /// Lists the consumer groups of `topic`, or of all topics if that is empty, summed over their
     /// partitions.
     async fn groups_of(&self, topic: &str) -> Result<Vec<ConsumerGroupMetadata>, Refused> {
-        let topics = if topic.is_empty() {
-            self.0.topics.list().await?
-        } else {
-            let found = self.0.topics.find(topic).await?;
-            vec![found.ok_or_else(|| Refused::NotFound(format!("no such topic: {topic}")))?]
-        };
-        let mut groups: BTreeMap<(String, String), ConsumerGroupMetadata> = BTreeMap::new();
-        for topic in topics {
-            for partition in self.0.topics.partitions(&topic) {
-                let question = EventsQuery::Partition { topic: topic.name.clone() };
-                let EventsView::Partition(view) = self.0.topics.view(&partition, question).await? else {
-                    continue;
-                };
-                for group in view.groups {
-                    let name = (topic.name.clone(), group.name.clone());
-                    add(groups.entry(name).or_default(), &topic.name, partition.shown_id, &group);
-                }
+        let topics = self.call(DescribeTopics { topic: given(topic.to_owned()) }).await?;
+        let mut groups: BTreeMap<(&str, &str), ConsumerGroupMetadata> = BTreeMap::new();
+        for PartitionState { partition, view } in topics.iter().flat_map(|topic| &topic.partitions) {
+            let topic = &partition.topic.name;
+            for group in view.iter().flat_map(|view| &view.groups) {
+                add(groups.entry((topic, &group.name)).or_default(), topic, partition.shown_id, group);
             }
         }
         Ok(groups.into_values().collect())
     }
+}
+
+pub(super) fn create_call(wanted: CreateConsumerGroupRequest) -> CreateGroup {
+    let options = Wanted {
+        mode: wanted.mode(),
+        start_offset: wanted.start_offset,
+        attempts_max: wanted.max_deliver,
+        ack_timeout_ms: wanted.ack_timeout_ms,
+        rest_ms: wanted.backoff_ms,
+        rest_max_ms: wanted.backoff_max_ms,
+        filter: wanted.filter,
+    };
+    CreateGroup { topic: wanted.topic, group: wanted.group_id, options: options.into() }
 }
 
 /// Assigns one partition to each member, round-robin. If there are fewer members than partitions,

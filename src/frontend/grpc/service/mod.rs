@@ -1,4 +1,4 @@
-//! The implementations of the gRPC services, and the mapping of errors to gRPC statuses.
+//! The gRPC services. Each method decodes its request, calls the broker and encodes the reply.
 
 mod acks;
 mod admin;
@@ -12,10 +12,8 @@ mod groups;
 mod ids;
 mod lifecycle;
 mod listing;
-mod page;
 mod pull;
 mod recurring;
-mod redrive;
 mod replay;
 mod schedule;
 mod streams;
@@ -23,11 +21,14 @@ mod topics;
 
 use std::sync::Arc;
 
-use tonic::Status;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tonic::service::Routes;
+use tonic::{Response, Status};
 
 use super::state::Gateway;
-use chronon_gateway::topics::Refused;
+use super::transport::caller;
+use chronon_broker::api::{Call, Item, Refused};
+use chronon_server::broker::Items;
 use chronon_wire::limits::{REQUEST_BYTES_MAX, shorten};
 use chronon_wire::proto::cronos_db::consumer_group_service_server::ConsumerGroupServiceServer;
 use chronon_wire::proto::cronos_db::event_service_server::EventServiceServer;
@@ -48,6 +49,59 @@ use chronon_wire::proto::ext::topic_service_server::TopicServiceServer;
 /// The type that implements every service.
 #[derive(Clone, Debug)]
 struct Api(Arc<Gateway>);
+
+/// The stream of a method.
+type Answers<T> = BoxStream<'static, Result<T, Status>>;
+
+impl Api {
+    async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Refused> {
+        self.0.broker.begin(caller(), call).reply().await
+    }
+
+    /// Like [`Self::call`], with the error as a gRPC status.
+    async fn ask<C: Call>(&self, call: C) -> Result<C::Reply, Status> {
+        self.call(call).await.map_err(|error| status(&error))
+    }
+
+    fn stream(&self, call: impl Call) -> Items {
+        self.0.broker.stream(caller(), call)
+    }
+
+    /// Starts a streaming call, and waits until the broker has accepted it.
+    async fn open(&self, call: impl Call) -> Result<Items, Status> {
+        let mut items = self.stream(call);
+        items.next().await.transpose().map_err(|error| status(&error))?;
+        Ok(items)
+    }
+}
+
+fn results(items: Items) -> BoxStream<'static, Result<Item, Refused>> {
+    stream::unfold(items, |mut items| async { items.next().await.map(|item| (item, items)) }).boxed()
+}
+
+/// Encodes the items of a call. `encode` returns `None` for an item of another call's kind.
+fn answers<T: Send + 'static>(
+    items: Items,
+    encode: impl Fn(Item) -> Option<T> + Send + 'static,
+) -> Answers<T> {
+    results(items)
+        .map(move |item| encode(item.map_err(|error| status(&error))?).ok_or_else(wrong_item))
+        .boxed()
+}
+
+fn wrong_item() -> Status {
+    Status::internal("the broker sent an item of another kind of call")
+}
+
+/// Wraps a method's result.
+fn respond<T>(result: Result<T, Refused>) -> Result<Response<T>, Status> {
+    result.map(Response::new).map_err(|error| status(&error))
+}
+
+/// Returns `None` for an empty text, which protobuf cannot tell from an unset one.
+fn given(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
 
 pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
     let api = || Api(Arc::clone(gateway));

@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use chronon_core::events::CLAIM_MAX;
 use tonic::Response;
 
 use super::Api;
-use super::convert::{self, Wanted};
+use super::convert::Wanted;
 use super::fates::read_status;
-use chronon_gateway::consuming::Delivered;
-use chronon_gateway::pulling::Pull;
-use chronon_gateway::topics::Refused;
+use chronon_broker::api::{Claim, Delivered, Refused};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::ext::{
     ClaimRequest, ListByStateRequest, ListByStateResponse, ListEffectsRequest, SettleResponse,
@@ -18,23 +15,6 @@ use chronon_wire::proto::ext::{
 
 impl Api {
     pub(super) async fn claim_for(&self, claim: ClaimRequest) -> Result<Vec<Delivered>, Refused> {
-        let required = |what: &str| Err(Refused::Invalid(format!("{what} is required")));
-        if claim.consumer_group.is_empty() {
-            return required("consumer_group");
-        }
-        if claim.worker.is_empty() {
-            return required("worker");
-        }
-        if claim.count > CLAIM_MAX {
-            let why = format!("count is {}: it must be 1 to {CLAIM_MAX}, or 0 for 1", claim.count);
-            return Err(Refused::Invalid(why));
-        }
-        if claim.wait_ms > WAIT_MS_MAX {
-            return Err(Refused::Invalid(format!(
-                "wait_ms is {}: it must be 0 to {WAIT_MS_MAX}",
-                claim.wait_ms
-            )));
-        }
         let options = Wanted {
             mode: claim.mode(),
             start_offset: claim.start_offset,
@@ -44,18 +24,9 @@ impl Api {
             rest_max_ms: claim.backoff_max_ms,
             filter: claim.filter,
         };
-        let topic = self.0.topics.get(&claim.topic).await?;
-        let insists = options.insists();
-        let options = self.options(&topic, &claim.consumer_group, options).await?;
-        let wanted = Pull {
-            group: claim.consumer_group,
-            options,
-            insists,
-            member: convert::member(&claim.worker)?,
-            count: claim.count.max(1),
-            wait: Duration::from_millis(u64::from(claim.wait_ms)),
-        };
-        self.0.pulling.claim(self.0.topics.partitions(&topic), &wanted).await
+        let ClaimRequest { topic, consumer_group: group, worker, count, wait_ms, .. } = claim;
+        let wait = Duration::from_millis(u64::from(wait_ms));
+        self.call(Claim { topic, group, options: options.into(), worker, count, wait }).await
     }
 
     /// Settles a worker's delivery as an ordinary acknowledgement.
@@ -127,8 +98,6 @@ fn read_page(page: &str, states: &[&str]) -> Result<(usize, String), Refused> {
 }
 
 const UNENDED: [&str; 3] = ["PROCESSING", "FAILED_RETRYABLE", "DEAD"];
-/// The longest wait of a claim.
-const WAIT_MS_MAX: u32 = 60_000;
 
 #[cfg(test)]
 mod tests {

@@ -10,7 +10,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{Api, convert};
-use chronon_gateway::publishing::WhenFull;
+use chronon_broker::api::WhenFull;
+use chronon_broker::drain::ServingState;
 use chronon_wire::proto::ext::event_stream_server::EventStream;
 use chronon_wire::proto::ext::{StreamedEvent, StreamedResult};
 
@@ -30,7 +31,7 @@ impl EventStream for Api {
             let error = loop {
                 let request = tokio::select! {
                     request = requests.message() => request,
-                    why = api.0.draining.is_draining() => Err(Status::unavailable(why)),
+                    why = api.0.broker.until(|state| *state != ServingState::Open) => Err(Status::unavailable(why)),
                 };
                 let request = match request {
                     Ok(Some(request)) => request,
@@ -38,12 +39,18 @@ impl EventStream for Api {
                     Err(error) => break error,
                 };
                 let places = u32::try_from(request.encoded_len() / PLACE_BYTES + 1).unwrap_or(u32::MAX);
+                let kib = u32::try_from(request.encoded_len().div_ceil(1024)).unwrap_or(u32::MAX);
                 let StreamedEvent { id, event, allow_duplicate } = request;
                 let permit = Arc::clone(&room).acquire_many_owned(places.min(IN_FLIGHT_MAX)).await;
                 let Ok(permit) = permit else { return };
+                let kib = kib.min(u32::try_from(api.0.config.buffers.publishes >> 10).unwrap_or(u32::MAX));
+                let Ok(memory) = Arc::clone(&api.0.streamed_kib).acquire_many_owned(kib).await else {
+                    return;
+                };
                 let (api, sender) = (api.clone(), sender.clone());
                 tokio::spawn(async move {
                     let published = api.publish_one(event, allow_duplicate, WhenFull::Wait).await;
+                    drop(memory);
                     // One invalid event must not end the stream.
                     let published = published.or_else(|status| match status.code() {
                         Code::NotFound | Code::InvalidArgument => {

@@ -1,12 +1,14 @@
 //! `TopicService`: creates, describes, alters, pauses and deletes topics.
 
-use chronon_core::events::{EventsQuery, EventsView, TopicConfig};
+use chronon_core::events::TopicConfig;
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 
 use super::convert::{signed, span};
-use super::{Api, status};
-use chronon_gateway::topics::{KnownTopic, Refused};
+use super::{Api, respond, status};
+use chronon_broker::api::{
+    AlterTopic, CreateTopic, DeleteTopic, DescribeTopics, KnownTopic, ListTopics, PauseTopic, Refused,
+};
 use chronon_wire::proto::ext::topic_service_server::TopicService;
 use chronon_wire::proto::ext::{
     AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest,
@@ -40,8 +42,8 @@ impl TopicService for Api {
             expires_unsettled: wanted.expires_unsettled,
             ..usual
         };
-        let made = self.0.topics.create(&wanted.topic, wanted.partitions, config).await;
-        let topic = made.map_err(|error| status(&error))?;
+        let topic =
+            self.ask(CreateTopic { topic: wanted.topic, partitions: wanted.partitions, config }).await?;
         Ok(Response::new(info(&topic, Vec::new())))
     }
 
@@ -49,7 +51,7 @@ impl TopicService for Api {
         &self,
         _request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
-        let topics = self.0.topics.list().await.map_err(|error| status(&error))?;
+        let topics = self.ask(ListTopics).await?;
         let topics = topics.iter().map(|topic| topic.name.clone()).collect();
         Ok(Response::new(ListTopicsResponse { topics }))
     }
@@ -58,47 +60,35 @@ impl TopicService for Api {
         &self,
         request: Request<DescribeTopicRequest>,
     ) -> Result<Response<TopicInfo>, Status> {
-        let name = request.into_inner().topic;
-        let described = async {
-            let topic = self.0.topics.existing(&name).await?;
-            let mut partitions = Vec::new();
-            for partition in self.0.topics.partitions(&topic) {
-                let question = EventsQuery::Partition { topic: name.clone() };
-                let mut state =
-                    PartitionState { partition_id: partition.shown_id, ..PartitionState::default() };
-                // A partition that has never been used is empty.
-                if let EventsView::Partition(view) = self.0.topics.view(&partition, question).await? {
-                    state.next_offset = signed(view.next_offset);
-                    state.next_ready_seq = signed(view.next_seq);
-                    state.scheduled = signed(view.scheduled);
-                    state.ready = signed(view.ready);
-                    state.message_ids = signed(view.ids);
-                }
-                partitions.push(state);
-            }
-            Ok(info(&topic, partitions))
-        };
-        described.await.map(Response::new).map_err(|error: Refused| status(&error))
+        let state =
+            self.ask(DescribeTopics { topic: Some(request.into_inner().topic) }).await?.swap_remove(0);
+        let partitions = state.partitions.iter().map(|state| {
+            let unused =
+                PartitionState { partition_id: state.partition.shown_id, ..PartitionState::default() };
+            state.view.as_ref().map_or(unused, |view| PartitionState {
+                next_offset: signed(view.next_offset),
+                next_ready_seq: signed(view.next_seq),
+                scheduled: signed(view.scheduled),
+                ready: signed(view.ready),
+                message_ids: signed(view.ids),
+                ..unused
+            })
+        });
+        Ok(Response::new(info(&state.topic, partitions.collect())))
     }
 
     async fn alter_topic(&self, request: Request<AlterTopicRequest>) -> Result<Response<TopicInfo>, Status> {
-        let wanted = request.into_inner();
-        let altered = async {
-            let topic = self.0.topics.existing(&wanted.topic).await?;
-            let config = altered(&topic.topic.config, &wanted)?;
-            let topic = self.0.topics.alter(&wanted.topic, config).await?;
-            Ok(info(&topic, Vec::new()))
-        };
-        altered.await.map(Response::new).map_err(|error: Refused| status(&error))
+        let call = read_limits(request.into_inner()).map_err(|error| status(&error))?;
+        respond(self.call(call).await.map(|topic| info(&topic, Vec::new())))
     }
 
     async fn pause_topic(&self, request: Request<PauseTopicRequest>) -> Result<Response<TopicInfo>, Status> {
-        let paused = self.0.topics.pause(&request.into_inner().topic, true).await;
+        let paused = self.call(PauseTopic { topic: request.into_inner().topic, pauses: true }).await;
         paused.map(|topic| Response::new(info(&topic, Vec::new()))).map_err(|error| status(&error))
     }
 
     async fn resume_topic(&self, request: Request<PauseTopicRequest>) -> Result<Response<TopicInfo>, Status> {
-        let resumed = self.0.topics.pause(&request.into_inner().topic, false).await;
+        let resumed = self.call(PauseTopic { topic: request.into_inner().topic, pauses: false }).await;
         resumed.map(|topic| Response::new(info(&topic, Vec::new()))).map_err(|error| status(&error))
     }
 
@@ -112,7 +102,7 @@ impl TopicService for Api {
                 "confirm is {confirm:?}: to delete the topic, give its name once more, {topic:?}"
             )));
         }
-        let gone = self.0.topics.delete(&topic).await.map_err(|error| status(&error))?;
+        let gone = self.ask(DeleteTopic { topic }).await?;
         Ok(Response::new(DeleteTopicResponse {
             scheduled: signed(gone.scheduled),
             ready: signed(gone.ready),
@@ -121,58 +111,41 @@ impl TopicService for Api {
     }
 }
 
-/// Returns `config` with the requested changes applied.
-fn altered(config: &TopicConfig, wanted: &AlterTopicRequest) -> Result<TopicConfig, Refused> {
-    let usual = TopicConfig::default();
-    let mut config = config.clone();
-    if let Some(max) = wanted.payload_bytes_max {
-        if !(1..=usual.payload_bytes_max).contains(&max) {
-            let most = usual.payload_bytes_max;
-            return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
-        }
-        config.payload_bytes_max = max;
-    }
-    if let Some(window) = wanted.dedup_window_ms {
-        let window = u64::try_from(window).ok().filter(|window| (1..=DEDUP_WINDOW_MS_MAX).contains(window));
-        let refused = || {
-            let told = wanted.dedup_window_ms.unwrap_or_default();
-            Refused::Invalid(format!("dedup_window_ms is {told}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))
-        };
-        config.dedup_window = Nanos::from_millis(window.ok_or_else(refused)?);
-    }
-    if wanted.dedup_ids_max == Some(0) {
-        return Err(Refused::Invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
-    }
-    config.dedup_ids_max = wanted.dedup_ids_max.unwrap_or(config.dedup_ids_max);
-    config.strict = wanted.strict.unwrap_or(config.strict);
-    config.pending_max = wanted.pending_max.unwrap_or(config.pending_max);
-    config.kept_max = wanted.kept_max.unwrap_or(config.kept_max);
-    config.dead_max = wanted.dead_max.unwrap_or(config.dead_max);
-    if let Some(age) = wanted.retain_age_ms {
-        config.retain_age = retain_age(age)?;
-    }
-    if let Some(bytes) = wanted.retain_bytes {
-        config.retain_bytes = Some(bytes).filter(|bytes| *bytes > 0);
-    }
-    config.expires_unsettled = wanted.expires_unsettled.unwrap_or(config.expires_unsettled);
-    Ok(config)
+pub(super) fn read_limits(wanted: AlterTopicRequest) -> Result<AlterTopic, Refused> {
+    let dedup_window = |ms: i64| match u64::try_from(ms) {
+        Ok(ms @ 1..=DEDUP_WINDOW_MS_MAX) => Ok(span(ms)),
+        _ => Err(Refused::Invalid(format!("dedup_window_ms is {ms}: it must be 1 to {DEDUP_WINDOW_MS_MAX}"))),
+    };
+    Ok(AlterTopic {
+        topic: wanted.topic,
+        payload_bytes_max: wanted.payload_bytes_max,
+        dedup_window: wanted.dedup_window_ms.map(dedup_window).transpose()?,
+        dedup_ids_max: wanted.dedup_ids_max,
+        strict: wanted.strict,
+        pending_max: wanted.pending_max,
+        kept_max: wanted.kept_max,
+        dead_max: wanted.dead_max,
+        retain_age: wanted.retain_age_ms.map(retain_age).transpose()?,
+        retain_bytes: wanted.retain_bytes.map(|bytes| Some(bytes).filter(|bytes| *bytes > 0)),
+        expires_unsettled: wanted.expires_unsettled,
+    })
 }
 
-/// Returns the request that reproduces a topic's configuration.
-pub(super) fn limits(name: &str, config: &TopicConfig) -> AlterTopicRequest {
+/// Reverses [`read_limits`].
+pub(super) fn write_limits(limits: AlterTopic) -> AlterTopicRequest {
     let ms = |span: Nanos| signed(span.as_nanos() / 1_000_000);
     AlterTopicRequest {
-        topic: name.to_owned(),
-        payload_bytes_max: Some(config.payload_bytes_max),
-        dedup_window_ms: Some(ms(config.dedup_window)),
-        dedup_ids_max: Some(config.dedup_ids_max),
-        strict: Some(config.strict),
-        pending_max: Some(config.pending_max),
-        kept_max: Some(config.kept_max),
-        dead_max: Some(config.dead_max),
-        retain_age_ms: Some(config.retain_age.map_or(0, ms)),
-        retain_bytes: Some(config.retain_bytes.unwrap_or_default()),
-        expires_unsettled: Some(config.expires_unsettled),
+        topic: limits.topic,
+        payload_bytes_max: limits.payload_bytes_max,
+        dedup_window_ms: limits.dedup_window.map(ms),
+        dedup_ids_max: limits.dedup_ids_max,
+        strict: limits.strict,
+        pending_max: limits.pending_max,
+        kept_max: limits.kept_max,
+        dead_max: limits.dead_max,
+        retain_age_ms: limits.retain_age.map(|age| age.map_or(0, ms)),
+        retain_bytes: limits.retain_bytes.map(Option::unwrap_or_default),
+        expires_unsettled: limits.expires_unsettled,
     }
 }
 

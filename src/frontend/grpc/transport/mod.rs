@@ -11,6 +11,7 @@ mod budget;
 mod counts;
 mod deadline;
 mod messages;
+mod responses;
 
 use std::convert::Infallible;
 use std::io;
@@ -25,7 +26,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::body::Body;
@@ -33,9 +34,11 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 
 use budget::Budget;
+use chronon_server::broker::Caller;
 use chronon_server::net::listening::Activity;
 pub(crate) use counts::Schema;
 use messages::Messages;
+pub(crate) use responses::caller;
 
 /// Serves gRPC calls.
 #[derive(Debug)]
@@ -48,9 +51,14 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(crate) fn new(routes: Routes, schema: Schema, closing: watch::Receiver<bool>) -> Arc<Self> {
+    pub(crate) fn new(
+        routes: Routes,
+        schema: Schema,
+        requests_bytes_max: usize,
+        closing: watch::Receiver<bool>,
+    ) -> Arc<Self> {
         let (routes, schema) = (routes.prepare(), Arc::new(schema));
-        Arc::new(Self { routes, schema, budget: Budget::new(REQUESTS_BYTES_MAX), closing })
+        Arc::new(Self { routes, schema, budget: Budget::new(requests_bytes_max), closing })
     }
 
     /// Serves connections until the server closes, and then waits for their open calls.
@@ -81,9 +89,12 @@ impl Transport {
         io: impl AsyncRead + AsyncWrite + Unpin + 'static,
     ) {
         let (transport, of_calls) = (Arc::clone(&self), activity.clone());
+        let hangup = Arc::new(Notify::new());
+        let of_callers = Arc::clone(&hangup);
         let service = service_fn(move |request| {
+            let caller = Caller::new(Arc::clone(&of_callers));
             let (transport, call) = (Arc::clone(&transport), of_calls.begin());
-            async move { Ok::<_, Infallible>(call.until_sent(transport.answer(request).await)) }
+            async move { Ok::<_, Infallible>(call.until_sent(transport.answer(request, caller).await)) }
         });
         let mut connection = pin!(
             http2::Builder::new(TokioExecutor::new())
@@ -111,12 +122,17 @@ impl Transport {
             // Keep-alive ends a peer that is gone, but only after the HTTP/2 handshake.
             if activity.was_used() { connection.await } else { Ok(()) }
         };
-        if let Err(error) = served.await {
+        let served = tokio::select! {
+            served = served => served,
+            // The broker needs the memory that this connection's unread responses hold.
+            () = hangup.notified() => Ok(()),
+        };
+        if let Err(error) = served {
             tracing::debug!(%error, "a gRPC connection has failed");
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn answer(&self, request: Request<Incoming>, caller: Caller) -> Response<Body> {
         let (mut head, body) = request.into_parts();
         let deadline = deadline::of(&head.headers);
         let names_encoding = head.headers.contains_key(ENCODING);
@@ -130,8 +146,9 @@ impl Transport {
         let messages = Messages::new(Arc::clone(&self.schema), head.uri.path(), is_gzip, Arc::clone(&charge));
         let request = Request::from_parts(head, messages.check(body));
         let answer = async {
-            let Ok(response) = self.routes.clone().oneshot(request).await;
-            response
+            let Ok(response) =
+                responses::CALLER.scope(caller.clone(), self.routes.clone().oneshot(request)).await;
+            response.map(|body| responses::charged(body, caller))
         };
         let mut response = deadline::enforce(deadline, answer).await;
         drop(charge);
@@ -149,8 +166,6 @@ impl Transport {
 
 const ENCODING: &str = "grpc-encoding";
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
-/// Memory for the long requests of all connections together.
-const REQUESTS_BYTES_MAX: usize = 512 << 20;
 /// Concurrent calls of one connection, streams included. Further calls wait.
 const CALLS_MAX: u32 = 4096;
 /// HTTP/2's default is 16 KiB. Each frame costs the client a system call, and a batch should be

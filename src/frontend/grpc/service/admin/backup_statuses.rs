@@ -7,7 +7,7 @@ use chronon_core::events::{DeadLetter, Ending, EventStatus, PastEnd, PastName};
 
 use crate::grpc::service::convert::{self, at_ms, millis};
 use crate::grpc::service::fates::read_status;
-use chronon_gateway::topics::Refused;
+use chronon_broker::api::Refused;
 use chronon_wire::proto::ext::{BackedUpEnding, BackedUpName};
 
 pub(in crate::grpc::service) fn write_ending(

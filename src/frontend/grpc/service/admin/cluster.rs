@@ -1,19 +1,14 @@
 //! `ClusterService`: cluster status, leadership transfer, membership changes, backup and restore.
 
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::time::Duration;
 
 use chronon_core::types::{GroupId, NodeId};
-use tokio::sync::mpsc;
-use tokio_stream::Stream;
-use tokio_stream::wrappers::ReceiverStream;
+use futures_util::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::membership::NodeChange;
-use crate::grpc::service::{Api, status};
-use chronon_gateway::admin_client::latest_report;
-use chronon_gateway::topics::Refused;
+use crate::grpc::service::{Answers, Api, results, status, wrong_item};
+use chronon_broker::api::{ChangeNodes, ClusterStatus, Item, NodeChange, Refused, TransferLeader};
 use chronon_wire::proto::ext::cluster_service_server::ClusterService;
 use chronon_wire::proto::ext::{
     AddNodeRequest, BackupRecord, BackupRequest, ClusterStatusRequest, ClusterStatusResponse, ConsensusGroup,
@@ -26,21 +21,16 @@ use chronon_wire::status::GroupReport;
 impl ClusterService for Api {
     type AddNodeStream = Steps;
     type RemoveNodeStream = Steps;
-    type BackupStream = Pin<Box<dyn Stream<Item = Result<BackupRecord, Status>> + Send>>;
+    type BackupStream = Answers<BackupRecord>;
 
     async fn status(
         &self,
         _request: Request<ClusterStatusRequest>,
     ) -> Result<Response<ClusterStatusResponse>, Status> {
-        let cluster = &self.0.topics.cluster;
-        let statuses = cluster.statuses().await;
-        let group = |(group, kind): (GroupId, &str)| {
-            latest_report(statuses.values().flatten(), group).map(|known| consensus_group(known, kind))
-        };
-        let silent = statuses.iter().filter(|(_, status)| status.is_none());
+        let state = self.ask(ClusterStatus).await?;
         Ok(Response::new(ClusterStatusResponse {
-            groups: cluster.groups().filter_map(group).collect(),
-            silent_nodes: silent.map(|(node, _)| node.get()).collect(),
+            groups: state.groups.iter().map(|(report, kind)| consensus_group(report, kind)).collect(),
+            silent_nodes: state.silent.iter().map(|node| node.get()).collect(),
         }))
     }
 
@@ -49,13 +39,14 @@ impl ClusterService for Api {
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         let TransferLeaderRequest { group, node } = request.into_inner();
-        let answer = match self.0.topics.cluster.transfer(GroupId::new(group), NodeId::new(node)).await {
-            Ok(()) => TransferLeaderResponse { success: true, error: String::new() },
-            Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
-                TransferLeaderResponse { success: false, error }
-            }
-            Err(other) => return Err(status(&other)),
-        };
+        let answer =
+            match self.call(TransferLeader { group: GroupId::new(group), to: NodeId::new(node) }).await {
+                Ok(()) => TransferLeaderResponse { success: true, error: String::new() },
+                Err(Refused::Invalid(error) | Refused::NotFound(error)) => {
+                    TransferLeaderResponse { success: false, error }
+                }
+                Err(other) => return Err(status(&other)),
+            };
         Ok(Response::new(answer))
     }
 
@@ -98,9 +89,7 @@ impl ClusterService for Api {
     }
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let (sender, receiver) = mpsc::channel(RECORDS_AHEAD);
-        tokio::spawn(self.clone().back_up(request.into_inner().topics, sender));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(self.back_up(request.into_inner().topics)))
     }
 
     async fn restore(
@@ -111,7 +100,7 @@ impl ClusterService for Api {
     }
 }
 
-pub(in crate::grpc::service) type Steps = Pin<Box<dyn Stream<Item = Result<MembershipStep, Status>> + Send>>;
+pub(in crate::grpc::service) type Steps = Answers<MembershipStep>;
 
 impl Api {
     fn steps(&self, request: NodeChange, patience_ms: u32) -> Steps {
@@ -119,9 +108,18 @@ impl Api {
             0 => CHANGE_TIMEOUT,
             ms => Duration::from_millis(u64::from(ms)),
         };
-        let (sender, receiver) = mpsc::channel(STEPS_AHEAD);
-        tokio::spawn(self.clone().change_nodes(request, timeout, sender));
-        Box::pin(ReceiverStream::new(receiver))
+        let steps = results(self.stream(ChangeNodes { change: request, timeout })).map(|item| match item {
+            Ok(Item::MembershipStep(step)) => Ok(MembershipStep {
+                group: step.group.get(),
+                change: step.change.to_string(),
+                done: step.waits_for.is_none(),
+                waits_for: step.waits_for.unwrap_or_default(),
+            }),
+            Ok(_) => Err(wrong_item()),
+            Err(Refused::Invalid(why)) => Err(Status::failed_precondition(why)),
+            Err(other) => Err(status(&other)),
+        });
+        steps.boxed()
     }
 }
 
@@ -150,7 +148,3 @@ fn consensus_group(known: &GroupReport, kind: &str) -> ConsensusGroup {
 /// The default timeout of one membership change, which includes the time for a new node to catch
 /// up.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Capacity of the queue of progress reports.
-const STEPS_AHEAD: usize = 16;
-/// Capacity of the queue of backup records.
-const RECORDS_AHEAD: usize = 64;

@@ -3,5 +3,4 @@
 pub(super) mod backup;
 pub(super) mod backup_statuses;
 pub(super) mod cluster;
-pub(super) mod membership;
-pub(super) mod restore;
+pub(super) mod records;

@@ -8,7 +8,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::grpc::service::admin::cluster::Steps;
 use crate::grpc::service::convert::signed;
 use crate::grpc::service::{Api, status};
-use chronon_gateway::topics::Refused;
+use chronon_broker::api::{Refused, SelectPartition};
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::raft_service_server::RaftService;
 use chronon_wire::proto::cronos_db::transaction_service_server::TransactionService;
@@ -29,7 +29,7 @@ impl RaftService for Api {
             self.add_node(Request::new(wanted)).await
         };
         let refusal = refusal_of(added.await).await?;
-        let first = self.0.topics.cluster.groups_of("events").first().copied();
+        let first = self.0.config.groups_of("events").first().copied();
         let term = first.and_then(|group| self.group_report(group)).map_or(0, |report| signed(report.view));
         let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
         Ok(Response::new(pb::RaftJoinResponse { success, error, term }))
@@ -54,8 +54,8 @@ impl RaftService for Api {
     ) -> Result<Response<pb::RaftStatusResponse>, Status> {
         let asked = async {
             let group = match request.into_inner().partition_id {
-                Some(id) => Some(self.0.topics.select(id).await?.group),
-                None => self.0.topics.cluster.groups_of("events").first().copied(),
+                Some(partition_id) => Some(self.call(SelectPartition { partition_id }).await?.group),
+                None => self.0.config.groups_of("events").first().copied(),
             };
             let unknown = || {
                 Refused::Unavailable(
@@ -65,7 +65,7 @@ impl RaftService for Api {
                 )
             };
             let report = group.and_then(|group| self.group_report(group)).ok_or_else(unknown)?;
-            Ok(raft_status(self.0.topics.cluster.local().get(), &report))
+            Ok(raft_status(self.0.config.node.get(), &report))
         };
         asked.await.map(Response::new).map_err(|error: Refused| status(&error))
     }

@@ -1,24 +1,18 @@
 //! `GroupService`, which administers a consumer group across all partitions of its topic.
-//!
-//! Each operation is one command per partition. The commands are idempotent, so an operation that
-//! fails halfway can be repeated.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use chronon_core::events::{
-    EventsAnswer, EventsCommand, EventsError, GroupChange, GroupOptions, GroupView, Start,
-};
-use chronon_core::types::Nanos;
+use chronon_core::events::{GroupChange, GroupOptions, GroupView, Start};
 use tonic::{Request, Response, Status};
 
-use crate::grpc::service::convert::{at_ms, signed};
-use crate::grpc::service::groups::group_mode;
-use crate::grpc::service::{Api, status};
-use crate::grpc::timestamps::check_millis;
-use chronon_gateway::clock::now_ms;
-use chronon_gateway::error_text;
-use chronon_gateway::topics::{KnownTopic, Partition, Refused};
+use crate::grpc::service::convert::{at_ms, signed, span, span_ms};
+use crate::grpc::service::groups::{create_call, group_mode};
+use crate::grpc::service::{Api, given, respond, status};
+use crate::grpc::timestamps::{check_millis, now_ms};
+use chronon_broker::api::{
+    AlterGroup, DeleteGroup, DescribeTopics, PartitionState, PauseGroup, Refused, SeekGroup, Sought,
+    TopicState,
+};
 use chronon_wire::proto::cronos_db::CreateConsumerGroupRequest;
 use chronon_wire::proto::ext::group_service_server::GroupService;
 use chronon_wire::proto::ext::seek_group_request::To;
@@ -34,13 +28,9 @@ impl GroupService for Api {
         &self,
         request: Request<CreateConsumerGroupRequest>,
     ) -> Result<Response<GroupInfo>, Status> {
-        let wanted = request.into_inner();
-        let (topic, group) = (wanted.topic.clone(), wanted.group_id.clone());
-        let made = async {
-            self.make_group(wanted).await?;
-            self.describe(&topic, &group).await
-        };
-        made.await.map(Response::new).map_err(|error: Refused| status(&error))
+        let call = create_call(request.into_inner());
+        self.ask(call.clone()).await?;
+        self.describe_one(call.topic, &call.group).await
     }
 
     async fn describe_group(
@@ -48,46 +38,40 @@ impl GroupService for Api {
         request: Request<DescribeGroupRequest>,
     ) -> Result<Response<GroupInfo>, Status> {
         let DescribeGroupRequest { topic, consumer_group } = request.into_inner();
-        let described = self.describe(&topic, &consumer_group).await;
-        described.map(Response::new).map_err(|error| status(&error))
+        self.describe_one(topic, &consumer_group).await
     }
 
     async fn list_groups(
         &self,
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        let topic = request.into_inner().topic;
-        let listed = async {
-            let topics = if topic.is_empty() {
-                self.0.topics.list().await?
-            } else {
-                vec![self.0.topics.existing(&topic).await?]
-            };
-            let mut groups = Vec::new();
-            for topic in topics {
-                groups.extend(self.infos(&topic).await?.into_values());
-            }
-            Ok(ListGroupsResponse { groups })
-        };
-        listed.await.map(Response::new).map_err(|error: Refused| status(&error))
+        let topics = self.ask(DescribeTopics { topic: given(request.into_inner().topic) }).await?;
+        Ok(Response::new(ListGroupsResponse {
+            groups: topics.iter().flat_map(|topic| infos(topic).into_values()).collect(),
+        }))
     }
 
     async fn pause_group(&self, request: Request<GroupRequest>) -> Result<Response<GroupInfo>, Status> {
-        let paused = self.pause(&request.into_inner(), true).await;
-        paused.map(Response::new).map_err(|error| status(&error))
+        self.pause(request.into_inner(), true).await
     }
 
     async fn resume_group(&self, request: Request<GroupRequest>) -> Result<Response<GroupInfo>, Status> {
-        let resumed = self.pause(&request.into_inner(), false).await;
-        resumed.map(Response::new).map_err(|error| status(&error))
+        self.pause(request.into_inner(), false).await
     }
 
     async fn seek_group(
         &self,
         request: Request<SeekGroupRequest>,
     ) -> Result<Response<SeekGroupResponse>, Status> {
-        let sought = self.seek(&request.into_inner()).await;
-        sought.map(Response::new).map_err(|error| status(&error))
+        let SeekGroupRequest { topic, consumer_group: group, to, partition_id } = request.into_inner();
+        let to = place(to).map_err(|error| status(&error))?;
+        let sought = self.ask(SeekGroup { topic, group, to, partition_id }).await?;
+        let message = |Sought { partition_id, seq, closed }| SoughtPartition {
+            partition_id,
+            ready_seq: signed(seq),
+            closed: signed(closed),
+        };
+        Ok(Response::new(SeekGroupResponse { partitions: sought.into_iter().map(message).collect() }))
     }
 
     async fn alter_group(&self, request: Request<AlterGroupRequest>) -> Result<Response<GroupInfo>, Status> {
@@ -99,170 +83,53 @@ impl GroupService for Api {
             backoff_ms,
             backoff_max_ms,
         } = request.into_inner();
-        let ms = |ms: Option<u32>| ms.map(|ms| Nanos::from_millis(u64::from(ms)));
+        let ms = |ms: Option<u32>| ms.map(|ms| span(u64::from(ms)));
         let change = GroupChange {
             ack_timeout: ms(ack_timeout_ms),
             attempts_max: max_deliver,
             rest: ms(backoff_ms),
             rest_max: ms(backoff_max_ms),
         };
-        let altered = async {
-            let known = self.0.topics.existing(&topic).await?;
-            check_no_endpoint(&known, &group)?;
-            for partition in self.everywhere(&known, &group).await? {
-                let (topic, group) = (topic.clone(), group.clone());
-                self.0
-                    .topics
-                    .command(&partition, &EventsCommand::AlterGroup { topic, group, change })
-                    .await?;
-            }
-            self.describe(&topic, &group).await
-        };
-        altered.await.map(Response::new).map_err(|error: Refused| status(&error))
+        self.ask(AlterGroup { topic: topic.clone(), group: group.clone(), change }).await?;
+        self.describe_one(topic, &group).await
     }
 
     async fn delete_group(
         &self,
         request: Request<DeleteGroupRequest>,
     ) -> Result<Response<DeleteGroupResponse>, Status> {
-        let deleted = self.delete(&request.into_inner()).await;
-        deleted.map(Response::new).map_err(|error| status(&error))
+        let DeleteGroupRequest { topic, consumer_group: group, force } = request.into_inner();
+        let deleted = self.ask(DeleteGroup { topic, group, force }).await?;
+        Ok(Response::new(DeleteGroupResponse { closed: signed(deleted.closed), dead: signed(deleted.dead) }))
     }
 }
 
 impl Api {
-    /// Describes a consumer group in each partition.
-    async fn describe(&self, topic: &str, group: &str) -> Result<GroupInfo, Refused> {
-        let known = self.0.topics.existing(topic).await?;
-        let info = self.infos(&known).await?.remove(group);
-        info.ok_or_else(|| unknown(topic, group))
+    async fn describe_one(&self, topic: String, group: &str) -> Result<Response<GroupInfo>, Status> {
+        let topics = self.ask(DescribeTopics { topic: Some(topic.clone()) }).await?;
+        respond(
+            topics.iter().find_map(|state| infos(state).remove(group)).ok_or_else(|| unknown(&topic, group)),
+        )
     }
 
-    /// Returns the consumer groups of a topic, by name.
-    async fn infos(&self, topic: &Arc<KnownTopic>) -> Result<BTreeMap<String, GroupInfo>, Refused> {
-        let mut infos: BTreeMap<String, GroupInfo> = BTreeMap::new();
-        for partition in self.0.topics.partitions(topic) {
-            let groups = self.partition_view(&partition).await?.map(|view| view.groups).unwrap_or_default();
-            for group in groups {
-                let info = infos.entry(group.name.clone()).or_insert_with(|| group_info(&topic.name, &group));
-                info.paused |= group.is_paused;
-                info.partitions.push(group_partition(partition.shown_id, &group));
-            }
-        }
-        Ok(infos)
-    }
-
-    /// Returns a topic's partitions after creating the group in those that lack it, so that an
-    /// operation applies to all of them.
-    async fn everywhere(&self, topic: &Arc<KnownTopic>, group: &str) -> Result<Vec<Partition>, Refused> {
-        let (found, lacking) = self.split(topic, group).await?;
-        let (_, first) = found.first().ok_or_else(|| unknown(&topic.name, group))?;
-        for partition in lacking {
-            let make = EventsCommand::MakeGroup {
-                topic: topic.name.clone(),
-                group: group.to_owned(),
-                options: first.options.clone(),
-            };
-            self.0.topics.command(&partition, &make).await?;
-        }
-        Ok(self.0.topics.partitions(topic))
-    }
-
-    /// Splits a topic's partitions into those that have the group and those that do not.
-    async fn split(
-        &self,
-        topic: &Arc<KnownTopic>,
-        group: &str,
-    ) -> Result<(Vec<(Partition, GroupView)>, Vec<Partition>), Refused> {
-        let (mut found, mut lacking) = (Vec::new(), Vec::new());
-        for partition in self.0.topics.partitions(topic) {
-            let groups = self.partition_view(&partition).await?.map(|view| view.groups).unwrap_or_default();
-            match groups.into_iter().find(|known| known.name == group) {
-                Some(known) => found.push((partition, known)),
-                None => lacking.push(partition),
-            }
-        }
-        Ok((found, lacking))
-    }
-
-    async fn pause(&self, of: &GroupRequest, pauses: bool) -> Result<GroupInfo, Refused> {
+    async fn pause(&self, of: GroupRequest, pauses: bool) -> Result<Response<GroupInfo>, Status> {
         let GroupRequest { topic, consumer_group: group } = of;
-        let known = self.0.topics.existing(topic).await?;
-        for partition in self.everywhere(&known, group).await? {
-            let pause = EventsCommand::PauseGroup { topic: topic.clone(), group: group.clone(), pauses };
-            self.0.topics.command(&partition, &pause).await?;
-        }
-        self.describe(topic, group).await
-    }
-
-    async fn seek(&self, wanted: &SeekGroupRequest) -> Result<SeekGroupResponse, Refused> {
-        let SeekGroupRequest { topic, consumer_group: group, to, partition_id } = wanted;
-        let to = place(*to)?;
-        let known = self.0.topics.existing(topic).await?;
-        let mut places = self.everywhere(&known, group).await?;
-        if let Some(id) = *partition_id {
-            places = self.0.topics.some_partitions(&known, id)?;
-        }
-        let mut partitions = Vec::new();
-        for partition in places {
-            let seek = EventsCommand::Seek { topic: topic.clone(), group: group.clone(), to };
-            match self.0.topics.command(&partition, &seek).await? {
-                (_, EventsAnswer::Sought { seq, closed }) => partitions.push(SoughtPartition {
-                    partition_id: partition.shown_id,
-                    ready_seq: signed(seq),
-                    closed: signed(closed),
-                }),
-                (_, other) => {
-                    return Err(Refused::Unavailable(format!("unexpected answer to a seek: {other:?}")));
-                }
-            }
-        }
-        Ok(SeekGroupResponse { partitions })
-    }
-
-    async fn delete(&self, wanted: &DeleteGroupRequest) -> Result<DeleteGroupResponse, Refused> {
-        let DeleteGroupRequest { topic, consumer_group: group, force } = wanted;
-        let known = self.0.topics.existing(topic).await?;
-        check_no_endpoint(&known, group)?;
-        let (found, _) = self.split(&known, group).await?;
-        if found.is_empty() {
-            return Err(unknown(topic, group));
-        }
-        let members = found.iter().map(|(_, group)| group.members).max().unwrap_or_default();
-        if members > 0 && !force {
-            // Check this before any partition deletes the group.
-            let error = EventsError::HasMembers { group: group.clone(), members };
-            return Err(Refused::Invalid(error_text::of_events(&error)));
-        }
-        let mut gone = DeleteGroupResponse::default();
-        for (partition, _) in found {
-            let (topic, group) = (topic.clone(), group.clone());
-            let delete = EventsCommand::DeleteGroup { topic, group, force: *force };
-            match self.0.topics.command(&partition, &delete).await {
-                Ok((_, EventsAnswer::GroupDeleted { closed, dead })) => {
-                    (gone.closed, gone.dead) = (gone.closed + signed(closed), gone.dead + signed(dead));
-                }
-                Ok((_, other)) => {
-                    return Err(Refused::Unavailable(format!("unexpected answer to a deletion: {other:?}")));
-                }
-                // A concurrent request deleted it first.
-                Err(Refused::NotFound(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(gone)
+        self.ask(PauseGroup { topic: topic.clone(), group: group.clone(), pauses }).await?;
+        self.describe_one(topic, &group).await
     }
 }
 
-/// Rejects changes to an endpoint's consumer group, whose settings come from the endpoint.
-fn check_no_endpoint(topic: &KnownTopic, group: &str) -> Result<(), Refused> {
-    match topic.topic.endpoints.iter().find(|endpoint| endpoint.group() == group) {
-        Some(endpoint) => Err(Refused::Invalid(format!(
-            "consumer group {group} belongs to the topic's endpoint {}; change or remove the endpoint instead",
-            endpoint.name
-        ))),
-        None => Ok(()),
+/// Returns the consumer groups of a topic, by name.
+fn infos(TopicState { topic, partitions }: &TopicState) -> BTreeMap<&str, GroupInfo> {
+    let mut infos: BTreeMap<&str, GroupInfo> = BTreeMap::new();
+    for PartitionState { partition, view } in partitions {
+        for group in view.iter().flat_map(|view| &view.groups) {
+            let info = infos.entry(&group.name).or_insert_with(|| group_info(&topic.name, group));
+            info.paused |= group.is_paused;
+            info.partitions.push(group_partition(partition.shown_id, group));
+        }
     }
+    infos
 }
 
 fn place(to: Option<To>) -> Result<Start, Refused> {
@@ -287,15 +154,14 @@ fn unknown(topic: &str, group: &str) -> Refused {
 
 fn group_info(topic: &str, group: &GroupView) -> GroupInfo {
     let GroupOptions { mode, ack_timeout, attempts_max, rest, rest_max, filter, .. } = group.options.clone();
-    let ms = |span: Nanos| u32::try_from(span.as_nanos() / 1_000_000).unwrap_or(u32::MAX);
     GroupInfo {
         topic: topic.to_owned(),
         consumer_group: group.name.clone(),
         mode: group_mode(mode).into(),
         max_deliver: attempts_max,
-        ack_timeout_ms: ms(ack_timeout),
-        backoff_ms: ms(rest),
-        backoff_max_ms: ms(rest_max),
+        ack_timeout_ms: span_ms(ack_timeout),
+        backoff_ms: span_ms(rest),
+        backoff_max_ms: span_ms(rest_max),
         partitions: Vec::new(),
         paused: false,
         filter: filter.into_iter().collect(),

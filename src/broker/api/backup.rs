@@ -1,0 +1,84 @@
+//! Backups and restores. A backup is the sequence of calls that recreates its topics.
+
+use chronon_core::collections::PersistentMap;
+use chronon_core::events::{Ending, EventStatus, NewEvent, PastName};
+
+use super::consumers::{CreateGroup, PauseGroup};
+use super::endpoints::SetEndpoint;
+use super::schedules::{PauseSchedule, SetSchedule};
+use super::topics::{AlterTopic, PauseTopic};
+use crate::config::KeyHash;
+
+/// Streams a backup of these topics, or of all if the list is empty.
+#[derive(Clone, Debug)]
+pub struct Backup {
+    pub topics: Vec<String>,
+}
+
+/// One record of a backup.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum BackupRecord {
+    /// A topic. A restore into a cluster with another hash must place the events anew.
+    Topic {
+        topic: String,
+        partitions: u32,
+        key_hash: KeyHash,
+    },
+    Limits(AlterTopic),
+    PausedTopic(PauseTopic),
+    Group(CreateGroup),
+    PausedGroup(PauseGroup),
+    Endpoint(SetEndpoint),
+    Schedule(SetSchedule),
+    PausedSchedule(PauseSchedule),
+    /// If an event is recorded twice, the last record is the correct one.
+    Event(BackedUpEvent),
+    /// The ids of finished events that are retained only for deduplication.
+    Ids {
+        topic: String,
+        partition_id: i32,
+        ids: Vec<(PastName, EventStatus)>,
+    },
+}
+
+/// An event in a backup.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct BackedUpEvent {
+    pub topic: String,
+    /// The partition's own id. With the offset, it tells the events of a backup apart.
+    pub partition_id: i32,
+    pub offset: u64,
+    /// The current due time. It supersedes `event.due`.
+    pub due_ms: i64,
+    /// The expiry time as of the backup. It supersedes `event.expires`.
+    pub expires_ms: Option<i64>,
+    /// The time to live of a scheduled event, which moves with it after a restore too.
+    pub ttl_ms: Option<u64>,
+    pub event: NewEvent,
+    /// The recurring schedule that planned it, or empty.
+    pub planned_by: String,
+    /// The consumer groups that have finished with it.
+    pub endings: Vec<(Ending, EventStatus)>,
+}
+
+/// Restores the next records of a backup. The broker keeps no state between the calls of a restore:
+/// each passes on the reply of the previous one.
+#[derive(Clone, Debug)]
+pub struct Restore {
+    pub progress: RestoreProgress,
+    pub records: Vec<BackupRecord>,
+}
+
+/// The state of a restore. It starts as the default.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreProgress {
+    pub topics: u32,
+    pub events: u64,
+    /// Events that were left out because they have expired.
+    pub expired: u64,
+    pub ids: u64,
+    /// The topics whose partition count or key hash differs from the backup's.
+    pub(crate) repartitioned: PersistentMap<String, ()>,
+    /// The partition and offset in the backup of each restored event, by its new ones.
+    pub(crate) origins: PersistentMap<(i32, u64), (i32, u64)>,
+}

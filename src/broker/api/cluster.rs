@@ -1,0 +1,55 @@
+//! Calls about the cluster itself: its status, its primaries and its members.
+
+use std::time::Duration;
+
+use chronon_core::types::{GroupId, MembershipChange, NodeId};
+use chronon_status::GroupReport;
+
+/// Asks every node for its status.
+#[derive(Clone, Debug)]
+pub struct ClusterStatus;
+
+/// The state of the cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterState {
+    /// The most recent report of each consensus group, with its kind.
+    pub groups: Vec<(GroupReport, String)>,
+    /// The nodes that did not answer.
+    pub silent: Vec<NodeId>,
+}
+
+/// Makes a voter the primary of a consensus group.
+#[derive(Clone, Debug)]
+pub struct TransferLeader {
+    pub group: GroupId,
+    pub to: NodeId,
+}
+
+/// Changes the members of every consensus group, one step at a time, and streams the steps.
+/// Completed steps are left out, so an interrupted call can be repeated.
+#[derive(Clone, Debug)]
+pub struct ChangeNodes {
+    pub change: NodeChange,
+    /// The time allowed for each step.
+    pub timeout: Duration,
+}
+
+/// A change of the cluster's nodes.
+#[derive(Clone, Debug)]
+pub enum NodeChange {
+    /// Add the node to every group, as a voter or a learner.
+    Join { node: NodeId, address: String, votes: bool },
+    /// Replace the voter `node` with `by`.
+    Replace { node: NodeId, by: NodeId, address: String },
+    /// Remove the node from every group.
+    Leave { node: NodeId },
+}
+
+/// The progress of one step of a [`ChangeNodes`].
+#[derive(Clone, Debug)]
+pub struct MembershipStep {
+    pub group: GroupId,
+    pub change: MembershipChange,
+    /// The reason why the step is pending, or `None` once it is done.
+    pub waits_for: Option<String>,
+}

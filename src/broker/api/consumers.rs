@@ -1,0 +1,284 @@
+//! Calls about consumer groups, their deliveries and their dead letters.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::{
+    DeadLetter, Delivery, GroupChange, GroupOptions, MemberId, Mode, NewEvent, Settled, Settlement, Start,
+};
+use chronon_core::types::{Nanos, Timestamp};
+
+use super::CallId;
+use super::events::StoredEvent;
+use super::topics::Partition;
+
+/// The options that a client gives for a consumer group. An option that is not given comes from the
+/// existing group, or else from the defaults. One that is given must match an existing group.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct GroupRequest {
+    pub mode: Option<Mode>,
+    /// Applies only if the group is created.
+    pub start: Option<Start>,
+    pub attempts_max: Option<u32>,
+    pub ack_timeout: Option<Nanos>,
+    pub backoff: Option<Nanos>,
+    pub backoff_max: Option<Nanos>,
+    /// Empty means not given.
+    pub filter: Vec<(String, String)>,
+}
+
+/// Creates a consumer group in every partition of its topic.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct CreateGroup {
+    pub topic: String,
+    pub group: String,
+    pub options: GroupRequest,
+}
+
+/// Changes the options of a consumer group.
+#[derive(Clone, Debug)]
+pub struct AlterGroup {
+    pub topic: String,
+    pub group: String,
+    pub change: GroupChange,
+}
+
+/// Pauses or resumes a consumer group.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct PauseGroup {
+    pub topic: String,
+    pub group: String,
+    pub pauses: bool,
+}
+
+/// Moves a consumer group to another position, in one partition or in all.
+#[derive(Clone, Debug)]
+pub struct SeekGroup {
+    pub topic: String,
+    pub group: String,
+    pub to: Start,
+    pub partition_id: Option<i32>,
+}
+
+/// The result of a seek in one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct Sought {
+    pub partition_id: i32,
+    /// The position at which the group resumes.
+    pub seq: u64,
+    /// The number of open deliveries that were revoked.
+    pub closed: u64,
+}
+
+/// Deletes a consumer group.
+#[derive(Clone, Debug)]
+pub struct DeleteGroup {
+    pub topic: String,
+    pub group: String,
+    /// True to delete it even if it has members.
+    pub force: bool,
+}
+
+/// The numbers of open deliveries and dead letters that were deleted with a group.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeletedGroup {
+    pub closed: u64,
+    pub dead: u64,
+}
+
+/// Joins a consumer group, and streams its deliveries until the call is cancelled or fails.
+#[derive(Clone, Debug)]
+pub struct Subscribe {
+    pub topic: String,
+    pub group: String,
+    /// -1 means all partitions.
+    pub partition_id: i32,
+    pub options: GroupRequest,
+    /// A later subscription with the same id takes over the open deliveries. Empty means none.
+    pub subscription_id: String,
+    /// The maximum number of open deliveries.
+    pub credits: u32,
+    /// The stream gets at most this many deliveries.
+    pub deliveries_max: u64,
+}
+
+/// Changes the credits of a subscription. Open deliveries stay.
+#[derive(Clone, Debug)]
+pub struct SetCredits {
+    pub subscription: CallId,
+    pub credits: u32,
+}
+
+/// Pulls deliveries for a worker, waiting up to `wait` for the first one.
+#[derive(Clone, Debug)]
+pub struct Claim {
+    pub topic: String,
+    pub group: String,
+    pub options: GroupRequest,
+    pub worker: String,
+    /// 0 means 1.
+    pub count: u32,
+    pub wait: Duration,
+}
+
+/// A member of a consumer group in one partition.
+#[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd)]
+pub struct Membership {
+    /// The partition's own id.
+    pub partition: i32,
+    pub group: String,
+    pub member: MemberId,
+}
+
+/// A delivery together with its event.
+#[derive(Clone, Debug)]
+pub struct Delivered {
+    pub partition: Partition,
+    pub membership: Arc<Membership>,
+    pub delivery: Delivery,
+    /// The time allowed for settling the delivery.
+    pub ack_timeout: Nanos,
+    /// The time at which the event was accepted. With the offset, it identifies the event across
+    /// clusters.
+    pub accepted: Timestamp,
+    pub event: NewEvent,
+}
+
+/// Settles deliveries of one member, batched with its concurrent calls. Any node takes it.
+#[derive(Clone, Debug)]
+pub struct Settle {
+    pub membership: Membership,
+    pub settlements: Vec<Settlement>,
+}
+
+/// The results of a [`Settle`].
+#[derive(Clone, Debug)]
+pub struct Settlements {
+    /// One result per settlement, in order.
+    pub results: Vec<Settled>,
+    /// Every event below this position of the ready sequence is settled or dead.
+    pub floor: u64,
+}
+
+/// Identifies a dead letter within its consumer group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
+pub struct LetterId {
+    pub partition_id: i32,
+    pub seq: u64,
+}
+
+/// A dead letter with its event.
+#[derive(Clone, Debug)]
+pub struct Letter {
+    pub event: StoredEvent,
+    pub seq: u64,
+    pub letter: DeadLetter,
+}
+
+/// Lists the dead letters of a consumer group.
+#[derive(Clone, Debug)]
+pub struct ListDead {
+    pub topic: String,
+    pub group: String,
+    /// 0 means the default.
+    pub limit: u32,
+    pub page: String,
+}
+
+/// Reads one dead letter.
+#[derive(Clone, Debug)]
+pub struct GetDead {
+    pub topic: String,
+    pub group: String,
+    pub letter: LetterId,
+}
+
+/// Redrives or discards dead letters. The reply is their number.
+#[derive(Clone, Debug)]
+pub struct ResolveDead {
+    pub topic: String,
+    pub group: String,
+    /// Empty means all.
+    pub letters: Vec<LetterId>,
+    pub resolution: Resolution,
+}
+
+/// An operator's decision about dead letters.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Resolution {
+    Redrive,
+    Discard,
+}
+
+/// Redrives the dead letters that match every given criterion, and streams the progress.
+#[derive(Clone, Debug, Default)]
+pub struct RedriveMatching {
+    pub topic: String,
+    pub group: String,
+    /// Empty means any.
+    pub letters: Vec<LetterId>,
+    pub why_contains: String,
+    pub died_from_ms: Option<i64>,
+    pub died_before_ms: Option<i64>,
+    /// Pairs that the event's meta must have.
+    pub filter: Vec<(String, String)>,
+    /// 0 means no limit.
+    pub rate_per_s: u32,
+    /// True to report the letters without redriving them.
+    pub dry_run: bool,
+}
+
+/// The progress of a [`RedriveMatching`].
+#[derive(Clone, Debug, Default)]
+pub struct RedriveProgress {
+    pub matched: u64,
+    pub redriven: u64,
+    /// The letters of the last step.
+    pub letters: Vec<LetterId>,
+}
+
+impl GroupRequest {
+    /// Returns true if the request sets any option that an existing group must match.
+    pub(crate) fn constrains(&self) -> bool {
+        Self { start: None, ..self.clone() } != Self::default()
+    }
+
+    /// Fills in the options that are not given.
+    pub(crate) fn resolve(&self, existing: Option<&GroupOptions>) -> GroupOptions {
+        let base = existing.unwrap_or(&DEFAULT_OPTIONS);
+        let mut filter = if self.filter.is_empty() { &base.filter } else { &self.filter }.clone();
+        filter.sort();
+        GroupOptions {
+            mode: self.mode.unwrap_or(base.mode),
+            start: self.start.unwrap_or(Start::Earliest),
+            ack_timeout: self.ack_timeout.unwrap_or(base.ack_timeout),
+            attempts_max: self.attempts_max.unwrap_or(base.attempts_max),
+            rest: self.backoff.unwrap_or(base.rest),
+            rest_max: self.backoff_max.unwrap_or(base.rest_max),
+            filter,
+        }
+    }
+
+    /// Returns the request that reproduces a group's options, other than its start.
+    pub fn of(options: &GroupOptions) -> Self {
+        Self {
+            mode: Some(options.mode),
+            start: None,
+            attempts_max: Some(options.attempts_max),
+            ack_timeout: Some(options.ack_timeout),
+            backoff: Some(options.rest),
+            backoff_max: Some(options.rest_max),
+            filter: options.filter.clone(),
+        }
+    }
+}
+
+static DEFAULT_OPTIONS: GroupOptions = GroupOptions {
+    mode: Mode::Shared,
+    start: Start::Earliest,
+    ack_timeout: Nanos::from_secs(30),
+    attempts_max: 0,
+    rest: Nanos::from_secs(1),
+    rest_max: Nanos::from_secs(60),
+    filter: Vec::new(),
+};

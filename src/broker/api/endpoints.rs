@@ -1,0 +1,105 @@
+//! Calls about endpoints: the webhooks and topics to which a topic's events are pushed.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use chronon_core::catalog::Endpoint;
+use chronon_core::types::Nanos;
+use chronon_status::EndpointReport;
+
+/// Creates or changes an endpoint. A setting that is not given keeps its value or gets the default.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct SetEndpoint {
+    pub topic: String,
+    pub name: String,
+    /// A URL, which the front end has checked, or `topic:NAME`.
+    pub target: String,
+    pub concurrency: Option<u32>,
+    pub timeout: Option<Nanos>,
+    pub is_ordered: Option<bool>,
+    pub attempts_max: Option<u32>,
+    pub backoff: Option<Nanos>,
+    pub backoff_max: Option<Nanos>,
+    /// Empty means not given.
+    pub secrets: Vec<String>,
+    pub rate_per_s: Option<u32>,
+    pub breaker_failures: Option<u32>,
+}
+
+/// Removes an endpoint. Its consumer group stays.
+#[derive(Clone, Debug)]
+pub struct RemoveEndpoint {
+    pub topic: String,
+    pub name: String,
+}
+
+/// Lists the endpoints of one topic, or of all.
+#[derive(Clone, Debug)]
+pub struct ListEndpoints {
+    pub topic: Option<String>,
+}
+
+/// An endpoint and its circuit breaker.
+#[derive(Clone, Debug)]
+pub struct EndpointState {
+    pub topic: String,
+    pub endpoint: Endpoint,
+    /// The worst report among the nodes that post to it, with that node's id.
+    pub breaker: Option<(u64, EndpointReport)>,
+}
+
+impl SetEndpoint {
+    /// Returns the call that reproduces an endpoint.
+    pub fn to(topic: String, endpoint: &Endpoint) -> Self {
+        Self {
+            topic,
+            name: endpoint.name.clone(),
+            target: endpoint.target.clone(),
+            concurrency: Some(endpoint.concurrency),
+            timeout: Some(endpoint.timeout),
+            is_ordered: Some(endpoint.is_ordered),
+            attempts_max: Some(endpoint.attempts_max),
+            backoff: Some(endpoint.rest),
+            backoff_max: Some(endpoint.rest_max),
+            secrets: endpoint.secrets.clone(),
+            rate_per_s: Some(endpoint.rate),
+            breaker_failures: Some(endpoint.failures_max),
+        }
+    }
+
+    /// Fills in the settings that are not given.
+    pub(crate) fn resolve(&self, before: Option<&Endpoint>) -> Endpoint {
+        let before = before.unwrap_or(&DEFAULT_ENDPOINT);
+        Endpoint {
+            name: self.name.clone(),
+            target: self.target.clone(),
+            concurrency: self.concurrency.unwrap_or(before.concurrency),
+            timeout: self.timeout.unwrap_or(before.timeout),
+            is_ordered: self.is_ordered.unwrap_or(before.is_ordered),
+            attempts_max: self.attempts_max.unwrap_or(before.attempts_max),
+            rest: self.backoff.unwrap_or(before.rest),
+            rest_max: self.backoff_max.unwrap_or(before.rest_max),
+            secrets: if self.secrets.is_empty() { &before.secrets } else { &self.secrets }.clone(),
+            rate: self.rate_per_s.unwrap_or(before.rate),
+            failures_max: self.breaker_failures.unwrap_or(before.failures_max),
+        }
+    }
+}
+
+/// Decodes a signing secret: base64, with an optional `whsec_` prefix.
+pub fn signing_key(secret: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()
+}
+
+static DEFAULT_ENDPOINT: Endpoint = Endpoint {
+    name: String::new(),
+    target: String::new(),
+    concurrency: 8,
+    timeout: Nanos::from_secs(10),
+    is_ordered: false,
+    attempts_max: 20,
+    rest: Nanos::from_secs(1),
+    rest_max: Nanos::from_secs(600),
+    secrets: Vec::new(),
+    rate: 0,
+    failures_max: 5,
+};

@@ -1,0 +1,54 @@
+//! The error of every call.
+
+use std::fmt::Debug;
+
+/// The reason why a call failed.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum Refused {
+    /// The cluster is unavailable. The call may or may not have taken effect.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A capacity limit was reached. The client may retry.
+    #[error("{0}")]
+    Overloaded(String),
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The topic, partition, group or event does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The consumer is no longer a member of its group.
+    #[error("not a member of the consumer group any more: subscribe again")]
+    NotAMember,
+    /// Another subscription has taken over the same subscription id.
+    #[error(
+        "another subscription to the consumer group has taken over this subscription_id; give each \
+         consumer its own"
+    )]
+    Replaced,
+}
+
+impl Refused {
+    /// The error for an answer of the wrong kind.
+    pub(crate) fn unexpected(answer: &impl Debug) -> Self {
+        Self::Unavailable(format!("a partition gave an unexpected answer: {answer:?}"))
+    }
+
+    /// The error for a limit of this node.
+    pub(crate) fn at_limit(max: usize, what: &str) -> Self {
+        Self::Overloaded(format!("this node has reached its limit of {max} {what}; retry on another node"))
+    }
+
+    pub(crate) fn no_topic(name: &str) -> Self {
+        Self::NotFound(format!("no such topic: {name}"))
+    }
+
+    pub(crate) fn no_group(group: &str) -> Self {
+        Self::NotFound(format!("no such consumer group: {group}"))
+    }
+
+    /// The error for a page token that no earlier response can have returned.
+    pub fn bad_page(page: &str) -> Self {
+        Self::Invalid(format!("page {page:?} is not a valid token; pass next_page of the previous response"))
+    }
+}

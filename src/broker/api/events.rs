@@ -1,0 +1,229 @@
+//! Calls that publish, change and read events.
+
+use chronon_core::events::{
+    DeliveryState, Due, EventName, EventStatus, FateReport, KeptFrom, NewEvent, Published,
+};
+use chronon_core::types::Timestamp;
+
+use super::topics::Partition;
+
+/// Publishes an event, batched with concurrent ones.
+#[derive(Clone, Debug)]
+pub struct Publish {
+    pub topic: String,
+    pub event: NewEvent,
+    pub when_full: WhenFull,
+}
+
+/// The behaviour of a publish when the memory budget is exhausted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum WhenFull {
+    /// Wait. The front end must bound such calls, as a stream with backpressure does.
+    Wait,
+    /// Reject the event.
+    Refuse,
+}
+
+/// Publishes events, each to its topic. Those of one partition keep their order, and go into one
+/// log entry if they fit. The reply has a result for each event; an error is the reason why that
+/// event is invalid.
+#[derive(Clone, Debug)]
+pub struct PublishBatch {
+    pub events: Vec<(String, NewEvent)>,
+}
+
+/// The result of publishing an event.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Receipt {
+    /// The partition's id as clients see it.
+    pub partition_id: i32,
+    pub published: Published,
+    /// True for a duplicate of a cancelled event, which will never be delivered.
+    pub was_cancelled: bool,
+}
+
+/// Publishes an event, and cancels the scheduled events of its id.
+#[derive(Clone, Debug)]
+pub struct ReplaceEvent {
+    pub topic: String,
+    pub event: NewEvent,
+}
+
+/// The result of a [`ReplaceEvent`].
+#[derive(Clone, Debug)]
+pub struct Replaced {
+    pub receipt: Receipt,
+    /// The number of cancelled events.
+    pub count: usize,
+}
+
+/// Cancels every scheduled event of an id. The reply is the offset of one of them.
+#[derive(Clone, Debug)]
+pub struct CancelEvents {
+    pub topic: String,
+    pub event: EventName,
+}
+
+/// Moves every scheduled event of an id. The reply describes the first.
+#[derive(Clone, Debug)]
+pub struct RescheduleEvents {
+    pub topic: String,
+    pub event: EventName,
+    pub due: Due,
+}
+
+/// An event and its new due time.
+#[derive(Clone, Copy, Debug)]
+pub struct Rescheduled {
+    pub offset: u64,
+    pub due_ms: i64,
+}
+
+/// Reads an event that is not due yet.
+#[derive(Clone, Debug)]
+pub struct GetScheduled {
+    pub topic: String,
+    pub event: EventName,
+}
+
+/// An event as the log holds it.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct StoredEvent {
+    pub partition: Partition,
+    pub offset: u64,
+    /// The current due time, or 0 for a dead letter.
+    pub due_ms: i64,
+    pub event: NewEvent,
+}
+
+/// One page of a listing.
+#[derive(Clone, Debug)]
+pub struct Page<T> {
+    pub rows: Vec<T>,
+    /// The token of the next page, or empty at the end.
+    pub next: String,
+}
+
+/// Lists the events of a topic that are not due yet, by due time.
+#[derive(Clone, Debug)]
+pub struct ListScheduled {
+    pub topic: String,
+    /// 0 means the default.
+    pub limit: u32,
+    pub page: String,
+}
+
+/// Lists the events of a topic that have a status.
+#[derive(Clone, Debug)]
+pub struct ListEvents {
+    pub topic: String,
+    pub status: EventStatus,
+    /// The consumer group whose status counts, or empty for the status over all groups.
+    pub group: String,
+    /// 0 means the default.
+    pub limit: u32,
+    pub page: String,
+}
+
+/// A row of a [`ListEvents`].
+#[derive(Clone, Debug)]
+pub struct ListedEvent {
+    pub event: StoredEvent,
+    /// The position in the ready sequence, unless the event is scheduled.
+    pub seq: Option<u64>,
+    pub delivery: Option<(DeliveryState, EventStatus)>,
+}
+
+/// Reads the fates of the events that have an id.
+#[derive(Clone, Debug)]
+pub struct DescribeEvents {
+    pub topic: String,
+    pub event: EventName,
+    /// True to describe up to 16 events and to look for the id under other partition keys.
+    pub in_full: bool,
+}
+
+/// The events of an id: scheduled ones by due time, then unfinished ones, then the newest.
+#[derive(Clone, Debug)]
+pub struct Described {
+    pub events: Vec<Fate>,
+    /// The statuses of the further events that were found.
+    pub others: Vec<EventStatus>,
+    /// True if there are yet more.
+    pub more: bool,
+    /// Partition keys under which the id is scheduled as well.
+    pub other_partition_keys: Vec<String>,
+}
+
+/// The fate of one event.
+#[derive(Clone, Debug)]
+pub struct Fate {
+    pub partition: Partition,
+    /// The partition's report, with the verdicts of the groups' filters applied.
+    pub report: FateReport,
+    /// For each delivery of the report, the reason why it is not granted.
+    pub obstacles: Vec<Option<Obstacle>>,
+}
+
+/// A reason why a buffered delivery is not granted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Obstacle {
+    TopicPaused,
+    GroupPaused,
+    NoConsumer,
+}
+
+/// Streams the fate of an event and each change of it. When the event has finished, the stream goes
+/// on with another unfinished event of its id, such as its replacement.
+#[derive(Clone, Debug)]
+pub struct WatchEvent {
+    pub topic: String,
+    pub event: EventName,
+}
+
+/// Streams a topic's retained events in the order in which they became ready. Consumer groups are
+/// not affected.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Replay {
+    pub topic: String,
+    /// -1 means all partitions.
+    pub partition_id: i32,
+    pub from: KeptFrom,
+    /// The exclusive upper bound on the ready time.
+    pub until: Option<Timestamp>,
+    /// The maximum number of events.
+    pub count: u64,
+    /// The nanoseconds in which one second of the original timing is replayed. 0 means as fast as
+    /// possible.
+    pub nanos_per_second: u64,
+}
+
+/// Streams pages of a partition's retained events. An empty page is the last.
+#[derive(Clone, Debug)]
+pub struct SyncPartition {
+    pub partition_id: i32,
+    pub from_seq: u64,
+    /// The stream ends after this many payload bytes.
+    pub bytes_max: usize,
+}
+
+/// Returns the key that determines an event's partition.
+pub fn routing_key(event: &NewEvent) -> &str {
+    let NewEvent { ordering_key, name, .. } = event;
+    [ordering_key, &name.partition_key].into_iter().find(|key| !key.is_empty()).unwrap_or(&name.message_id)
+}
+
+/// Returns the encoded size of an event in a command. Budgets charge an event this much.
+pub fn event_bytes(event: &NewEvent) -> usize {
+    let meta: usize = event.meta.iter().map(|(key, value)| key.len() + value.len() + 16).sum();
+    let names = event.name.message_id.len() + event.name.partition_key.len() + event.ordering_key.len();
+    let fixed = if event.expires.is_some() { 66 } else { 54 };
+    event.payload.as_slice().len() + names + meta + fixed
+}
+
+/// Returns an upper bound on the size of an event in a response, without its group's name.
+pub fn delivery_bytes(topic: &str, event: &NewEvent) -> usize {
+    /// Tags, lengths, times, counters, and the numbers in a delivery id.
+    const FIXED_BYTES: usize = 176;
+    event_bytes(event) + topic.len() + FIXED_BYTES
+}

@@ -1,0 +1,183 @@
+//! Calls about topics and their partitions.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::Topic;
+use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_core::types::{GroupId, Nanos};
+
+/// A topic's name and its catalog record.
+#[derive(Debug, Eq, PartialEq)]
+pub struct KnownTopic {
+    pub name: String,
+    pub topic: Topic,
+}
+
+/// A partition: the part of a topic that one consensus group holds.
+///
+/// Its own id is its topic's number × 1000 + its position in the topic. ChronosDB instead has
+/// partitions 0..n-1 that all topics share. With `TopicPolicy::numbers_from_zero`, id `k` therefore
+/// means position `k` of the topic that a call names, or of every topic if the call names none. Only
+/// requests and answers use those ids: the log, delivery ids and webhook ids do not.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Partition {
+    pub topic: Arc<KnownTopic>,
+    /// Unique in the cluster.
+    pub id: i32,
+    /// The id in answers to clients.
+    pub shown_id: i32,
+    pub group: GroupId,
+}
+
+/// Creates a topic, or returns the existing one.
+#[derive(Clone, Debug)]
+pub struct CreateTopic {
+    pub topic: String,
+    /// 0 means one per event group.
+    pub partitions: u32,
+    pub config: TopicConfig,
+}
+
+/// Lists all topics by name.
+#[derive(Clone, Debug)]
+pub struct ListTopics;
+
+/// Reads the partitions and consumer groups of one topic, or of all.
+#[derive(Clone, Debug)]
+pub struct DescribeTopics {
+    pub topic: Option<String>,
+}
+
+/// A topic and its partitions.
+#[derive(Clone, Debug)]
+pub struct TopicState {
+    pub topic: Arc<KnownTopic>,
+    pub partitions: Vec<PartitionState>,
+}
+
+/// A partition and its state.
+#[derive(Clone, Debug)]
+pub struct PartitionState {
+    pub partition: Partition,
+    /// `None` if the partition has never been used.
+    pub view: Option<PartitionView>,
+}
+
+/// Changes the configuration of a topic. A field that is `None` keeps its value.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct AlterTopic {
+    pub topic: String,
+    pub payload_bytes_max: Option<u32>,
+    pub dedup_window: Option<Nanos>,
+    pub dedup_ids_max: Option<u64>,
+    pub strict: Option<bool>,
+    pub pending_max: Option<u64>,
+    pub kept_max: Option<u64>,
+    pub dead_max: Option<u32>,
+    pub retain_age: Option<Option<Nanos>>,
+    pub retain_bytes: Option<Option<u64>>,
+    pub expires_unsettled: Option<bool>,
+}
+
+/// Pauses or resumes delivery in every partition of a topic.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct PauseTopic {
+    pub topic: String,
+    pub pauses: bool,
+}
+
+/// Deletes a topic with its events.
+#[derive(Clone, Debug)]
+pub struct DeleteTopic {
+    pub topic: String,
+}
+
+/// The numbers of events removed by deleting a topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeletedCounts {
+    pub scheduled: u64,
+    pub ready: u64,
+    pub dead: u64,
+}
+
+/// Resolves a partition id without a topic.
+#[derive(Clone, Debug)]
+pub struct SelectPartition {
+    pub partition_id: i32,
+}
+
+/// The partitions that an id means in a call that names no topic.
+#[derive(Clone, Debug)]
+pub struct Selected {
+    pub id: i32,
+    /// Exactly one for a partition's own id; at most one of each topic for a ChronosDB id.
+    pub partitions: Vec<Partition>,
+    /// The consensus group whose leader and members are reported for the id.
+    pub group: GroupId,
+}
+
+/// Reads the state of partitions.
+#[derive(Clone, Debug)]
+pub enum DescribePartitions {
+    Id(i32),
+    Topic(String),
+    All,
+}
+
+/// The totals of the partitions that one id selects.
+#[derive(Clone, Debug)]
+pub struct SelectedState {
+    pub selected: Selected,
+    pub scheduled: u64,
+    pub ready: u64,
+    /// The maximum over the partitions, since each topic has its own offsets.
+    pub next_offset: u64,
+}
+
+/// Deletes the ready events of a partition that exceed any of the bounds.
+#[derive(Clone, Debug)]
+pub struct RunRetention {
+    pub partition_id: i32,
+    pub age: Option<Nanos>,
+    pub bytes: Option<u64>,
+    /// A position in the ready sequence.
+    pub below: Option<u64>,
+}
+
+/// The events that retention has deleted.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Retained {
+    pub events: u64,
+    pub bytes: u64,
+}
+
+impl Partition {
+    /// Returns true if a client that names the topic and `id` means this partition.
+    pub fn has_id(&self, id: i32) -> bool {
+        id == self.id || id == self.shown_id
+    }
+
+    /// Returns the name of the topic, as commands and queries need it.
+    pub(crate) fn topic_name(&self) -> String {
+        self.topic.name.clone()
+    }
+}
+
+impl AlterTopic {
+    /// Returns the call that reproduces a configuration.
+    pub fn to(topic: String, config: &TopicConfig) -> Self {
+        Self {
+            topic,
+            payload_bytes_max: Some(config.payload_bytes_max),
+            dedup_window: Some(config.dedup_window),
+            dedup_ids_max: Some(config.dedup_ids_max),
+            strict: Some(config.strict),
+            pending_max: Some(config.pending_max),
+            kept_max: Some(config.kept_max),
+            dead_max: Some(config.dead_max),
+            retain_age: Some(config.retain_age),
+            retain_bytes: Some(config.retain_bytes),
+            expires_unsettled: Some(config.expires_unsettled),
+        }
+    }
+}

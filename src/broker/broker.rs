@@ -1,0 +1,179 @@
+//! The broker's entry points: it takes an input, passes it to the part that it concerns, and runs
+//! every task that can continue.
+
+use chronon_core::types::{Monotonic, Now};
+
+use crate::api::{CallId, Refused, Request};
+use crate::calls::Calls;
+use crate::config::Config;
+use crate::consumer::Subscriptions;
+use crate::controllers::{Controllers, Endpoints};
+use crate::drain::{Drain, ServingState};
+use crate::io::{Effect, Input, LocalStatus};
+use crate::publisher::Publisher;
+use crate::scheduler::Owner;
+use crate::shared::Shared;
+use crate::units::nanos;
+
+/// The event logic of one node. A clone continues exactly like the original.
+#[derive(Clone)]
+pub struct Broker {
+    shared: Shared,
+    drain: Drain,
+    is_drained: bool,
+    calls: Calls,
+    publisher: Publisher,
+    subscriptions: Subscriptions,
+    endpoints: Endpoints,
+    controllers: Controllers,
+}
+
+/// The error for a cluster that has no use for a broker.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "a broker needs a group of kind `catalog` and one of kind `events`; the groups are chosen by `chronon format`"
+)]
+pub struct NoEventGroups;
+
+impl Broker {
+    /// Creates a broker. `entropy` must differ between all brokers and all their restarts.
+    ///
+    /// # Errors
+    /// [`NoEventGroups`].
+    pub fn new(config: Config, entropy: [u8; 32]) -> Result<Self, NoEventGroups> {
+        let mut shared = Shared::new(config, entropy).ok_or(NoEventGroups)?;
+        Ok(Self {
+            drain: Drain::default(),
+            is_drained: false,
+            calls: Calls::new(),
+            publisher: Publisher::new(),
+            subscriptions: Subscriptions::new(),
+            endpoints: Endpoints::start(&mut shared),
+            controllers: Controllers::start(&mut shared),
+            shared,
+        })
+    }
+
+    /// Takes one input, and appends the resulting effects.
+    pub fn step(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
+        self.shared.scheduler.set_time(now);
+        self.take(input);
+        self.run_ready_tasks();
+        if *self.drain.state() == ServingState::ShuttingDown
+            && self.subscriptions.is_idle()
+            && self.endpoints.is_idle()
+            && !std::mem::replace(&mut self.is_drained, true)
+        {
+            self.shared.scheduler.effects.push(Effect::Drained);
+        }
+        effects.append(&mut self.shared.scheduler.effects);
+    }
+
+    /// Returns the time at which the driver must feed [`Input::Timeout`]. It may be in the past.
+    pub fn deadline(&self) -> Option<Monotonic> {
+        let soonest = self.shared.scheduler.deadline().into_iter().chain(self.shared.router.deadline()).min();
+        soonest.map(|at| Monotonic::from_nanos(nanos(at).as_nanos()))
+    }
+
+    fn take(&mut self, input: Input) {
+        let shared = &mut self.shared;
+        match input {
+            Input::Timeout => {
+                shared.scheduler.fire_timers();
+                shared.router.on_timeout(&mut shared.scheduler);
+            }
+            Input::Call { call, request } => self.call(call, request),
+            Input::Cancel { call } => {
+                self.subscriptions.cancel(shared, call);
+                self.calls.cancel(shared, call);
+            }
+            Input::Consumed { call, bytes } => {
+                shared.responses.on_consumed(&mut shared.scheduler, call, bytes)
+            }
+            Input::Reply { id, reply } => shared.router.on_reply(&mut shared.scheduler, id, reply),
+            Input::Posted { id, outcome } => self.endpoints.on_posted(shared, id, outcome),
+            Input::Status(status) => self.on_status(*status),
+            Input::Zone { name, zone } => shared.zones.on_loaded(&mut shared.scheduler, name, zone),
+            Input::ZoneTable(table) => shared.zones.set_table(&table),
+            Input::Drain => {
+                if self.drain.shut_down() {
+                    self.on_serving_state_changed();
+                }
+            }
+        }
+    }
+
+    fn call(&mut self, call: CallId, request: Request) {
+        let shared = &mut self.shared;
+        let max = shared.config.limits.calls;
+        // These have limits of their own, and settlements must get through to free memory.
+        let is_counted =
+            !matches!(request, Request::Publish(_) | Request::PublishBatch(_) | Request::Settle(_));
+        let result = match (self.drain.state().rejection(request.class()), request) {
+            (Some(why), _) => Err(Refused::Unavailable(why)),
+            (None, Request::SetCredits(request)) => self.subscriptions.set_credits(shared, &request),
+            (None, _) if is_counted && shared.responses.len() >= max => {
+                Err(Refused::at_limit(max, "open calls"))
+            }
+            (None, Request::Publish(request)) => return self.publisher.publish(shared, call, request),
+            (None, Request::PublishBatch(request)) => {
+                return self.publisher.publish_batch(shared, call, request);
+            }
+            (None, Request::Settle(request)) => return self.subscriptions.settle(shared, call, request),
+            (None, Request::Subscribe(request)) => {
+                return self.subscriptions.subscribe(shared, call, request);
+            }
+            (None, request) => return self.calls.start(shared, call, request),
+        };
+        shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+    }
+
+    fn on_status(&mut self, status: LocalStatus) {
+        let (now, grace) = (self.shared.now(), self.shared.config.timeouts.cut_off);
+        let has_changed = self.drain.observe(now, status.is_outside(), status.report.cut_off(), grace);
+        self.shared.router.set_nodes(&status.nodes);
+        self.shared.status = status;
+        if has_changed {
+            self.on_serving_state_changed();
+        }
+    }
+
+    fn on_serving_state_changed(&mut self) {
+        let (shared, state) = (&mut self.shared, self.drain.state());
+        shared.scheduler.effects.push(Effect::Serving(state.clone()));
+        let is_cut_off = matches!(state, ServingState::CutOff(_));
+        if let Some(why) = state.reason() {
+            // A node that is cut off detaches nobody: the command could arrive after the member has
+            // resumed at another node.
+            self.subscriptions.end_all(shared, &Refused::Unavailable(why), !is_cut_off);
+        }
+        // It keeps posting, because no other node would for the groups that it still leads.
+        self.endpoints.enable(shared, is_cut_off || *state == ServingState::Open);
+    }
+
+    fn run_ready_tasks(&mut self) {
+        let shared = &mut self.shared;
+        while let Some((waiter, outcome)) = shared.scheduler.ready.pop_front() {
+            match waiter.owner {
+                Owner::Calls => {
+                    self.calls.resume(shared, waiter, outcome);
+                    self.publisher.admit_overflow(shared);
+                }
+                Owner::Publisher => self.publisher.resume(shared, waiter, outcome),
+                Owner::Subscriptions | Owner::SubscriptionFeeds | Owner::SubscriptionSettler => {
+                    self.subscriptions.resume(shared, waiter, outcome);
+                }
+                Owner::Endpoints | Owner::EndpointFeeds | Owner::EndpointSettler | Owner::Forwarder => {
+                    self.endpoints.resume(shared, waiter, outcome);
+                }
+                Owner::Controllers => self.controllers.resume(shared, waiter, outcome),
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Broker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Broker").field("node", &self.shared.config.node).finish_non_exhaustive()
+    }
+}

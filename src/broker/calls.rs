@@ -1,0 +1,176 @@
+//! Runs each call that is a sequence of steps as a task. `publisher` and `consumer` serve the others.
+
+use std::collections::BTreeMap;
+
+use crate::api::{CallId, Refused, Request, Response, event_bytes};
+use crate::io::Effect;
+use crate::operations::{
+    dead_letters, endpoints, fates, groups, ids, listing, partitions, schedules, topics,
+};
+use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::shared::Shared;
+use crate::task::{Context, Step, TaskId, Tasks};
+use crate::{cluster, consumer, jobs};
+
+/// The calls that run as tasks.
+#[derive(Clone)]
+pub(crate) struct Calls {
+    tasks: Tasks<(CallId, Result<Response, Refused>)>,
+    running: BTreeMap<CallId, (TaskId, Kind)>,
+    watchers: usize,
+    log_readers: usize,
+}
+
+/// The resources that a call holds, and its response to a cancellation.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Kind {
+    /// It runs to its end even if its client has gone, so that it leaves no work half done.
+    Unary,
+    /// Like `Unary`, and it holds these bytes of the budget for publishes.
+    Publish(usize),
+    /// It stops when its client has gone.
+    Stream,
+    /// Like `Stream`, and it counts against the limit of event watchers.
+    Watcher,
+    /// Like `Stream`, and it uses log positions long after it has learned them.
+    LogReader,
+}
+
+impl Calls {
+    pub(crate) fn new() -> Self {
+        Self { tasks: Tasks::new(Owner::Calls), running: BTreeMap::new(), watchers: 0, log_readers: 0 }
+    }
+
+    pub(crate) fn start(&mut self, shared: &mut Shared, call: CallId, request: Request) {
+        let kind = match &request {
+            Request::ReplaceEvent(replace) => Kind::Publish(event_bytes(&replace.event)),
+            Request::WatchEvent(_) => Kind::Watcher,
+            Request::Replay(_) | Request::Backup(_) | Request::SyncPartition(_) => Kind::LogReader,
+            Request::RedriveMatching(_) | Request::ChangeNodes(_) => Kind::Stream,
+            _ => Kind::Unary,
+        };
+        shared.responses.open(call);
+        if let Err(error) = self.acquire(shared, kind) {
+            return shared.responses.respond(&mut shared.scheduler, call, Err(error));
+        }
+        let task =
+            self.tasks.spawn(shared, move |cx| serve(cx, call, &request), move |result| (call, result));
+        self.running.insert(call, (task, kind));
+    }
+
+    /// Handles the departure of a client. Does nothing for a call that runs elsewhere.
+    pub(crate) fn cancel(&mut self, shared: &mut Shared, call: CallId) {
+        let Some((task, kind)) = self.running.get(&call).copied() else { return };
+        shared.responses.close(&mut shared.scheduler, call);
+        if !matches!(kind, Kind::Unary | Kind::Publish(_)) {
+            self.tasks.cancel(shared, task);
+            self.release(shared, call);
+        }
+    }
+
+    pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
+        if let Some((call, result)) = self.tasks.resume(shared, waiter, outcome) {
+            self.release(shared, call);
+            shared.responses.respond(&mut shared.scheduler, call, result);
+        }
+    }
+
+    fn acquire(&mut self, shared: &mut Shared, kind: Kind) -> Result<(), Refused> {
+        let watchers_max = shared.config.limits.event_watchers;
+        match kind {
+            Kind::Publish(bytes) => shared.admit_publish(bytes)?,
+            Kind::Watcher if self.watchers >= watchers_max => {
+                return Err(Refused::at_limit(watchers_max, "watchers of events"));
+            }
+            Kind::Watcher => self.watchers += 1,
+            Kind::LogReader => {
+                self.log_readers += 1;
+                if self.log_readers == 1 {
+                    shared.scheduler.effects.push(Effect::HoldArchives(true));
+                }
+            }
+            Kind::Unary | Kind::Stream => {}
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, shared: &mut Shared, call: CallId) {
+        match self.running.remove(&call).map(|(_, kind)| kind) {
+            Some(Kind::Publish(bytes)) => shared.publish_bytes -= bytes,
+            Some(Kind::Watcher) => self.watchers -= 1,
+            Some(Kind::LogReader) => {
+                self.log_readers -= 1;
+                if self.log_readers == 0 {
+                    shared.scheduler.effects.push(Effect::HoldArchives(false));
+                }
+            }
+            Some(Kind::Unary | Kind::Stream) | None => {}
+        }
+    }
+}
+
+fn serve(cx: &mut Context<'_>, call: CallId, request: &Request) -> Step<Response> {
+    /// Pairs each request with the procedure that makes its reply.
+    macro_rules! dispatch {
+        ($($name:ident($request:pat) => $reply:expr,)*) => {
+            match request {
+                $(Request::$name($request) => $reply.map(Response::$name),)*
+                Request::Publish(_)
+                | Request::PublishBatch(_)
+                | Request::Subscribe(_)
+                | Request::SetCredits(_)
+                | Request::Settle(_) => unreachable!("{} does not run as a task", request.name()),
+            }
+        };
+    }
+    dispatch! {
+        CreateTopic(request) => topics::create(cx, request),
+        ListTopics(_) => topics::list(cx),
+        DescribeTopics(request) => topics::describe(cx, request),
+        AlterTopic(request) => topics::alter(cx, request),
+        PauseTopic(request) => topics::pause(cx, request),
+        DeleteTopic(request) => topics::delete(cx, request),
+        SelectPartition(request) => partitions::select(cx, request),
+        DescribePartitions(request) => partitions::describe(cx, request),
+        RunRetention(request) => partitions::run_retention(cx, request),
+
+        ReplaceEvent(request) => ids::replace(cx, request),
+        CancelEvents(request) => ids::cancel(cx, request),
+        RescheduleEvents(request) => ids::reschedule(cx, request),
+        GetScheduled(request) => ids::get_scheduled(cx, call, request),
+        ListScheduled(request) => listing::scheduled(cx, call, request),
+        ListEvents(request) => listing::by_status(cx, call, request),
+        DescribeEvents(request) => fates::describe(cx, request),
+        WatchEvent(request) => fates::watch(cx, call, request),
+        Replay(request) => jobs::replay(cx, call, request),
+        SyncPartition(request) => jobs::sync(cx, call, request),
+
+        CreateGroup(request) => groups::create(cx, request),
+        AlterGroup(request) => groups::alter(cx, request),
+        PauseGroup(request) => groups::pause(cx, request),
+        SeekGroup(request) => groups::seek(cx, request),
+        DeleteGroup(request) => groups::delete(cx, request),
+        Claim(request) => consumer::claim(cx, call, request),
+        ListDead(request) => dead_letters::list(cx, call, request),
+        GetDead(request) => dead_letters::get(cx, call, request),
+        ResolveDead(request) => dead_letters::resolve(cx, request),
+        RedriveMatching(request) => jobs::redrive(cx, call, request),
+
+        SetSchedule(request) => schedules::set(cx, request),
+        ListSchedules(request) => schedules::list(cx, request),
+        PauseSchedule(request) => schedules::pause(cx, request),
+        DeleteSchedule(request) => schedules::delete(cx, request),
+        TriggerSchedule(request) => schedules::trigger(cx, request),
+        Backfill(request) => schedules::backfill(cx, request),
+
+        SetEndpoint(request) => endpoints::set(cx, request),
+        RemoveEndpoint(request) => endpoints::remove(cx, request),
+        ListEndpoints(request) => endpoints::list(cx, request),
+
+        ClusterStatus(_) => cluster::state(cx),
+        TransferLeader(request) => cluster::transfer(cx, request.group, request.to),
+        ChangeNodes(request) => jobs::change_nodes(cx, call, request),
+        Backup(request) => jobs::back_up(cx, call, request),
+        Restore(request) => jobs::restore(cx, request),
+    }
+}

@@ -1,0 +1,267 @@
+//! Pull consumption: a worker claims deliveries from a consumer group, with long polling.
+//!
+//! Nothing is granted to a worker that did not ask, and a claim on an empty group writes no log
+//! entry. Deliveries that the worker will not see are released, so that they use no attempt.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::builtin::BuiltinQuery;
+use chronon_core::events::{
+    CLAIM_MAX, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupOptions,
+    Settlement,
+};
+use chronon_core::types::Nanos;
+
+use super::joining::{Join, member_id, resolve_options};
+use super::settler::{settle, settlement};
+use crate::api::{CallId, Claim, Delivered, Membership, Refused, delivery_bytes};
+use crate::report::Report;
+use crate::task::{Catch, Context, Next, Step};
+use crate::topics;
+use crate::units::{u32_of, usize_of};
+
+/// The answer to a claim so far.
+#[derive(Clone, Copy, Debug, Default)]
+struct Answer {
+    count: usize,
+    bytes: usize,
+    /// True once a delivery did not fit.
+    is_full: bool,
+}
+
+/// The outcome of one granted delivery.
+#[derive(Clone)]
+enum Taken {
+    Shown(Box<Delivered>),
+    /// The broker settles it. The flag is true if the filter excludes the event.
+    Settled(Settlement, bool),
+}
+
+pub(crate) fn claim(cx: &mut Context<'_>, call: CallId, request: &Claim) -> Step<Vec<Delivered>> {
+    check(request)?;
+    let deadline = cx.now()? + request.wait;
+    let topic = topics::get(cx, &request.topic)?;
+    let options = resolve_options(cx, &topic, &request.group, &request.options)?;
+    let member = member_id(cx, &request.worker)?;
+    let join = |partition| Join::new(partition, request.group.clone(), member, options.clone());
+    let mut joins: Vec<Join> = cx.placement().partitions(&topic).into_iter().map(join).collect();
+    // Each claim starts at the next partition, so that none is starved.
+    let turn = cx.once(|shared| {
+        shared.claims = shared.claims.wrapping_add(1);
+        shared.claims.wrapping_sub(1)
+    })?;
+    let first = turn % joins.len().max(1);
+    joins.rotate_left(first);
+
+    let (_, claimed) = cx.collect(true, |cx, is_first, claimed| {
+        // A conflict with the options of an empty group must be reported too.
+        let is_forced = std::mem::take(is_first) && request.options.constrains();
+        claim_now(cx, call, (request, &joins), is_forced, claimed)?;
+        if !claimed.is_empty()
+            || cx.now()? >= deadline
+            || !cx.once(|shared| shared.responses.is_open(call))?
+        {
+            return Ok(Next::Done);
+        }
+        // Avoid a busy loop: other workers may have won the events, or the buffered ones may be
+        // obsolete.
+        cx.sleep(PAUSE)?;
+        let poll = |join: &Join| (join.partition.group, BuiltinQuery::Events(buffered(join)));
+        cx.long_poll_any(&joins.iter().map(poll).collect::<Vec<_>>(), deadline)?;
+        Ok(Next::again_if(cx.once(|shared| shared.responses.is_open(call))?))
+    })?;
+    if !cx.once(|shared| shared.responses.is_open(call))? {
+        for unseen in claimed.chunk_by(|one, next| one.membership == next.membership) {
+            let release = |unseen: &Delivered| (settlement(&unseen.delivery, Disposition::Release), false);
+            give_back(cx, &unseen[0].membership, &unseen.iter().map(release).collect::<Vec<_>>())?;
+        }
+        return Ok(Vec::new());
+    }
+    cx.once(|shared| {
+        for Delivered { partition, delivery, accepted, event, .. } in claimed.iter() {
+            shared.report_delivery((partition, &request.group), delivery, *accepted, event);
+        }
+    })?;
+    Ok(claimed.to_vec())
+}
+
+/// Claims what is available now, from one partition after the other.
+fn claim_now(
+    cx: &mut Context<'_>,
+    call: CallId,
+    (request, joins): (&Claim, &[Join]),
+    is_forced: bool,
+    claimed: &mut Vec<Delivered>,
+) -> Step<()> {
+    let (wanted, mut answer) = (usize_of(request.count.max(1)), Answer::default());
+    let mut all = Vec::new();
+    for join in joins {
+        if answer.count >= wanted || answer.is_full {
+            break;
+        }
+        let count = u32_of(wanted - answer.count);
+        match cx.scope(|cx| claim_from(cx, call, (request, join), (count, is_forced), answer)).catch()? {
+            Ok((after, taken)) => {
+                answer = after;
+                all.push(taken);
+            }
+            Err(error) if answer.count == 0 => return Err(error.into()),
+            // Return what has been claimed already.
+            Err(error) => {
+                cx.report(Report::Retrying { action: "claim events from a further partition", error })?;
+                break;
+            }
+        }
+    }
+    let shown =
+        |taken: &Taken| if let Taken::Shown(delivered) = taken { Some((**delivered).clone()) } else { None };
+    claimed.extend(all.iter().flat_map(|taken| taken.iter()).filter_map(shown));
+    Ok(())
+}
+
+fn claim_from(
+    cx: &mut Context<'_>,
+    call: CallId,
+    (request, join): (&Claim, &Join),
+    (count, is_forced): (u32, bool),
+    answer: Answer,
+) -> Step<(Answer, Arc<Vec<Taken>>)> {
+    let Join { partition, options, .. } = join;
+    let is_same =
+        |existing: &GroupOptions| GroupOptions { start: existing.start, ..options.clone() } == *existing;
+    if *topics::view(cx, partition, buffered(join))? == EventsView::Buffered(false)
+        && (!is_forced
+            || topics::group_view(cx, partition, &request.group)?
+                .is_some_and(|group| is_same(&group.options)))
+    {
+        return Ok((answer, Arc::default()));
+    }
+    // The membership must outlast its open deliveries, but only the answer tells the ack timeout.
+    let key = (partition.id, request.group.clone());
+    let assumed = cx.once(|shared| shared.ack_timeouts.get(&key).copied())?;
+    let assumed = lease(assumed.unwrap_or(options.ack_timeout));
+    let ((topic, group, member), insists) = (join.names(), request.options.constrains());
+    let claim = EventsCommand::Claim {
+        topic,
+        group,
+        options: options.clone(),
+        insists,
+        member,
+        count,
+        lease: assumed,
+    };
+    let claimed = cx.scope(|cx| match topics::command(cx, partition, &claim)?.1 {
+        EventsAnswer::Claimed { options, granted } => Ok(Arc::new((options, granted.deliveries))),
+        other => Err(Refused::unexpected(&other).into()),
+    })?;
+    let (options, granted) = &*claimed;
+    cx.once(|shared| {
+        if shared.ack_timeouts.len() >= ACK_TIMEOUTS_MAX {
+            shared.ack_timeouts.clear();
+        }
+        shared.ack_timeouts.insert(key, options.ack_timeout);
+    })?;
+    if assumed < lease(options.ack_timeout) {
+        join.attach(cx, (0, lease(options.ack_timeout)), false)?;
+    }
+
+    let ((_, answer), taken) = cx.collect((0, answer), |cx, (index, answer), taken| {
+        let Some(delivery) = granted.get(*index) else { return Ok(Next::Done) };
+        taken.push(take(cx, call, (join, options), delivery, answer)?);
+        *index += 1;
+        Ok(Next::Again)
+    })?;
+    let settled = |taken: &Taken| match taken {
+        Taken::Settled(settlement, is_filtered) => Some((settlement.clone(), *is_filtered)),
+        Taken::Shown(_) => None,
+    };
+    give_back(cx, &join.membership, &taken.iter().filter_map(settled).collect::<Vec<_>>())?;
+    Ok((answer, taken))
+}
+
+/// Reads a granted event, and adds it to the answer if it fits. The replicated state does not know
+/// how long a delivery is, so a claim is granted by count and trimmed afterwards.
+fn take(
+    cx: &mut Context<'_>,
+    call: CallId,
+    (join, options): (&Join, &GroupOptions),
+    delivery: &Delivery,
+    answer: &mut Answer,
+) -> Step<Taken> {
+    let Join { partition, membership, .. } = join;
+    let released = || Ok(Taken::Settled(settlement(delivery, Disposition::Release), false));
+    if answer.is_full {
+        return released();
+    }
+    let (accepted, event) = match cx.next_event(partition.group, delivery.stored).catch()? {
+        Ok(read) => read,
+        Err(error) => {
+            cx.report(Report::Retrying { action: "read a claimed event", error })?;
+            answer.is_full = true;
+            return released();
+        }
+    };
+    if !options.want(&event) {
+        return Ok(Taken::Settled(settlement(delivery, Disposition::Ack), true));
+    }
+    let bytes = delivery_bytes(&partition.topic.name, &event) + membership.group.len();
+    let fits = answer.count == 0 || answer.bytes + bytes <= cx.config().limits.page_bytes;
+    if !fits || !cx.try_reserve(call, bytes)? {
+        answer.is_full = true;
+        if answer.count == 0 {
+            // Wait here, so that stalled clients are disconnected and the next claim finds room.
+            cx.attempt("wait for memory for a claim", |cx| cx.await_room(call, bytes))?;
+        }
+        return released();
+    }
+    (answer.count, answer.bytes) = (answer.count + 1, answer.bytes + bytes);
+    let (partition, membership, delivery) = (partition.clone(), Arc::clone(membership), delivery.clone());
+    let ack_timeout = options.ack_timeout;
+    Ok(Taken::Shown(Box::new(Delivered { partition, membership, delivery, ack_timeout, accepted, event })))
+}
+
+/// Settles deliveries that the worker will not see. It waits for the commit, so that the worker's
+/// next claim finds the released ones.
+fn give_back(cx: &mut Context<'_>, of: &Membership, marked: &[(Settlement, bool)]) -> Step<()> {
+    if !marked.is_empty()
+        && let Err(error) = settle(cx, of, marked).catch()?
+    {
+        cx.report(Report::ClaimLeftOpen { partition: of.partition, error })?;
+    }
+    Ok(())
+}
+
+fn buffered(join: &Join) -> EventsQuery {
+    let (topic, group, _) = join.names();
+    EventsQuery::Buffered { topic, group }
+}
+
+fn check(claim: &Claim) -> Result<(), Refused> {
+    let why = if claim.group.is_empty() {
+        "consumer_group is required".to_owned()
+    } else if claim.worker.is_empty() {
+        "worker is required".to_owned()
+    } else if claim.count > CLAIM_MAX {
+        format!("count is {}: it must be 1 to {CLAIM_MAX}, or 0 for 1", claim.count)
+    } else if claim.wait > WAIT_MAX {
+        format!("wait_ms is {}: it must be 0 to {}", claim.wait.as_millis(), WAIT_MAX.as_millis())
+    } else {
+        return Ok(());
+    };
+    Err(Refused::Invalid(why))
+}
+
+/// Returns a worker's membership lease: somewhat longer than the ack timeout, and at most an hour.
+fn lease(ack_timeout: Nanos) -> Nanos {
+    Nanos::from_nanos(ack_timeout.as_nanos().saturating_add(LEASE_MARGIN.as_nanos())).min(LEASE_MAX)
+}
+
+const LEASE_MARGIN: Nanos = Nanos::from_secs(15);
+const LEASE_MAX: Nanos = Nanos::from_secs(3600);
+/// The number of groups whose ack timeout is cached.
+const ACK_TIMEOUTS_MAX: usize = 10_000;
+/// The longest wait of a claim.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The pause after a claim that found nothing.
+const PAUSE: Duration = Duration::from_millis(20);

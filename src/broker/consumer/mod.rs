@@ -1,0 +1,21 @@
+//! Consumers: push subscriptions, claims, and the parts that endpoints share with them.
+//!
+//! ```text
+//! partition --grants--> feed --> subscription (window, pace, budget) --> stream --> client
+//!     ^                                                                                |
+//!     '------------------------------- settler <-------- Settle ----------------------'
+//! ```
+
+mod claims;
+mod feeds;
+mod joining;
+mod pace;
+mod settler;
+mod subscriptions;
+mod window;
+
+pub(crate) use claims::claim;
+pub(crate) use feeds::{FeedEvent, FeedId, Feeds, Grant};
+pub(crate) use joining::{Join, resolve_options};
+pub(crate) use settler::{Ended, Settler, settlement};
+pub(crate) use subscriptions::Subscriptions;

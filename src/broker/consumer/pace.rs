@@ -1,0 +1,143 @@
+//! Adapts a subscription's window to a consumer that cannot work through it within one lease.
+//!
+//! Such a consumer's deliveries expire while they wait in its own buffer. If it got more for each
+//! one that expires, all its work would be late for ever. So once it has proved to be slow:
+//!
+//! * its limit becomes the number of deliveries that it settles in half a lease;
+//! * its expired deliveries count against the limit, because it still has to work through them;
+//! * the limit grows again while it settles well within the lease.
+//!
+//! An expiry alone proves nothing, because a consumer may drop a delivery to have it retried. The
+//! proof is a late settlement, or the expiry of a delivery that a working consumer has not reached.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronon_core::events::GrantId;
+
+/// A delivery, identified by its partition and grant.
+pub(super) type DeliveryKey = (i32, GrantId);
+
+/// The observed pace of one consumer. Deliveries are numbered in the order in which they were sent.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pace {
+    /// `None` while the consumer keeps up.
+    limit: Option<usize>,
+    /// The deliveries that have expired without an answer, by number and by key.
+    overdue: BTreeMap<u64, DeliveryKey>,
+    overdue_numbers: BTreeMap<DeliveryKey, u64>,
+    /// The highest number that was settled.
+    newest_settled: u64,
+    last_settled_at: Option<Duration>,
+    /// The later of the last settlement and the first expiry since then.
+    active_at: Duration,
+    /// The settlements in the half lease that began at `counted_from`, and in the one before.
+    counts: [usize; 2],
+    counted_from: Duration,
+    /// The shortest time to a settlement since the last slowdown, which estimates the handler's time.
+    shortest: Option<Duration>,
+    /// The timely settlements since the limit last grew.
+    streak: usize,
+}
+
+impl Pace {
+    /// Returns the number of open deliveries that the consumer may have, unless it keeps up.
+    pub(super) fn allowance(&self) -> Option<usize> {
+        self.limit.map(|limit| limit.saturating_sub(self.overdue.len()))
+    }
+
+    pub(super) fn limit(&self) -> Option<usize> {
+        self.limit
+    }
+
+    /// Returns the time at which an idle consumer is taken to have dropped its expired deliveries.
+    pub(super) fn deadline(&self, lease: Duration) -> Option<Duration> {
+        (!self.overdue.is_empty()).then(|| self.active_at + lease * IDLE_LEASES)
+    }
+
+    pub(super) fn on_time_passed(&mut self, now: Duration, lease: Duration) {
+        if self.deadline(lease).is_some_and(|deadline| deadline <= now) {
+            self.forget_overdue(u64::MAX);
+        }
+    }
+
+    /// Records a settlement that came `age` after its grant, within the lease.
+    pub(super) fn on_settled(
+        &mut self,
+        now: Duration,
+        lease: Duration,
+        number: u64,
+        age: Duration,
+        credits: usize,
+    ) {
+        self.count(now, lease, number);
+        let Some(limit) = self.limit else { return };
+        let shortest = *self.shortest.insert(self.shortest.map_or(age, |shortest| shortest.min(age)));
+        self.streak += 1;
+        // A consumer with slow handlers in parallel settles late without any queueing.
+        let is_unqueued = age < (shortest * 5 / 4).min(lease * 9 / 10) && self.streak >= limit;
+        if age < lease / 2 || is_unqueued {
+            self.streak = 0;
+            self.limit = Some(limit + 1).filter(|limit| *limit < credits);
+        }
+    }
+
+    /// Records a settlement of a delivery that is not open. It matters only if that one has expired.
+    pub(super) fn on_settled_late(&mut self, now: Duration, lease: Duration, key: DeliveryKey) {
+        if let Some(number) = self.overdue_numbers.get(&key).copied() {
+            self.count(now, lease, number);
+            self.slow_down(now, lease);
+        }
+    }
+
+    pub(super) fn on_expired(&mut self, now: Duration, lease: Duration, key: DeliveryKey, number: u64) {
+        if self.overdue.is_empty() {
+            self.active_at = now;
+        }
+        if self.overdue.len() >= OVERDUE_MAX
+            && let Some((oldest, _)) = self.overdue.first_key_value()
+        {
+            self.forget_overdue(*oldest);
+        }
+        self.overdue.insert(number, key);
+        self.overdue_numbers.insert(key, number);
+        let is_working = self.last_settled_at.is_some_and(|at| now <= at + lease / 2);
+        if is_working && number > self.newest_settled {
+            self.slow_down(now, lease);
+        }
+    }
+
+    fn count(&mut self, now: Duration, lease: Duration, number: u64) {
+        self.roll(now, lease);
+        self.counts[0] += 1;
+        (self.last_settled_at, self.active_at) = (Some(now), now);
+        self.newest_settled = self.newest_settled.max(number);
+        // A consumer works in order, so it has dealt with the earlier ones in some way.
+        self.forget_overdue(number);
+    }
+
+    fn slow_down(&mut self, now: Duration, lease: Duration) {
+        self.roll(now, lease);
+        self.limit = Some(self.counts[0].max(self.counts[1]).max(1));
+        (self.shortest, self.streak) = (None, 0);
+    }
+
+    fn roll(&mut self, now: Duration, lease: Duration) {
+        if now >= self.counted_from + lease {
+            (self.counts, self.counted_from) = ([0, 0], now);
+        } else if now >= self.counted_from + lease / 2 {
+            (self.counts, self.counted_from) = ([0, self.counts[0]], self.counted_from + lease / 2);
+        }
+    }
+
+    fn forget_overdue(&mut self, up_to: u64) {
+        while let Some(oldest) = self.overdue.first_entry().filter(|oldest| *oldest.key() <= up_to) {
+            self.overdue_numbers.remove(&oldest.remove());
+        }
+    }
+}
+
+/// A consumer that has settled nothing for this many leases has dropped its expired deliveries.
+const IDLE_LEASES: u32 = 2;
+/// The number of expired deliveries that are remembered.
+const OVERDUE_MAX: usize = 20_000;

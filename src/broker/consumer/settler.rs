@@ -1,0 +1,191 @@
+//! Sends settlements (ack, nack, term and others) to partitions. Each member has one command in
+//! flight, and settlements that arrive meanwhile are combined into the next.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronon_core::events::{
+    Delivery, Disposition, EventsAnswer, EventsCommand, ExtendedCommand, GrantId, Settled, Settlement,
+};
+
+use crate::api::{Membership, Refused};
+use crate::batches::Batches;
+use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::shared::Shared;
+use crate::task::{Context, Step, Tasks, encoded};
+use crate::topics;
+
+/// The unanswered settlements of one owner, which identifies each request by a `K`.
+#[derive(Clone)]
+pub(crate) struct Settler<K> {
+    tasks: Tasks<(Arc<Membership>, Option<Answer>)>,
+    /// A member has a queue exactly while it has a task.
+    queues: BTreeMap<Arc<Membership>, Queue<K>>,
+}
+
+/// The result of a command. A timer that collects the first batch ends without one.
+type Answer = Result<EventsAnswer, Refused>;
+
+#[derive(Clone)]
+struct Queue<K> {
+    waiting: Batches<Request<K>>,
+    in_flight: Vec<Request<K>>,
+}
+
+#[derive(Clone)]
+struct Request<K> {
+    /// `None` if nobody needs the result.
+    ticket: Option<K>,
+    settlements: Vec<Settlement>,
+    /// True if these acknowledge events that the group's filter left out.
+    are_filtered: bool,
+}
+
+/// The result of one request.
+pub(crate) struct Ended<K> {
+    pub ticket: K,
+    pub membership: Arc<Membership>,
+    pub settlements: Vec<Settlement>,
+    pub result: Result<Applied, Refused>,
+}
+
+/// The results of settlements, and the progress of their consumer group.
+pub(crate) struct Applied {
+    /// One result per settlement, in order.
+    pub results: Vec<Settled>,
+    /// Every event below this position of the ready sequence is settled or dead.
+    pub floor: u64,
+    /// No delivery below this position was open as of its op.
+    pub watermark: GrantId,
+}
+
+impl<K> Settler<K> {
+    pub(crate) fn new(owner: Owner) -> Self {
+        Self { tasks: Tasks::new(owner), queues: BTreeMap::new() }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// Queues settlements whose results come back with `ticket`.
+    pub(crate) fn settle(
+        &mut self,
+        shared: &mut Shared,
+        of: &Arc<Membership>,
+        ticket: K,
+        settlements: Vec<Settlement>,
+    ) {
+        self.push(shared, of, Request { ticket: Some(ticket), settlements, are_filtered: false });
+    }
+
+    /// Releases a delivery that no consumer has seen. If the release is lost, the delivery times out.
+    pub(crate) fn release(&mut self, shared: &mut Shared, of: &Arc<Membership>, delivery: &Delivery) {
+        let settlements = vec![settlement(delivery, Disposition::Release)];
+        self.push(shared, of, Request { ticket: None, settlements, are_filtered: false });
+    }
+
+    /// Acknowledges an event that the group's filter excludes. If the ack is lost, the event is
+    /// delivered and filtered again.
+    pub(crate) fn filter_out(&mut self, shared: &mut Shared, of: &Arc<Membership>, delivery: &Delivery) {
+        let settlements = vec![settlement(delivery, Disposition::Ack)];
+        self.push(shared, of, Request { ticket: None, settlements, are_filtered: true });
+    }
+
+    pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) -> Vec<Ended<K>> {
+        let Some((membership, answer)) = self.tasks.resume(shared, waiter, outcome) else {
+            return Vec::new();
+        };
+        let Some(mut queue) = self.queues.remove(&membership) else { return Vec::new() };
+        let requests = std::mem::take(&mut queue.in_flight);
+        if !queue.waiting.is_empty() {
+            queue.in_flight = queue.waiting.take(&shared.config.limits);
+            let mut all = Vec::new();
+            for Request { settlements, are_filtered, .. } in &queue.in_flight {
+                all.extend(settlements.iter().map(|one| (one.clone(), *are_filtered)));
+            }
+            let (of, key) = (Arc::clone(&membership), Arc::clone(&membership));
+            self.tasks.spawn(
+                shared,
+                move |cx| settle(cx, &of, &all),
+                move |answer| (Arc::clone(&key), Some(answer)),
+            );
+            self.queues.insert(Arc::clone(&membership), queue);
+        }
+        answer.map_or_else(Vec::new, |answer| distribute(shared, &membership, requests, answer))
+    }
+
+    fn push(&mut self, shared: &mut Shared, of: &Arc<Membership>, request: Request<K>) {
+        let queue = self.queues.entry(Arc::clone(of)).or_insert_with(|| {
+            self.tasks.timer(shared, shared.now(), (Arc::clone(of), None));
+            Queue { waiting: Batches::default(), in_flight: Vec::new() }
+        });
+        let bytes = request.settlements.len() * SETTLEMENT_BYTES;
+        queue.waiting.push(request, bytes);
+    }
+}
+
+/// Returns the settlement of a delivery's attempt.
+pub(crate) fn settlement(delivery: &Delivery, disposition: Disposition) -> Settlement {
+    let Delivery { grant: GrantId { op, seq }, attempt, .. } = *delivery;
+    Settlement { seq, attempt, granted: op, disposition }
+}
+
+/// Executes settlements, each marked with true if a filter left its event out.
+pub(super) fn settle(
+    cx: &mut Context<'_>,
+    of: &Membership,
+    marked: &[(Settlement, bool)],
+) -> Step<EventsAnswer> {
+    let partition = topics::partition(cx, of.partition)?;
+    let (topic, group, member) = (&partition.topic.name, &of.group, of.member);
+    let plain = || {
+        let settlements = marked.iter().map(|(one, _)| one.clone()).collect();
+        EventsCommand::Settle { topic: topic.clone(), group: group.clone(), member, settlements, after: None }
+    };
+    if !marked.iter().any(|(_, is_filtered)| *is_filtered) {
+        return Ok(topics::execute(cx, &partition, || encoded(&plain()))?.1);
+    }
+    let (topic, group, settlements) = (topic.clone(), group.clone(), marked.to_vec());
+    topics::extended_or(
+        cx,
+        &partition,
+        &ExtendedCommand::Settle { topic, group, member, settlements, after: None },
+        plain,
+    )
+}
+
+/// Gives each request its part of the answer to their command.
+fn distribute<K>(
+    shared: &mut Shared,
+    membership: &Arc<Membership>,
+    requests: Vec<Request<K>>,
+    answer: Result<EventsAnswer, Refused>,
+) -> Vec<Ended<K>> {
+    let mut answer = match answer {
+        Ok(EventsAnswer::Settled { results, floor, in_hand, .. }) => {
+            Ok((results.into_iter(), floor, in_hand))
+        }
+        Ok(other) => Err(Refused::unexpected(&other)),
+        Err(error) => Err(error),
+    };
+    if let Err(error) = &answer
+        && requests.iter().any(|request| request.ticket.is_none())
+    {
+        shared.report_retry("settle a delivery that was filtered out or never shown", error.clone());
+    }
+    let ended = requests.into_iter().filter_map(|Request { ticket, settlements, .. }| {
+        let result = match &mut answer {
+            Ok((results, floor, watermark)) => {
+                let results = results.take(settlements.len()).collect();
+                Ok(Applied { results, floor: *floor, watermark: *watermark })
+            }
+            Err(error) => Err(error.clone()),
+        };
+        Some(Ended { ticket: ticket?, membership: Arc::clone(membership), settlements, result })
+    });
+    ended.collect()
+}
+
+/// The assumed size of a settlement, including a short reason.
+const SETTLEMENT_BYTES: usize = 256;

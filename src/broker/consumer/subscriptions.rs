@@ -1,0 +1,457 @@
+//! Push subscriptions and the settlements of all clients.
+//!
+//! A subscription has a feed in each of its partitions, and merges their grants into one stream. A
+//! grant is sent when the window has a slot and the stream has room. One that has waited for half its
+//! lease is released unseen, so that another member can take it and no attempt is used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, Settled};
+use chronon_core::node::Freshness;
+use chronon_core::types::Op;
+
+use super::feeds::{FeedEvent, FeedId, Feeds};
+use super::joining::{Join, member_id, resolve_options};
+use super::settler::{Ended, Settler};
+use super::window::Window;
+use crate::api::{
+    CallId, Delivered, Item, Membership, Refused, Response, SetCredits, Settle, Settlements, Subscribe,
+    delivery_bytes,
+};
+use crate::io::Effect;
+use crate::report::Report;
+use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::shared::Shared;
+use crate::task::{Context, Step, TaskId, Tasks};
+use crate::topics;
+use crate::units::{duration, u32_of, usize_of};
+
+/// All subscriptions of a broker.
+#[derive(Clone)]
+pub(crate) struct Subscriptions {
+    tasks: Tasks<(CallId, Event)>,
+    feeds: Feeds<CallId>,
+    settler: Settler<CallId>,
+    /// The calls whose topic and options are being resolved.
+    opening: BTreeMap<CallId, Arc<Subscribe>>,
+    open: BTreeMap<CallId, Subscription>,
+    /// The subscription that each member belongs to.
+    members: BTreeMap<Arc<Membership>, CallId>,
+    /// The number of clients' settlements that are not answered yet.
+    settling: usize,
+}
+
+#[derive(Clone)]
+struct Subscription {
+    feeds: Vec<FeedId>,
+    window: Window,
+    /// The window size that the partitions' credits were last derived from.
+    granted_size: usize,
+    /// The time since which the stream has had no room, and the task that waits for it.
+    blocked: Option<(Duration, TaskId)>,
+    timer: Option<(Duration, TaskId)>,
+    recount: Option<TaskId>,
+    recount_pause: Duration,
+    /// The earliest time at which the group's options are fetched again.
+    refresh_at: Duration,
+    is_reported_slow: bool,
+}
+
+#[derive(Clone)]
+enum Event {
+    Resolved(Result<Vec<Join>, Refused>),
+    Timer,
+    Room,
+    /// The open deliveries in each partition.
+    Recounted(Vec<(i32, Op, Arc<EventsView>)>),
+}
+
+/// The reason why a feed has stopped yielding deliveries.
+enum Halt {
+    /// It has no grant, or waits for a slot or a read.
+    Idle,
+    /// The stream needs this many bytes of the budget, or with 0, room in its window.
+    NoRoom(usize),
+}
+
+impl Subscriptions {
+    pub(crate) fn new() -> Self {
+        Self {
+            tasks: Tasks::new(Owner::Subscriptions),
+            feeds: Feeds::new(Owner::SubscriptionFeeds),
+            settler: Settler::new(Owner::SubscriptionSettler),
+            opening: BTreeMap::new(),
+            open: BTreeMap::new(),
+            members: BTreeMap::new(),
+            settling: 0,
+        }
+    }
+
+    /// Returns true if no member is attached or leaving, and no settlement is pending.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.feeds.len() == 0 && self.settler.is_idle()
+    }
+
+    pub(crate) fn subscribe(&mut self, shared: &mut Shared, call: CallId, request: Subscribe) {
+        shared.responses.open(call);
+        let request = Arc::new(request);
+        self.opening.insert(call, Arc::clone(&request));
+        self.tasks.spawn(
+            shared,
+            move |cx| resolve(cx, &request),
+            move |joins| (call, Event::Resolved(joins)),
+        );
+    }
+
+    pub(crate) fn set_credits(
+        &mut self,
+        shared: &mut Shared,
+        request: &SetCredits,
+    ) -> Result<Response, Refused> {
+        let credits = check_credits(request.credits)?;
+        let ended = || Refused::NotFound("the subscription has ended".to_owned());
+        self.open.get_mut(&request.subscription).ok_or_else(ended)?.window.credits = credits;
+        self.pump(shared, request.subscription);
+        Ok(Response::SetCredits(()))
+    }
+
+    pub(crate) fn settle(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        Settle { membership, settlements }: Settle,
+    ) {
+        let (count, max) = (settlements.len().max(1), shared.config.limits.settlements);
+        if self.settling > 0 && self.settling + count > max {
+            let result = Err(Refused::at_limit(max, "unanswered settlements"));
+            return shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+        }
+        self.settling += count;
+        self.settler.settle(shared, &Arc::new(membership), call, settlements);
+    }
+
+    /// Ends a subscription whose client has gone. Does nothing for another call.
+    pub(crate) fn cancel(&mut self, shared: &mut Shared, call: CallId) {
+        self.end(shared, call, None, true);
+    }
+
+    /// Ends all subscriptions. Their members leave their groups only if `leave` is true.
+    pub(crate) fn end_all(&mut self, shared: &mut Shared, error: &Refused, leave: bool) {
+        let calls: Vec<CallId> = self.opening.keys().chain(self.open.keys()).copied().collect();
+        calls.into_iter().for_each(|call| self.end(shared, call, Some(error.clone()), leave));
+    }
+
+    pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
+        match waiter.owner {
+            Owner::SubscriptionFeeds => match self.feeds.resume(shared, waiter, outcome) {
+                Some((call, _, FeedEvent::Changed)) => self.pump(shared, call),
+                Some((call, _, FeedEvent::Failed(error))) => self.end(shared, call, Some(error), true),
+                None => {}
+            },
+            Owner::SubscriptionSettler => {
+                let ended = self.settler.resume(shared, waiter, outcome);
+                // All requests of one command belong to the same member.
+                let subscription =
+                    ended.first().and_then(|first| self.members.get(&first.membership)).copied();
+                ended.into_iter().for_each(|ended| self.on_settled(shared, subscription, ended));
+                subscription.into_iter().for_each(|call| self.pump(shared, call));
+            }
+            _ => {
+                if let Some((call, event)) = self.tasks.resume(shared, waiter, outcome) {
+                    self.on_event(shared, call, event);
+                }
+            }
+        }
+    }
+
+    fn on_event(&mut self, shared: &mut Shared, call: CallId, event: Event) {
+        match (event, self.open.get_mut(&call)) {
+            (Event::Resolved(joins), _) => {
+                if let Err(error) = joins.and_then(|joins| self.start(shared, call, joins)) {
+                    self.end(shared, call, Some(error), true);
+                }
+            }
+            (Event::Timer, Some(subscription)) => subscription.timer = None,
+            (Event::Room, Some(subscription)) => subscription.blocked = None,
+            (Event::Recounted(views), Some(subscription)) => {
+                let mut has_freed = false;
+                for (partition, op, view) in views {
+                    if let EventsView::Deliveries(still) = &*view {
+                        has_freed |= subscription.window.recount(shared.now(), partition, op, still);
+                    }
+                }
+                // Back off if nothing was freed: the consumer is probably just slow.
+                let longer = (subscription.recount_pause * 2).min(RECOUNT_PAUSE_MAX);
+                subscription.recount_pause = if has_freed { RECOUNT_PAUSE_MIN } else { longer };
+                subscription.recount = None;
+            }
+            (_, None) => {}
+        }
+        self.pump(shared, call);
+    }
+
+    fn start(&mut self, shared: &mut Shared, call: CallId, joins: Vec<Join>) -> Result<(), Refused> {
+        let Some(request) = self.opening.get(&call).cloned() else { return Ok(()) };
+        let max = shared.config.limits.members;
+        if self.members.len() + joins.len() > max {
+            return Err(Refused::at_limit(max, "members of consumer groups"));
+        }
+        self.opening.remove(&call);
+        let lease = joins.first().map_or(Duration::ZERO, |join| duration(join.options.ack_timeout));
+        let window = Window::new(usize_of(request.credits), lease, request.deliveries_max);
+        let share = u32_of(window.size().div_ceil(joins.len().max(1)));
+        // Take over all members before an earlier subscription ends, so that it detaches none of them.
+        let take_over = |join: &Join| self.members.insert(Arc::clone(&join.membership), call);
+        let replaced: Vec<CallId> = joins.iter().filter_map(take_over).collect();
+        replaced.into_iter().for_each(|earlier| self.end(shared, earlier, Some(Refused::Replaced), true));
+        let terms = (share, request.options.constrains());
+        let subscription = Subscription {
+            feeds: joins.into_iter().map(|join| self.feeds.open(shared, call, join, terms)).collect(),
+            granted_size: window.size(),
+            window,
+            blocked: None,
+            timer: None,
+            recount: None,
+            recount_pause: RECOUNT_PAUSE_MIN,
+            refresh_at: Duration::ZERO,
+            is_reported_slow: false,
+        };
+        self.open.insert(call, subscription);
+        shared.responses.send(&mut shared.scheduler, call, Item::Opened);
+        Ok(())
+    }
+
+    fn end(&mut self, shared: &mut Shared, call: CallId, error: Option<Refused>, leave: bool) {
+        let subscription = self.open.remove(&call);
+        if subscription.is_none() && self.opening.remove(&call).is_none() {
+            return;
+        }
+        match error {
+            Some(error) => shared.responses.respond(&mut shared.scheduler, call, Err(error)),
+            None => shared.responses.close(&mut shared.scheduler, call),
+        }
+        let Some(Subscription { feeds, blocked, timer, recount, .. }) = subscription else { return };
+        let waits = [blocked, timer].into_iter().flatten().map(|(_, task)| task);
+        waits.chain(recount).for_each(|task| self.tasks.cancel(shared, task));
+        for feed in feeds {
+            let membership = &self.feeds.get(feed).join.membership;
+            // A member that another subscription has taken over stays in its group.
+            let is_own = self.members.get(membership) == Some(&call);
+            if is_own {
+                self.members.remove(membership);
+            }
+            self.feeds.close(shared, feed, leave && is_own);
+        }
+    }
+
+    fn on_settled(&mut self, shared: &mut Shared, subscription: Option<CallId>, ended: Ended<CallId>) {
+        let Ended { ticket: call, membership, settlements, result } = ended;
+        self.settling -= settlements.len().max(1);
+        let subscription = subscription.and_then(|subscription| self.open.get_mut(&subscription));
+        if let (Ok(applied), Some(Subscription { window, .. })) = (&result, subscription) {
+            for (settlement, settled) in settlements.iter().zip(&applied.results) {
+                let key = (membership.partition, GrantId { op: settlement.granted, seq: settlement.seq });
+                match settlement.disposition {
+                    Disposition::InProgress if *settled == Settled::Done => window.extend(shared.now(), key),
+                    Disposition::InProgress => {}
+                    Disposition::Release => window.release(key),
+                    _ => window.settle(shared.now(), key),
+                }
+            }
+        }
+        let result = result
+            .map(|applied| Response::Settle(Settlements { results: applied.results, floor: applied.floor }));
+        shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+    }
+
+    /// Sends what the subscription may have now, and arranges for the next occasion.
+    fn pump(&mut self, shared: &mut Shared, call: CallId) {
+        let Some(mut subscription) = self.open.remove(&call) else { return };
+        let now = shared.now();
+        let options = subscription.feeds.iter().filter_map(|feed| self.feeds.get(*feed).options.clone());
+        if let Some(longest) = options.map(|options| duration(options.ack_timeout)).max() {
+            subscription.window.lease = longest;
+        }
+        let lease = subscription.window.lease;
+        if subscription.window.expire(now) && now >= subscription.refresh_at {
+            // An operator may have raised the ack timeout.
+            subscription.refresh_at = now + lease;
+            subscription.feeds.iter().for_each(|feed| self.feeds.refresh(shared, *feed));
+        }
+        // A client that reads nothing must not keep events from the other members.
+        let patience = shared.config.timeouts.stalled_stream.min(lease / 2);
+        let is_stalled = subscription.blocked.is_some_and(|(since, _)| now >= since + patience);
+        self.release_late(shared, &subscription, is_stalled);
+        if subscription.blocked.is_none() {
+            self.send_deliveries(shared, call, &mut subscription);
+        }
+        let size = if is_stalled { 0 } else { subscription.window.size() };
+        if size == 0 {
+            self.release_late(shared, &subscription, true);
+        }
+        self.adjust_credits(shared, &mut subscription, size);
+
+        let oldest =
+            subscription.feeds.iter().filter_map(|feed| Some(self.feeds.get(*feed).grants.front()?.received));
+        let oldest = oldest.min();
+        if oldest.is_some() && !subscription.window.has_slot() && subscription.recount.is_none() {
+            self.start_recount(shared, call, &mut subscription);
+        }
+        let stalls = subscription.blocked.filter(|_| !is_stalled).map(|(since, _)| since + patience);
+        let deadlines = [oldest.map(|received| received + lease / 2), subscription.window.deadline(), stalls];
+        if let Some(at) = deadlines.into_iter().flatten().min()
+            && subscription.timer.is_none_or(|(set_at, _)| at < set_at)
+        {
+            subscription.timer.into_iter().for_each(|(_, task)| self.tasks.cancel(shared, task));
+            subscription.timer = Some((at, self.tasks.timer(shared, at, (call, Event::Timer))));
+        }
+        self.open.insert(call, subscription);
+    }
+
+    /// Releases the grants that have waited for half their lease, or all of them.
+    fn release_late(&mut self, shared: &mut Shared, subscription: &Subscription, all: bool) {
+        let (now, patience) = (shared.now(), subscription.window.lease / 2);
+        for feed in &subscription.feeds {
+            let feed = self.feeds.get(*feed);
+            while let Some(late) = feed.grants.pop_front_if(|grant| all || now >= grant.received + patience) {
+                self.settler.release(shared, &feed.join.membership, &late.delivery);
+            }
+        }
+    }
+
+    fn send_deliveries(&mut self, shared: &mut Shared, call: CallId, subscription: &mut Subscription) {
+        // Serve the feed whose grant has waited longest first.
+        subscription
+            .feeds
+            .sort_by_cached_key(|feed| self.feeds.get(*feed).grants.front().map(|grant| grant.received));
+        let mut deliveries = Vec::new();
+        for feed in &subscription.feeds {
+            if let Halt::NoRoom(bytes) =
+                self.take_from(shared, call, *feed, &mut subscription.window, &mut deliveries)
+            {
+                let wait = self.tasks.spawn(
+                    shared,
+                    move |cx| cx.await_room(call, bytes),
+                    move |_| (call, Event::Room),
+                );
+                subscription.blocked = Some((shared.now(), wait));
+                break;
+            }
+        }
+        if !deliveries.is_empty() {
+            shared.responses.send(&mut shared.scheduler, call, Item::Deliveries(deliveries));
+        }
+    }
+
+    fn take_from(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        id: FeedId,
+        window: &mut Window,
+        deliveries: &mut Vec<Delivered>,
+    ) -> Halt {
+        let feed = self.feeds.get(id);
+        let (join, Some(options)) = (Arc::clone(&feed.join), feed.options.clone()) else { return Halt::Idle };
+        let Join { partition, membership, .. } = &*join;
+        loop {
+            let Some(grant) = self.feeds.get(id).grants.front() else { return Halt::Idle };
+            // An event that the filter excludes needs no slot.
+            if (grant.is_wanted || options.filter.is_empty()) && !window.has_slot() {
+                return Halt::Idle;
+            }
+            if !shared.responses.has_window(call) {
+                return Halt::NoRoom(0);
+            }
+            let Some((accepted, event)) = self.feeds.next_event(shared, id) else { return Halt::Idle };
+            let feed = self.feeds.get(id);
+            let Some(mut grant) = feed.grants.pop_front() else { return Halt::Idle };
+            if !options.want(&event) {
+                self.settler.filter_out(shared, membership, &grant.delivery);
+                continue;
+            }
+            let bytes = delivery_bytes(&partition.topic.name, &event) + membership.group.len();
+            if !window.has_slot() || !shared.responses.try_reserve(call, bytes) {
+                grant.is_wanted = true;
+                feed.grants.push_front(grant);
+                return if window.has_slot() { Halt::NoRoom(bytes) } else { Halt::Idle };
+            }
+            let delivery = grant.delivery;
+            feed.shown = delivery.grant;
+            window.enter((partition.id, delivery.grant), grant.received);
+            shared.report_delivery((partition, &membership.group), &delivery, accepted, &event);
+            let (partition, membership, ack_timeout) =
+                (partition.clone(), Arc::clone(membership), options.ack_timeout);
+            deliveries.push(Delivered { partition, membership, delivery, ack_timeout, accepted, event });
+        }
+    }
+
+    /// Passes the window's size on to the partitions. Each change is a command, so small changes of a
+    /// paced window are left out.
+    fn adjust_credits(&mut self, shared: &mut Shared, subscription: &mut Subscription, size: usize) {
+        let (before, paced) = (subscription.granted_size, subscription.window.paced_limit());
+        if paced.is_none() || size.abs_diff(before) * 4 >= before {
+            subscription.granted_size = size;
+            let share = u32_of(size.div_ceil(subscription.feeds.len().max(1)));
+            subscription.feeds.iter().for_each(|feed| self.feeds.set_credits(shared, *feed, share));
+        }
+        if let (Some(window), false, Some(feed)) =
+            (paced, subscription.is_reported_slow, subscription.feeds.first())
+        {
+            subscription.is_reported_slow = true;
+            let (topic, group, _) = self.feeds.get(*feed).join.names();
+            shared.scheduler.report(Report::SlowConsumer { topic, group, window });
+        }
+    }
+
+    /// Asks the partitions for the open deliveries, because the window does not see settlements that
+    /// go through other nodes.
+    fn start_recount(&mut self, shared: &mut Shared, call: CallId, subscription: &mut Subscription) {
+        let joins: Vec<Arc<Join>> =
+            subscription.feeds.iter().map(|feed| Arc::clone(&self.feeds.get(*feed).join)).collect();
+        let pause = subscription.recount_pause;
+        let recount = move |cx: &mut Context<'_>| {
+            cx.sleep(pause)?;
+            let mut views = Vec::new();
+            for join in &joins {
+                let query = join.deliveries_after(GrantId::default());
+                let read =
+                    |cx: &mut Context<'_>| topics::read(cx, join.partition.group, Freshness::Stale, query);
+                let view = cx.attempt("count a consumer's open deliveries", read)?;
+                views.extend(view.map(|(op, view)| (join.partition.id, op, view)));
+            }
+            Ok(views)
+        };
+        let end = move |views: Result<_, _>| (call, Event::Recounted(views.unwrap_or_default()));
+        subscription.recount = Some(self.tasks.spawn(shared, recount, end));
+    }
+}
+
+/// Validates a request, and returns its member in each partition.
+fn resolve(cx: &mut Context<'_>, request: &Subscribe) -> Step<Vec<Join>> {
+    let Subscribe { topic, group, .. } = request;
+    if group.is_empty() {
+        return Err(Refused::Invalid("consumer_group is required".to_owned()).into());
+    }
+    check_credits(request.credits)?;
+    let topic = topics::get(cx, topic)?;
+    let partitions = topics::some_partitions(cx, &topic, request.partition_id)?;
+    let options = resolve_options(cx, &topic, group, &request.options)?;
+    let member = member_id(cx, &request.subscription_id)?;
+    Ok(partitions
+        .into_iter()
+        .map(|partition| Join::new(partition, group.clone(), member, options.clone()))
+        .collect())
+}
+
+fn check_credits(credits: u32) -> Result<usize, Refused> {
+    if !(1..=CREDITS_MAX).contains(&credits) {
+        return Err(Refused::Invalid(format!("the credits are {credits}: they must be 1 to {CREDITS_MAX}")));
+    }
+    Ok(usize_of(credits))
+}
+
+const RECOUNT_PAUSE_MIN: Duration = Duration::from_millis(5);
+const RECOUNT_PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,215 @@
+//! The flow-control window of a subscription, which limits its open deliveries across all partitions.
+//!
+//! Each partition enforces its own share of the credits. The window enforces the total, even if
+//! there are fewer credits than partitions. A partition revokes a delivery that is not settled in
+//! time, and the window mirrors that: a delivery occupies a slot until its lease ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronon_core::events::{Deliveries, GrantId};
+use chronon_core::types::Op;
+
+use super::pace::{DeliveryKey, Pace};
+
+/// The open deliveries of one subscription.
+#[derive(Clone, Debug)]
+pub(super) struct Window {
+    pub credits: usize,
+    /// The group's ack timeout.
+    pub lease: Duration,
+    /// The number of further deliveries that the stream may receive.
+    remaining: u64,
+    open: BTreeMap<DeliveryKey, Open>,
+    /// A lower bound on the ends of the leases. Nearly all deliveries are settled long before, so
+    /// they are not sorted by expiry.
+    soonest: Option<Duration>,
+    sent: u64,
+    pace: Pace,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Open {
+    /// The start of its current lease.
+    since: Duration,
+    /// Its position among the deliveries that were sent, from 1.
+    number: u64,
+}
+
+impl Window {
+    pub(super) fn new(credits: usize, lease: Duration, deliveries_max: u64) -> Self {
+        let (open, pace) = Default::default();
+        Self { credits, lease, remaining: deliveries_max, open, soonest: None, sent: 0, pace }
+    }
+
+    /// Returns the number of open deliveries that the consumer should have.
+    pub(super) fn size(&self) -> usize {
+        if self.remaining == 0 {
+            return 0;
+        }
+        self.pace.allowance().map_or(self.credits, |allowance| allowance.min(self.credits))
+    }
+
+    /// Returns the limit that the consumer's pace imposes, if any.
+    pub(super) fn paced_limit(&self) -> Option<usize> {
+        self.pace.limit().filter(|limit| *limit < self.credits)
+    }
+
+    pub(super) fn has_slot(&self) -> bool {
+        self.open.len() < self.size()
+    }
+
+    /// Returns the next time at which a slot may become free by itself.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.soonest.into_iter().chain(self.pace.deadline(self.lease)).min()
+    }
+
+    /// Gives a slot to a delivery whose lease began at `since`.
+    pub(super) fn enter(&mut self, key: DeliveryKey, since: Duration) {
+        (self.sent, self.remaining) = (self.sent + 1, self.remaining.saturating_sub(1));
+        self.open.insert(key, Open { since, number: self.sent });
+        let end = since + self.lease;
+        self.soonest = Some(self.soonest.map_or(end, |soonest| soonest.min(end)));
+    }
+
+    /// Frees the slots whose leases have ended. Returns true if there were any.
+    pub(super) fn expire(&mut self, now: Duration) -> bool {
+        let lease = self.lease;
+        self.pace.on_time_passed(now, lease);
+        if self.soonest.is_none_or(|soonest| soonest > now) {
+            return false;
+        }
+        let before = self.open.len();
+        for (key, open) in self.open.extract_if(.., |_, open| open.since + lease <= now) {
+            self.pace.on_expired(now, lease, key, open.number);
+        }
+        self.soonest = self.open.values().map(|open| open.since + lease).min();
+        self.open.len() < before
+    }
+
+    /// Frees the slot of a delivery that the consumer has worked on.
+    pub(super) fn settle(&mut self, now: Duration, key: DeliveryKey) {
+        match self.open.remove(&key) {
+            Some(Open { since, number }) => {
+                self.pace.on_settled(now, self.lease, number, now.saturating_sub(since), self.credits);
+            }
+            None => self.pace.on_settled_late(now, self.lease, key),
+        }
+    }
+
+    /// Frees the slot of a delivery that the consumer has given back unstarted.
+    pub(super) fn release(&mut self, key: DeliveryKey) {
+        self.open.remove(&key);
+    }
+
+    /// Restarts the lease of a delivery that is still in progress.
+    pub(super) fn extend(&mut self, now: Duration, key: DeliveryKey) {
+        if let Some(open) = self.open.get_mut(&key) {
+            open.since = now;
+        }
+    }
+
+    /// Frees the slots of a partition's deliveries that were no longer open as of `op`, because they
+    /// were settled through another node. Returns true if there were any.
+    pub(super) fn recount(&mut self, now: Duration, partition: i32, op: Op, still: &Deliveries) -> bool {
+        let open: BTreeSet<GrantId> = still.deliveries.iter().map(|delivery| delivery.grant).collect();
+        let listed_to = open.last().filter(|_| still.more).copied();
+        let is_over = |grant: GrantId| {
+            grant.op <= op && listed_to.is_none_or(|last| grant <= last) && !open.contains(&grant)
+        };
+        // The partition's lease starts earlier than this one, so one that is about to end here may
+        // have expired there.
+        let is_timely = |open: &Open| now < open.since + self.lease * 9 / 10;
+        let here = self.open.range((partition, GrantId::default())..(partition + 1, GrantId::default()));
+        let over = here.filter(|((_, grant), open)| is_over(*grant) && is_timely(open));
+        let over: Vec<DeliveryKey> = over.map(|(key, _)| *key).collect();
+        over.iter().for_each(|key| self.settle(now, *key));
+        !over.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::time::Duration;
+
+    use chronon_core::events::{Deliveries, GrantId};
+    use chronon_core::types::Op;
+
+    use super::{DeliveryKey, Window};
+
+    const LEASE: Duration = Duration::from_secs(30);
+
+    fn key(seq: u64) -> DeliveryKey {
+        (1000, GrantId { op: Op::new(5), seq })
+    }
+
+    /// Runs `workers` handlers of `work` each against an endless backlog for 20 leases. Returns the
+    /// timely and the late settlements of the last 10.
+    fn run(workers: usize, work: Duration) -> (u32, u32) {
+        let mut window = Window::new(100, LEASE, u64::MAX);
+        let (mut buffer, mut running) = (VecDeque::new(), VecDeque::new());
+        let (mut seq, mut timely, mut late) = (0, 0, 0);
+        for now in (0..6000).map(|tick| Duration::from_millis(100) * tick) {
+            window.expire(now);
+            while let Some((_, (seq, sent))) = running.pop_front_if(|(ends, _)| *ends <= now) {
+                window.settle(now, key(seq));
+                *if now < sent + LEASE { &mut timely } else { &mut late } += u32::from(now >= LEASE * 10);
+            }
+            while window.has_slot() {
+                seq += 1;
+                window.enter(key(seq), now);
+                buffer.push_back((seq, now));
+            }
+            while running.len() < workers
+                && let Some(next) = buffer.pop_front()
+            {
+                running.push_back((now + work, next));
+            }
+        }
+        (timely, late)
+    }
+
+    #[test]
+    fn a_slow_consumer_ends_up_busy_and_timely() {
+        assert_eq!(run(1, Duration::from_millis(500)), (600, 0));
+        assert_eq!(run(1, Duration::from_secs(5)), (60, 0));
+    }
+
+    #[test]
+    fn slow_handlers_in_parallel_keep_their_whole_window() {
+        assert_eq!(run(100, Duration::from_secs(25)), (1200, 0));
+    }
+
+    #[test]
+    fn a_consumer_that_skips_a_delivery_is_not_slowed_down() {
+        let mut window = Window::new(2, LEASE, u64::MAX);
+        window.enter(key(1), Duration::ZERO);
+        window.enter(key(2), LEASE / 2);
+        window.settle(LEASE * 3 / 4, key(2));
+        assert!(window.expire(LEASE));
+        assert_eq!((window.size(), window.paced_limit()), (2, None));
+    }
+
+    #[test]
+    fn a_stream_holds_no_more_than_its_credits_and_stops_at_its_limit() {
+        let (mut window, now) = (Window::new(2, LEASE, 3), Duration::ZERO);
+        (1..=2).for_each(|seq| window.enter(key(seq), now));
+        assert!(!window.has_slot());
+        window.settle(now, key(1));
+        assert!(window.has_slot());
+        window.enter(key(3), now);
+        (2..=3).for_each(|seq| window.settle(now, key(seq)));
+        assert_eq!(window.size(), 0);
+    }
+
+    #[test]
+    fn deliveries_settled_elsewhere_free_slots_once_the_replica_has_seen_their_grants() {
+        let (mut window, now) = (Window::new(1, LEASE, u64::MAX), Duration::ZERO);
+        window.enter(key(1), now);
+        assert!(!window.recount(now, 1000, Op::new(4), &Deliveries::default()));
+        assert!(!window.recount(now, 1001, Op::new(9), &Deliveries::default()));
+        assert!(window.recount(now, 1000, Op::new(9), &Deliveries::default()));
+        assert!(window.has_slot());
+    }
+}

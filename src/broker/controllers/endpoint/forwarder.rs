@@ -1,0 +1,177 @@
+//! Forwards events from one topic to another exactly once, regardless of retries.
+//!
+//! The target partition remembers which events it has received from each source. It forgets an event
+//! once the source's watermark shows that it is settled.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronon_core::catalog::Endpoint;
+use chronon_core::events::{
+    Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, NewEvent,
+    Published, Source,
+};
+
+use crate::api::{KnownTopic, Membership, Partition, Refused, event_bytes, routing_key};
+use crate::batches::Batches;
+use crate::io::PostId;
+use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::shared::Shared;
+use crate::task::{Tasks, encoded};
+use crate::topics;
+use crate::units::usize_of;
+
+/// All forwards in flight.
+#[derive(Clone)]
+pub(super) struct Forwarder {
+    tasks: Tasks<Event>,
+    /// A route has a queue exactly while it has a task.
+    queues: BTreeMap<Route, Queue>,
+}
+
+/// One event on its way.
+#[derive(Clone)]
+pub(super) struct Forward {
+    pub id: PostId,
+    pub source: Arc<Membership>,
+    /// The position below which the source has no open deliveries.
+    pub watermark: GrantId,
+    pub forwarded: Forwarded,
+}
+
+/// The result of a forward. `Ok(None)` means that the event was forwarded before.
+pub(super) type Arrival = Result<Option<Published>, Refused>;
+
+/// A source, and the id of the target partition.
+type Route = (Arc<Membership>, i32);
+
+#[derive(Clone)]
+struct Queue {
+    target: Partition,
+    waiting: Batches<Forward>,
+    in_flight: Vec<PostId>,
+}
+
+#[derive(Clone)]
+enum Event {
+    TargetFound(Box<Forward>, Result<Arc<KnownTopic>, Refused>),
+    /// The route's command has ended, or with `None`, its first batch is complete.
+    Sent(Route, Option<Result<EventsAnswer, Refused>>),
+}
+
+impl Forwarder {
+    pub(super) fn new() -> Self {
+        Self { tasks: Tasks::new(Owner::Forwarder), queues: BTreeMap::new() }
+    }
+
+    pub(super) fn forward(&mut self, shared: &mut Shared, topic: &str, forward: Forward) {
+        if let Some(known) = shared.catalog.get(topic).cloned() {
+            return self.enqueue(shared, &known, forward);
+        }
+        let (topic, forward) = (topic.to_owned(), Box::new(forward));
+        self.tasks.spawn(
+            shared,
+            move |cx| topics::get(cx, &topic),
+            move |found| Event::TargetFound(forward.clone(), found),
+        );
+    }
+
+    /// Returns the forwards that have ended.
+    pub(super) fn resume(
+        &mut self,
+        shared: &mut Shared,
+        waiter: Waiter,
+        outcome: Outcome,
+    ) -> Vec<(PostId, Arrival)> {
+        match self.tasks.resume(shared, waiter, outcome) {
+            None => Vec::new(),
+            Some(Event::TargetFound(forward, Ok(known))) => {
+                self.enqueue(shared, &known, *forward);
+                Vec::new()
+            }
+            Some(Event::TargetFound(forward, Err(error))) => vec![(forward.id, Err(error))],
+            Some(Event::Sent(route, answer)) => {
+                let ids = self.send_next(shared, route);
+                answer.map_or_else(Vec::new, |answer| arrivals(ids, answer))
+            }
+        }
+    }
+
+    fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, forward: Forward) {
+        let target = shared.placement.partition_of(topic, routing_key(&forward.forwarded.event));
+        let queue = self.queues.entry((Arc::clone(&forward.source), target.id)).or_insert_with_key(|route| {
+            self.tasks.timer(shared, shared.now(), Event::Sent(route.clone(), None));
+            Queue { target, waiting: Batches::default(), in_flight: Vec::new() }
+        });
+        let bytes = event_bytes(&forward.forwarded.event);
+        queue.waiting.push(forward, bytes);
+    }
+
+    /// Sends the route's next batch, if it has one. Returns the forwards of the previous batch.
+    fn send_next(&mut self, shared: &mut Shared, route: Route) -> Vec<PostId> {
+        let Some(mut queue) = self.queues.remove(&route) else { return Vec::new() };
+        let batch = queue.waiting.take(&shared.config.limits);
+        let ended = std::mem::replace(&mut queue.in_flight, batch.iter().map(|forward| forward.id).collect());
+        let Some(settled) = batch.iter().map(|forward| forward.watermark).max() else { return ended };
+        let source = Source { partition: route.0.partition.unsigned_abs(), group: route.0.group.clone() };
+        let (target, events) =
+            (queue.target.clone(), batch.into_iter().map(|forward| forward.forwarded).collect());
+        let body = encoded(&EventsCommand::Forward { topic: target.topic_name(), source, settled, events });
+        self.queues.insert(route.clone(), queue);
+        self.tasks.spawn(
+            shared,
+            move |cx| Ok(topics::execute(cx, &target, || body.clone())?.1),
+            move |answer| Event::Sent(route.clone(), Some(answer)),
+        );
+        ended
+    }
+}
+
+fn arrivals(ids: Vec<PostId>, answer: Result<EventsAnswer, Refused>) -> Vec<(PostId, Arrival)> {
+    let error = match answer {
+        Ok(EventsAnswer::Forwarded(results)) if results.len() == ids.len() => {
+            return ids.into_iter().zip(results.into_iter().map(Ok)).collect();
+        }
+        Ok(other) => Refused::unexpected(&other),
+        // The error concerns the whole batch, so retry instead of dead-lettering each event.
+        Err(Refused::Invalid(why)) if ids.len() > 1 => Refused::Unavailable(why),
+        Err(error) => error,
+    };
+    ids.into_iter().map(|id| (id, Err(error.clone()))).collect()
+}
+
+/// Settles a forward. It is dead-lettered only if the event has certainly not arrived.
+pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -> Disposition {
+    let is_last = endpoint.attempts_max > 0 && attempt >= endpoint.attempts_max;
+    match arrival {
+        Ok(None | Some(Published::Accepted { .. } | Published::Duplicate { .. })) => Disposition::Ack,
+        Ok(Some(Published::Refused(refusal))) => Disposition::Term { why: refusal.to_string() },
+        Err(Refused::Invalid(why)) => Disposition::Term { why },
+        Err(Refused::NotFound(why)) if is_last => Disposition::Term { why },
+        Err(other) => Disposition::Nack { rest: None, why: other.to_string() },
+    }
+}
+
+/// Returns the event to forward: due immediately, with a message id derived from its `position` in
+/// the source. The error is the reason why it must not be forwarded.
+pub(super) fn renamed(position: String, event: NewEvent) -> Result<NewEvent, String> {
+    let mut event = NewEvent { allow_duplicate: false, due: Due::In(0), ..event };
+    let named = format!("{position}:{}", event.name.message_id);
+    // The position alone is unique.
+    event.name.message_id = if named.len() <= usize_of(MESSAGE_ID_BYTES_MAX) { named } else { position };
+
+    let hops = event.meta.iter().position(|(key, _)| key == HOPS);
+    let before = hops.and_then(|index| event.meta[index].1.parse::<u32>().ok()).unwrap_or_default();
+    if before >= HOPS_MAX {
+        return Err(format!("it went from topic to topic {HOPS_MAX} times"));
+    }
+    match hops {
+        Some(index) => event.meta[index].1 = (before + 1).to_string(),
+        None => event.meta.push((HOPS.to_owned(), (before + 1).to_string())),
+    }
+    Ok(event)
+}
+
+/// The meta key that counts how often an event has been forwarded.
+const HOPS: &str = "chronon-hops";
+const HOPS_MAX: u32 = 16;

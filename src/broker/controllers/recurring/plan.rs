@@ -1,0 +1,96 @@
+//! Computes the next occurrences of a schedule and submits them.
+
+use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, NewEvent, Published, RecurringView};
+use chronon_core::types::GroupId;
+use jiff::Timestamp;
+
+use super::drift::AT_ONCE;
+use crate::api::{Partition, Refused};
+use crate::report::{Report, ScheduleNotice};
+use crate::task::{Context, Step};
+use crate::units::usize_of;
+use crate::{recurrence, topics};
+
+/// Continues a schedule's plan where it ends.
+pub(super) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<()> {
+    let topic = topics::existing(cx, &schedule.topic)?;
+    let partition = cx.placement().partition_of(&topic, &schedule.name);
+    let template = cx.event(group, schedule.made)?;
+    let mut instants = instants(cx, schedule, schedule.until_ms, AT_ONCE)?;
+    // A refused occurrence is never planned again. One that is due needs no room.
+    if let Some(view) = topics::partition_view(cx, &partition)? {
+        let room = view.config.pending_max.saturating_sub(view.scheduled);
+        let now_ms = cx.wall_ms()?;
+        let fitting = instants.partition_point(|at| *at <= now_ms).saturating_add(usize_of(room));
+        if fitting == 0 {
+            return Ok(());
+        }
+        instants.truncate(fitting);
+    }
+    let dues = instants.iter().map(|at| (*at, *at));
+    submit(cx, (&partition, schedule), &template, dues, instants.last().copied())
+}
+
+/// Returns the next `count` instants of a schedule's rule.
+pub(super) fn instants(
+    cx: &mut Context<'_>,
+    schedule: &RecurringView,
+    after_ms: i64,
+    count: usize,
+) -> Step<Vec<i64>> {
+    let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
+    Ok(cx
+        .once(|_| recurrence::instants(&schedule.rule, &zone, after_ms, count))?
+        .map_err(Refused::Invalid)?)
+}
+
+/// Sends occurrences, each as the instant that names it and its due time. The plan reaches to
+/// `until_ms`; `None` means that the rule has ended.
+pub(super) fn submit(
+    cx: &mut Context<'_>,
+    (partition, schedule): (&Partition, &RecurringView),
+    template: &NewEvent,
+    dues: impl IntoIterator<Item = (i64, i64)>,
+    until_ms: Option<i64>,
+) -> Step<()> {
+    let event = |(at, due_ms)| NewEvent { due: Due::At(due_ms), ..occurrence(schedule, template, at) };
+    let occur = EventsCommand::Occur {
+        topic: schedule.topic.clone(),
+        schedule: schedule.name.clone(),
+        revision: schedule.revision,
+        after_ms: schedule.until_ms,
+        until_ms: until_ms.unwrap_or(i64::MAX),
+        events: dues.into_iter().map(event).collect(),
+    };
+    if let (_, EventsAnswer::Occurred { published, .. }) = topics::command(cx, partition, &occur)? {
+        let mut refusals = published.iter().filter_map(|result| match result {
+            Published::Refused(why) => Some(why.to_string()),
+            _ => None,
+        });
+        if let Some(why) = refusals.next() {
+            notify(cx, schedule, ScheduleNotice::OccurrencesRefused { count: refusals.count() + 1, why })?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn notify(cx: &mut Context<'_>, of: &RecurringView, notice: ScheduleNotice) -> Step<()> {
+    cx.report(Report::Schedule { topic: of.topic.clone(), schedule: of.name.clone(), notice })
+}
+
+/// Returns the event of a schedule's occurrence at `at_ms`. Its message id contains that instant.
+pub(crate) fn occurrence(schedule: &RecurringView, template: &NewEvent, at_ms: i64) -> NewEvent {
+    let name = EventName {
+        partition_key: String::new(),
+        message_id: format!("{}@{}", schedule.name, recurrence::label(at_ms)),
+    };
+    let ordering_key =
+        if template.ordering_key.is_empty() { schedule.name.clone() } else { template.ordering_key.clone() };
+    NewEvent { name, ordering_key, due: Due::At(at_ms), allow_duplicate: false, ..template.clone() }
+}
+
+/// Returns the instant that names an occurrence.
+pub(super) fn instant_of(name: &EventName) -> Option<i64> {
+    let (_, label) = name.message_id.rsplit_once('@')?;
+    label.parse::<Timestamp>().ok().map(Timestamp::as_millisecond)
+}

@@ -1,0 +1,189 @@
+//! Replaces plans that have drifted from their rules. Only the primary of a group reviews its plans,
+//! so nodes with different zone tables do not undo each other's work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::collections::PersistentMap;
+use chronon_core::events::{
+    EventState, EventView, EventsAnswer, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand,
+    RecurringView, Rule,
+};
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, Op};
+
+use super::drift::{self, AT_ONCE, Exception, Verdict};
+use super::plan::{self, instant_of, notify};
+use crate::api::{Partition, Refused};
+use crate::recurrence::{self, Timetable};
+use crate::report::ScheduleNotice;
+use crate::task::{Catch, Context, Next, Step};
+use crate::topics;
+
+/// The progress of the periodic review of one group.
+#[derive(Clone, Default)]
+pub(super) struct Review {
+    due: Duration,
+    /// The schedules of the current review, and the number that it has looked at.
+    schedules: Arc<Vec<RecurringView>>,
+    reviewed: usize,
+    /// Schedules that need no further review, by topic and name, with the revision and the zone table
+    /// for which that holds. This keeps the primary from replacing a plan again and again when the
+    /// partition refuses one of its occurrences. Each review carries over those that still exist.
+    settled: Settled,
+    settled_before: Settled,
+}
+
+type Exceptions = Arc<Vec<(i64, Exception)>>;
+type Settled = PersistentMap<(String, String), (Op, Arc<str>)>;
+
+impl Review {
+    /// Makes the next review due at once, as it is when this node starts to lead the group.
+    pub(super) fn restart(&mut self) {
+        (self.due, self.reviewed) = (Duration::ZERO, self.schedules.len());
+    }
+
+    /// Reviews a few schedules if a review is due or in progress. Returns true if more remain.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>, group: GroupId) -> Step<bool> {
+        let (now, table) = cx.once(|shared| (shared.now(), Arc::clone(&shared.zones.table)))?;
+        if self.reviewed == self.schedules.len() && now >= self.due {
+            self.due = now + cx.config().timeouts.review;
+            if let Some(schedules) =
+                cx.attempt("list recurring schedules for a review", |cx| list(cx, group))?
+            {
+                (self.schedules, self.reviewed) = (schedules, 0);
+                self.settled_before = std::mem::take(&mut self.settled);
+            }
+        }
+        let all = Arc::clone(&self.schedules);
+        let step = &all[self.reviewed..all.len().min(self.reviewed + STEP_SCHEDULES)];
+        let key = |schedule: &RecurringView| (schedule.topic.clone(), schedule.name.clone());
+        let revisions = cx.each(step, |cx, schedule| match self.settled_before.get(&key(schedule)) {
+            Some((revision, of)) if *revision == schedule.revision && *of == table => Ok(Some(*revision)),
+            _ => review(cx, group, schedule),
+        })?;
+        for (schedule, revision) in step.iter().zip(revisions.iter()) {
+            if let Some(revision) = revision {
+                self.settled.insert(key(schedule), (*revision, Arc::clone(&table)));
+            }
+        }
+        self.reviewed += step.len();
+        Ok(self.reviewed < all.len())
+    }
+}
+
+fn list(cx: &mut Context<'_>, group: GroupId) -> Step<Arc<Vec<RecurringView>>> {
+    let (_, view) = topics::read(cx, group, Freshness::Stale, EventsQuery::Topics)?;
+    let EventsView::Topics(names) = &*view else { return Err(Refused::unexpected(&view).into()) };
+    let (_, schedules) = cx.collect(0, |cx, index, schedules| {
+        let Some(topic) = names.get(*index).cloned() else { return Ok(Next::Done) };
+        if let EventsView::Recurring(rows) =
+            &*topics::read(cx, group, Freshness::Stale, EventsQuery::Recurring { topic })?.1
+        {
+            schedules.extend(rows.iter().filter(|row| matches!(row.rule, Rule::Cron { .. })).cloned());
+        }
+        *index += 1;
+        Ok(Next::Again)
+    })?;
+    Ok(schedules)
+}
+
+/// Returns the schedule's revision if that needs no further review.
+fn review(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringView) -> Step<Option<Op>> {
+    match verdict(cx, schedule)? {
+        Ok(Verdict::Keep | Verdict::Wait) => Ok(None),
+        Ok(Verdict::Replace) => match replace(cx, group, schedule).catch()? {
+            Ok(revision) => Ok(revision),
+            Err(error) => notify(cx, schedule, ScheduleNotice::PlanNotReplaced(error)).map(|()| None),
+        },
+        Err(why) => {
+            notify(cx, schedule, ScheduleNotice::RuleUnreadable(why)).map(|()| Some(schedule.revision))
+        }
+    }
+}
+
+/// Declares the schedule again, which withdraws its plan, and sends a new plan. Returns the new
+/// revision, or `None` if the schedule has changed since `seen`.
+fn replace(cx: &mut Context<'_>, group: GroupId, seen: &RecurringView) -> Step<Option<Op>> {
+    let (topic, name) = (&seen.topic, &seen.name);
+    let known = topics::existing(cx, topic)?;
+    let partition = cx.placement().partition_of(&known, name);
+    let event = cx.event(group, seen.made)?;
+    let (has_scheduled, exceptions) = inspect(cx, &partition, seen)?;
+    let view = topics::view(cx, &partition, EventsQuery::Recurring { topic: topic.clone() })?;
+    let is_unchanged = matches!(&*view, EventsView::Recurring(rows) if rows.contains(seen));
+    if !is_unchanged || !has_scheduled || !cx.leads(group)? || verdict(cx, seen)? != Ok(Verdict::Replace) {
+        return Ok(None);
+    }
+
+    // The revision makes the partition refuse this if a user has changed the schedule meanwhile.
+    let (schedule, rule, revision) = (name.clone(), seen.rule.clone(), Some(seen.revision));
+    let recur =
+        ExtendedCommand::Recur { topic: topic.clone(), schedule, rule, event: event.clone(), revision };
+    let (revision, until_ms) = match topics::extended(cx, &partition, &recur)? {
+        Some(ExtendedAnswer::Base(EventsAnswer::Recurs { revision, until_ms, .. })) => (revision, until_ms),
+        Some(other) => return Err(Refused::unexpected(&other).into()),
+        // The next review after the activation of schema 2 replaces the plan.
+        None => return Ok(None),
+    };
+    let count = if exceptions.is_empty() { AT_ONCE } else { 2 * AT_ONCE };
+    let instants = plan::instants(cx, seen, until_ms, count)?;
+    let dues = drift::carry_over(&planned(seen), &exceptions, &instants, until_ms);
+    let schedule = RecurringView { revision, until_ms, ..seen.clone() };
+    plan::submit(cx, (&partition, &schedule), &event, dues, instants.last().copied())?;
+    notify(cx, seen, ScheduleNotice::PlanReplaced)?;
+    Ok(Some(revision))
+}
+
+/// Returns true if any planned occurrence still waits, and the plan's exceptions.
+fn inspect(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    schedule: &RecurringView,
+) -> Step<(bool, Exceptions)> {
+    let ((_, has_scheduled), exceptions) =
+        cx.collect((0, false), |cx, (index, has_scheduled), exceptions| {
+            let Some(event) = schedule.planned.get(*index) else { return Ok(Next::Done) };
+            *index += 1;
+            let Some(at) = instant_of(event) else { return Ok(Next::Again) };
+            let view = topics::view(
+                cx,
+                partition,
+                EventsQuery::Event { topic: schedule.topic.clone(), event: event.clone() },
+            )?;
+            let now_ms = cx.wall_ms()?;
+            match &*view {
+                EventsView::Event(Some(EventView {
+                    state: EventState::Scheduled,
+                    open: Some((due_ms, _)),
+                    ..
+                })) => {
+                    *has_scheduled = true;
+                    if *due_ms != at || at <= now_ms {
+                        exceptions.push((at, Exception::Due(*due_ms)));
+                    }
+                }
+                _ if at > now_ms => exceptions.push((at, Exception::Gone)),
+                _ => {}
+            }
+            Ok(Next::Again)
+        })?;
+    Ok((has_scheduled, exceptions))
+}
+
+fn verdict(cx: &mut Context<'_>, schedule: &RecurringView) -> Step<Result<Verdict, String>> {
+    let Rule::Cron { expression, .. } = &schedule.rule else { return Ok(Ok(Verdict::Keep)) };
+    let zone = cx.zone(recurrence::zone_name(&schedule.rule))?;
+    cx.once(|shared| {
+        Ok(drift::judge(&planned(schedule), &Timetable::new(expression, zone?)?, shared.scheduler.wall_ms()))
+    })
+}
+
+fn planned(schedule: &RecurringView) -> Vec<i64> {
+    let mut instants: Vec<i64> = schedule.planned.iter().filter_map(instant_of).collect();
+    instants.sort_unstable();
+    instants
+}
+
+/// The number of schedules that are reviewed before plans are extended again.
+const STEP_SCHEDULES: usize = 32;

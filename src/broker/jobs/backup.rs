@@ -1,0 +1,340 @@
+//! Streams a backup of topics, as the sequence of calls that recreates them.
+//!
+//! The cluster keeps running, so each event is recorded as of some moment during the backup. No event
+//! is missed, because each partition is read in four passes:
+//!
+//! 1. ready events;
+//! 2. scheduled events;
+//! 3. events that the log shows were rescheduled meanwhile, since they may have moved behind the scan;
+//! 4. events that have become ready since the first pass.
+//!
+//! If an event is recorded twice, the last record is the correct one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronon_core::codec;
+use chronon_core::events::{
+    Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, Expires, ExtendedCommand,
+    FateQuery, FateView, NewEvent, Rule, Stored,
+};
+use chronon_core::kernel::commands;
+use chronon_core::node::Freshness;
+use chronon_core::types::{Blob, Entry, Op};
+
+use crate::api::{
+    AlterTopic, BackedUpEvent, Backup, BackupRecord, CallId, CreateGroup, GroupRequest, Item, KnownTopic,
+    Partition, PauseGroup, PauseSchedule, PauseTopic, SetEndpoint, SetSchedule, event_bytes,
+};
+use crate::operations::ids::is_scheduled;
+use crate::task::{Context, Next, Step};
+use crate::topics;
+use crate::units::{millis, signed};
+
+/// The backup of one partition's events.
+struct Reading<'a> {
+    call: CallId,
+    partition: &'a Partition,
+    /// The planned occurrences of recurring schedules, each with its schedule's name.
+    planned: Arc<BTreeMap<EventName, String>>,
+}
+
+/// The time at which an event became ready, and the groups that have finished with it.
+type Ready = (i64, Vec<(Ending, EventStatus)>);
+
+pub(crate) fn back_up(cx: &mut Context<'_>, call: CallId, request: &Backup) -> Step<()> {
+    let all = if request.topics.is_empty() {
+        topics::list(cx)?
+    } else {
+        cx.each(&request.topics, |cx, name| topics::existing(cx, name))?
+    };
+    // Write all topics first, because an endpoint may forward events to another topic.
+    cx.each(&all, |cx, known| write_topic(cx, call, known))?;
+    cx.each(&all, |cx, known| {
+        let partitions = cx.placement().partitions(known);
+        write_groups(cx, call, &partitions)?;
+        cx.each(&known.topic.endpoints, |cx, endpoint| {
+            write(cx, call, BackupRecord::Endpoint(SetEndpoint::to(known.name.clone(), endpoint)))
+        })?;
+        cx.each(&partitions, |cx, partition| {
+            let planned = cx.scope(|cx| write_schedules(cx, call, partition))?;
+            Reading { call, partition, planned }.write_events(cx)
+        })?;
+        Ok(())
+    })?;
+    // Write message ids last, so that restored events are not rejected as duplicates.
+    cx.each(&all, |cx, known| {
+        cx.each(&cx.placement().partitions(known), |cx, partition| write_ids(cx, call, partition))?;
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn write_topic(cx: &mut Context<'_>, call: CallId, KnownTopic { name, topic }: &KnownTopic) -> Step<()> {
+    let key_hash = cx.config().policy.key_hash;
+    write(cx, call, BackupRecord::Topic { topic: name.clone(), partitions: topic.partitions, key_hash })?;
+    write(cx, call, BackupRecord::Limits(AlterTopic::to(name.clone(), &topic.config)))?;
+    if topic.config.is_paused {
+        write(cx, call, BackupRecord::PausedTopic(PauseTopic { topic: name.clone(), pauses: true }))?;
+    }
+    Ok(())
+}
+
+fn write_groups(cx: &mut Context<'_>, call: CallId, partitions: &[Partition]) -> Step<()> {
+    let records = cx.scope(|cx| {
+        let views = cx.each(partitions, topics::partition_view)?;
+        let mut groups = BTreeMap::new();
+        for group in views.iter().flatten().flat_map(|view| &view.groups) {
+            // A group that is paused in any partition is reported as paused.
+            groups.entry(&group.name).or_insert((&group.options, false)).1 |= group.is_paused;
+        }
+        let mut records = Vec::new();
+        for (group, (options, is_paused)) in groups {
+            let (topic, group, options) =
+                (partitions[0].topic_name(), group.clone(), GroupRequest::of(options));
+            records.push(BackupRecord::Group(CreateGroup {
+                topic: topic.clone(),
+                group: group.clone(),
+                options,
+            }));
+            records.extend(is_paused.then_some(BackupRecord::PausedGroup(PauseGroup {
+                topic,
+                group,
+                pauses: true,
+            })));
+        }
+        Ok(Arc::new(records))
+    })?;
+    cx.each(&records, |cx, record| write(cx, call, record.clone()))?;
+    Ok(())
+}
+
+/// Writes a partition's recurring schedules, and returns their planned occurrences.
+fn write_schedules(
+    cx: &mut Context<'_>,
+    call: CallId,
+    partition: &Partition,
+) -> Step<Arc<BTreeMap<EventName, String>>> {
+    let view = topics::view(cx, partition, EventsQuery::Recurring { topic: partition.topic_name() })?;
+    let EventsView::Recurring(rows) = &*view else { return Ok(Arc::default()) };
+    cx.each(rows, |cx, row| {
+        let (topic, name) = (row.topic.clone(), row.name.clone());
+        cx.emit(call, |cx| {
+            let event = cx.event(partition.group, row.made)?;
+            let (cron, zone, every_ms) = match row.rule.clone() {
+                Rule::Cron { expression, zone } => (expression, zone, 0),
+                Rule::Every { ms } => (String::new(), String::new(), ms),
+            };
+            let (topic, name, bytes) = (topic.clone(), name.clone(), event_bytes(&event) + RECORD_BYTES);
+            Ok((
+                item(BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event })),
+                bytes,
+            ))
+        })?;
+        if row.is_paused {
+            write(cx, call, BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true }))?;
+        }
+        Ok(())
+    })?;
+    let planned =
+        rows.iter().flat_map(|row| row.planned.iter().map(|event| (event.clone(), row.name.clone())));
+    Ok(Arc::new(planned.collect()))
+}
+
+/// Writes the message ids that are retained only for deduplication.
+fn write_ids(cx: &mut Context<'_>, call: CallId, partition: &Partition) -> Step<()> {
+    cx.repeat(None, |cx, after| {
+        let query = FateQuery::Rows(EventsQuery::Past { topic: partition.topic_name(), after: *after });
+        let view = topics::fates(cx, partition, &query)?;
+        let FateView::Rows(EventsView::Past(rows), statuses) = &*view else { return Ok(Next::Done) };
+        let Some((last, _)) = rows.last() else { return Ok(Next::Done) };
+        *after = Some(*last);
+        cx.emit(call, |_| {
+            let ids: Vec<_> =
+                rows.iter().zip(statuses).map(|((_, past), statuses)| (*past, statuses.event)).collect();
+            let bytes = size_of_val(ids.as_slice());
+            Ok((
+                item(BackupRecord::Ids { topic: partition.topic_name(), partition_id: partition.id, ids }),
+                bytes,
+            ))
+        })?;
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+impl Reading<'_> {
+    fn write_events(&self, cx: &mut Context<'_>) -> Step<()> {
+        let Some(began) = self.current_op(cx)? else { return Ok(()) };
+        let next_seq = self.write_ready(cx, 0)?;
+        cx.repeat(None, |cx, after| {
+            let query = EventsQuery::Scheduled { topic: self.partition.topic_name(), after: *after };
+            let view = topics::view(cx, self.partition, query)?;
+            let EventsView::Scheduled(rows) = &*view else { return Ok(Next::Done) };
+            *after = rows.last().map(|last| (last.due_ms, last.offset));
+            cx.each(rows, |cx, row| self.write_event(cx, (row.offset, row.due_ms, row.stored), None))?;
+            Ok(Next::again_if(after.is_some()))
+        })?;
+        self.write_rescheduled(cx, began)?;
+        self.write_ready(cx, next_seq)?;
+        Ok(())
+    }
+
+    /// Returns the partition's latest op, or `None` if it has never been used.
+    fn current_op(&self, cx: &mut Context<'_>) -> Step<Option<Op>> {
+        let query = EventsQuery::Partition { topic: self.partition.topic_name() };
+        let (op, view) = topics::read(cx, self.partition.group, Freshness::Linearizable, query)?;
+        Ok(matches!(*view, EventsView::Partition(_)).then_some(op))
+    }
+
+    /// Writes the ready events from a position of the ready sequence, and returns the next position.
+    fn write_ready(&self, cx: &mut Context<'_>, from: u64) -> Step<u64> {
+        cx.repeat(from, |cx, next| {
+            let query =
+                FateQuery::Rows(EventsQuery::Endings { topic: self.partition.topic_name(), from: *next });
+            let view = topics::fates(cx, self.partition, &query)?;
+            let FateView::Rows(EventsView::Endings { rows, is_end }, statuses) = &*view else {
+                return Ok(Next::Done);
+            };
+            cx.repeat(0, |cx, index| {
+                let Some(((row, endings), statuses)) = rows.get(*index).zip(statuses.get(*index)) else {
+                    return Ok(Next::Done);
+                };
+                let endings = endings.iter().cloned().zip(statuses.deliveries.iter().copied()).collect();
+                self.write_event(cx, (row.offset, row.due_ms, row.stored), Some((millis(row.at), endings)))?;
+                *index += 1;
+                Ok(Next::Again)
+            })?;
+            *next = rows.last().map_or(*next, |(row, _)| row.seq + 1);
+            Ok(Next::again_if(!is_end))
+        })
+    }
+
+    /// Writes the events again that were moved, replaced or cancelled after op `since`.
+    fn write_rescheduled(&self, cx: &mut Context<'_>, since: Op) -> Step<()> {
+        let (topic, until) = (&self.partition.topic.name, self.current_op(cx)?.unwrap_or(since));
+        let names = cx.scope(|cx| {
+            let (_, names) = cx.collect(since.next(), |cx, next, names| {
+                if *next > until {
+                    return Ok(Next::Done);
+                }
+                for entry in cx.entries(self.partition.group, *next)?.iter() {
+                    *next = entry.op().next();
+                    names.extend(changed_events(entry, topic));
+                }
+                Ok(Next::Again)
+            })?;
+            Ok(names.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect::<Arc<[_]>>())
+        })?;
+        cx.each(&names, |cx, event| {
+            let view = topics::fates(
+                cx,
+                self.partition,
+                &FateQuery::Named { topic: topic.clone(), event: event.clone() },
+            )?;
+            let FateView::Named(named) = &*view else { return Ok(()) };
+            cx.each(&named.events, |cx, report| match report.view.open.filter(|_| is_scheduled(report)) {
+                Some((due_ms, stored)) => self.write_event(cx, (report.view.offset, due_ms, stored), None),
+                None if report.statuses.event == EventStatus::Cancelled => {
+                    write(cx, self.call, BackupRecord::Event(self.tombstone(event, report.view.offset)))
+                }
+                None => Ok(()),
+            })?;
+            Ok(())
+        })?;
+        Ok(())
+    }
+
+    fn write_event(
+        &self,
+        cx: &mut Context<'_>,
+        (offset, due_ms, stored): (u64, i64, Stored),
+        ready: Option<Ready>,
+    ) -> Step<()> {
+        cx.emit(self.call, |cx| {
+            let (_, event) = cx.next_event(self.partition.group, stored)?;
+            let (start_ms, endings) = ready.clone().unwrap_or((due_ms, Vec::new()));
+            let (expires_ms, ttl_ms) = match event.expires {
+                Some(Expires::At(at)) => (Some(at), None),
+                Some(Expires::After(ttl_ms)) => {
+                    (Some(start_ms.saturating_add(signed(ttl_ms))), Some(ttl_ms).filter(|_| ready.is_none()))
+                }
+                None => (None, None),
+            };
+            let (topic, partition_id) = (self.partition.topic_name(), self.partition.id);
+            let planned_by = self.planned.get(&event.name).cloned().unwrap_or_default();
+            let bytes = event_bytes(&event) + RECORD_BYTES * (endings.len() + 1);
+            let record = BackedUpEvent {
+                topic,
+                partition_id,
+                offset,
+                due_ms,
+                expires_ms,
+                ttl_ms,
+                event,
+                planned_by,
+                endings,
+            };
+            Ok((item(BackupRecord::Event(record)), bytes))
+        })
+    }
+
+    /// Supersedes the record of an event that was cancelled or replaced during the backup. It has
+    /// expired, so a restore drops it.
+    fn tombstone(&self, name: &EventName, offset: u64) -> BackedUpEvent {
+        let event = NewEvent {
+            name: name.clone(),
+            ordering_key: String::new(),
+            due: Due::At(1),
+            expires: None,
+            payload: Blob::from(b"cancelled".to_vec()),
+            meta: Vec::new(),
+            allow_duplicate: true,
+        };
+        BackedUpEvent {
+            topic: self.partition.topic_name(),
+            partition_id: self.partition.id,
+            offset,
+            due_ms: 1,
+            expires_ms: Some(2),
+            ttl_ms: None,
+            event,
+            planned_by: String::new(),
+            endings: Vec::new(),
+        }
+    }
+}
+
+/// Returns the events of a topic that an entry reschedules, replaces or cancels.
+fn changed_events<'a>(entry: &'a Entry, topic: &'a str) -> impl Iterator<Item = EventName> + 'a {
+    commands(entry.payload()).flatten().filter_map(move |command| {
+        let body = command.body.as_slice();
+        let (of, event) = match (ExtendedCommand::read(body), codec::decode(body)) {
+            (
+                Some(Ok(
+                    ExtendedCommand::Reschedule { topic, event, .. }
+                    | ExtendedCommand::Cancel { topic, event },
+                )),
+                _,
+            )
+            | (
+                None,
+                Ok(EventsCommand::Reschedule { topic, event, .. } | EventsCommand::Cancel { topic, event }),
+            ) => (topic, event),
+            (Some(Ok(ExtendedCommand::Replace { topic, event })), _) => (topic, event.name),
+            _ => return None,
+        };
+        (of == topic).then_some(event)
+    })
+}
+
+fn write(cx: &mut Context<'_>, call: CallId, record: BackupRecord) -> Step<()> {
+    cx.emit(call, |_| Ok((item(record.clone()), RECORD_BYTES)))
+}
+
+fn item(record: BackupRecord) -> Item {
+    Item::Record(Box::new(record))
+}
+
+/// The assumed size of a record or an ending, without its event.
+const RECORD_BYTES: usize = 256;

@@ -1,0 +1,135 @@
+//! Streams retained events in the order in which they became ready, without affecting consumer
+//! groups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::{EventsQuery, EventsView, KeptFrom, KeptView};
+use chronon_core::types::Timestamp;
+
+use crate::api::{CallId, Item, Partition, Refused, Replay, SyncPartition};
+use crate::operations::page::{Found, PageSize};
+use crate::task::{Context, Next, Step};
+use crate::topics;
+
+/// The read position in one partition.
+#[derive(Clone)]
+struct Cursor {
+    partition: Partition,
+    from: KeptFrom,
+    /// The last page, and the number of its rows that were taken.
+    page: Option<(Arc<EventsView>, usize)>,
+}
+
+/// Merges the partitions' events by ready time.
+pub(crate) fn replay(cx: &mut Context<'_>, call: CallId, request: &Replay) -> Step<()> {
+    let topic = topics::existing(cx, &request.topic)?;
+    let partitions = topics::replayed_partitions(cx, &topic, request.partition_id)?;
+    cx.send(call, Item::Opened)?;
+    let cursors: Vec<Cursor> =
+        partitions.into_iter().map(|partition| Cursor::new(partition, request.from)).collect();
+    cx.repeat((cursors, 0, None), |cx, (cursors, sent, last): &mut (_, u64, Option<Timestamp>)| {
+        if *sent == request.count {
+            return Ok(Next::Done);
+        }
+        cursors.iter_mut().try_for_each(|cursor| cursor.refill(cx))?;
+        let heads = cursors.iter_mut().filter_map(|cursor| Some((cursor.rows().first()?.clone(), cursor)));
+        let Some((row, cursor)) = heads.min_by_key(|(row, _)| row.at) else { return Ok(Next::Done) };
+        if request.until.is_some_and(|until| row.at >= until) {
+            return Ok(Next::Done);
+        }
+        let between = last.replace(row.at).map_or(0, |last| row.at.since(last).as_nanos());
+        let pause = u128::from(between) * u128::from(request.nanos_per_second) / 1_000_000_000;
+        if pause > 0 {
+            cx.sleep(Duration::from_nanos(u64::try_from(pause).unwrap_or(u64::MAX)))?;
+        }
+        cx.emit(call, |cx| {
+            let (event, bytes) = found(&cursor.partition, &row).read(cx)?;
+            Ok((Item::Replayed { seq: row.seq, event: Box::new(event) }, bytes))
+        })?;
+        cursor.advance(1);
+        *sent += 1;
+        Ok(Next::Again)
+    })?;
+    Ok(())
+}
+
+/// Sends pages until there are no more events, or the requested payload bytes have been sent.
+pub(crate) fn sync(cx: &mut Context<'_>, call: CallId, request: &SyncPartition) -> Step<()> {
+    let partition =
+        cx.scope(|cx| Ok(topics::at_most_one(&topics::select(cx, request.partition_id)?, "Sync")?))?;
+    cx.send(call, Item::Opened)?;
+    let Some(partition) = partition else {
+        return cx.send(call, Item::Synced { events: Vec::new(), next_seq: 0 });
+    };
+    cx.repeat((request.from_seq, request.bytes_max), |cx, (next_seq, room)| {
+        cx.await_window(call)?;
+        let mut cursor = Cursor::new(partition.clone(), KeptFrom::Seq(*next_seq));
+        cursor.refill(cx)?;
+        let ((_, bytes), events) = cx.collect((PageSize::default(), 0), |cx, (size, bytes), events| {
+            let Some(row) = cursor.rows().get(events.len()) else { return Ok(Next::Done) };
+            let length = found(&partition, row).read(cx)?.0.event.payload.as_slice().len();
+            if !events.is_empty() && *bytes + length > PAGE_BYTES.min(*room) {
+                return Ok(Next::Done);
+            }
+            let Some(event) = size.add(cx, call, found(&partition, row), 0)? else { return Ok(Next::Done) };
+            events.push(event);
+            *bytes += length;
+            Ok(Next::Again)
+        })?;
+        *next_seq = cursor.rows()[..events.len()].last().map_or(*next_seq, |row| row.seq + 1);
+        *room = room.saturating_sub(bytes);
+        cx.send(call, Item::Synced { events: events.to_vec(), next_seq: *next_seq })?;
+        Ok(Next::again_if(!events.is_empty() && *room > 0))
+    })?;
+    Ok(())
+}
+
+impl Cursor {
+    fn new(partition: Partition, from: KeptFrom) -> Self {
+        Self { partition, from, page: None }
+    }
+
+    /// Returns the rows that were read and not taken.
+    fn rows(&self) -> &[KeptView] {
+        match self.page.as_ref().map(|(view, taken)| (&**view, *taken)) {
+            Some((EventsView::Kept { rows, .. }, taken)) => &rows[taken..],
+            _ => &[],
+        }
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.page.iter_mut().for_each(|(_, taken)| *taken += count);
+    }
+
+    /// Reads the next page if the last one is used up and more may follow.
+    fn refill(&mut self, cx: &mut Context<'_>) -> Step<()> {
+        let has_more = self
+            .page
+            .as_ref()
+            .is_none_or(|(view, _)| matches!(**view, EventsView::Kept { is_end: false, .. }));
+        if !has_more || !self.rows().is_empty() {
+            return Ok(());
+        }
+        let query =
+            EventsQuery::Kept { topic: self.partition.topic_name(), group: String::new(), from: self.from };
+        let view = topics::view(cx, &self.partition, query)?;
+        match &*view {
+            EventsView::Kept { rows, .. } => {
+                self.from = rows.last().map_or(self.from, |last| KeptFrom::Seq(last.seq + 1))
+            }
+            // The partition has never been used.
+            EventsView::Unknown => {}
+            other => return Err(Refused::unexpected(other).into()),
+        }
+        self.page = Some((view, 0));
+        Ok(())
+    }
+}
+
+fn found<'a>(partition: &'a Partition, row: &KeptView) -> Found<'a> {
+    Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored }
+}
+
+/// The maximum of payload bytes in a page of a sync. A single event may be larger.
+const PAGE_BYTES: usize = 1 << 20;

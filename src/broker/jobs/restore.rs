@@ -1,0 +1,247 @@
+//! Restores the records of a backup by executing the calls that they stand for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_core::events::{
+    Due, EventStatus, EventsAnswer, EventsCommand, Expires, ExtendedCommand, NewEvent, PastName, Published,
+    Refusal, RestoredEvent, TopicConfig,
+};
+
+use crate::api::{
+    BackedUpEvent, BackupRecord, KnownTopic, Partition, Refused, Restore, RestoreProgress, error_text,
+    event_bytes, routing_key,
+};
+use crate::config::KeyHash;
+use crate::operations::{self, endpoints, groups, schedules};
+use crate::task::{Context, Next, Step};
+use crate::topics;
+use crate::units::{u32_of, u64_of, usize_of};
+
+/// An event that is ready to be restored.
+#[derive(Clone)]
+struct Prepared {
+    /// Its partition and offset in the cluster that was backed up.
+    origin: (i32, u64),
+    event: RestoredEvent,
+    /// The status of each of its endings.
+    statuses: Vec<EventStatus>,
+}
+
+pub(crate) fn restore(
+    cx: &mut Context<'_>,
+    Restore { progress, records }: &Restore,
+) -> Step<RestoreProgress> {
+    let (progress, _) = cx.repeat((progress.clone(), 0), |cx, (progress, done)| {
+        let rest = &records[*done..];
+        let Some(record) = rest.first() else { return Ok(Next::Done) };
+        *done += 1;
+        match record {
+            BackupRecord::Topic { topic, partitions, key_hash } => {
+                create_topic(cx, progress, topic, (*partitions, *key_hash))?
+            }
+            BackupRecord::Limits(limits) => drop(operations::topics::alter(cx, limits)?),
+            BackupRecord::PausedTopic(pause) => drop(operations::topics::pause(cx, pause)?),
+            BackupRecord::Group(group) => groups::create(cx, group)?,
+            BackupRecord::PausedGroup(pause) => groups::pause(cx, pause)?,
+            BackupRecord::Endpoint(endpoint) => drop(endpoints::set(cx, endpoint)?),
+            BackupRecord::Schedule(schedule) => drop(schedules::restore(cx, schedule)?),
+            BackupRecord::PausedSchedule(pause) => drop(schedules::pause(cx, pause)?),
+            BackupRecord::Ids { topic, partition_id, ids } => {
+                remember(cx, progress, (topic, *partition_id), ids)?
+            }
+            BackupRecord::Event(first) => {
+                let events = batch(first, rest);
+                *done += events.len() - 1;
+                restore_events(cx, progress, &first.topic, &events)?;
+            }
+        }
+        Ok(Next::Again)
+    })?;
+    Ok(progress)
+}
+
+/// Creates a topic. Fails if it exists, so that a backup is never merged into live data.
+fn create_topic(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    topic: &str,
+    (partitions, key_hash): (u32, KeyHash),
+) -> Step<()> {
+    if topics::find(cx, topic)?.is_some() {
+        return Err(Refused::Invalid(format!(
+            "topic {topic} already exists, and a restore must create its topics; delete it, or restore into another cluster"
+        ))
+        .into());
+    }
+    let most = u32_of(cx.placement().groups.len());
+    topics::create(cx, topic, partitions.min(most), TopicConfig::default())?;
+    if partitions > most || key_hash != cx.config().policy.key_hash {
+        progress.repartitioned.insert(topic.to_owned(), ());
+    }
+    progress.topics += 1;
+    Ok(())
+}
+
+/// Returns the leading events of `records` that belong to one topic and fit into one command.
+fn batch<'a>(first: &'a BackedUpEvent, records: &'a [BackupRecord]) -> Vec<&'a BackedUpEvent> {
+    let (mut events, mut bytes) = (Vec::new(), 0);
+    for record in records {
+        let BackupRecord::Event(next) = record else { break };
+        let endings = next.endings.iter().map(|(ending, _)| {
+            ending.group.len() + ending.dead.as_ref().map_or(0, |dead| dead.why.len()) + ENDING_BYTES
+        });
+        bytes += event_bytes(&next.event) + endings.sum::<usize>() + EVENT_BYTES;
+        if next.topic != first.topic || (bytes > BYTES_MAX && !events.is_empty()) {
+            break;
+        }
+        events.push(next);
+    }
+    events
+}
+
+fn restore_events(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    topic: &str,
+    events: &[&BackedUpEvent],
+) -> Step<()> {
+    let (known, now_ms) = (topics::get(cx, topic)?, cx.wall_ms()?);
+    let by_partition = cx.scope(|cx| {
+        let mut by_partition: BTreeMap<i32, (Partition, Vec<Prepared>)> = BTreeMap::new();
+        // The restored schedule plans its future occurrences again.
+        for record in events.iter().filter(|record| record.planned_by.is_empty() || record.due_ms <= now_ms) {
+            let key =
+                if record.planned_by.is_empty() { routing_key(&record.event) } else { &record.planned_by };
+            let partition = partition_of(cx, progress, &known, (record.partition_id, key))?;
+            by_partition
+                .entry(partition.id)
+                .or_insert_with(|| (partition, Vec::new()))
+                .1
+                .push(prepare(record, now_ms));
+        }
+        Ok(by_partition
+            .into_values()
+            .map(|(partition, events)| (partition, Arc::new(events)))
+            .collect::<Vec<_>>())
+    })?;
+    for (partition, events) in by_partition {
+        (*progress, _) = cx.repeat((progress.clone(), events), |cx, (progress, events)| {
+            *events = Arc::new(accept(cx, progress, &partition, events)?);
+            Ok(Next::again_if(!events.is_empty()))
+        })?;
+    }
+    Ok(())
+}
+
+fn prepare(record: &BackedUpEvent, now_ms: i64) -> Prepared {
+    let expires = match (record.ttl_ms, record.expires_ms) {
+        // An event that fell due since the backup gets no new time to live.
+        (Some(_), Some(at)) if record.due_ms <= now_ms => Some(Expires::At(at)),
+        (Some(ttl_ms), _) => Some(Expires::After(ttl_ms)),
+        (None, at) => at.map(Expires::At),
+    };
+    let event = NewEvent { due: Due::At(record.due_ms), expires, ..record.event.clone() };
+    let (endings, statuses) = record.endings.iter().cloned().unzip();
+    Prepared {
+        origin: (record.partition_id, record.offset),
+        event: RestoredEvent { event, endings },
+        statuses,
+    }
+}
+
+/// Restores events into a partition. Returns those whose id another restored event has taken, marked
+/// as allowed duplicates: both existed, so both are restored.
+fn accept(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    partition: &Partition,
+    prepared: &[Prepared],
+) -> Step<Vec<Prepared>> {
+    let events = prepared.iter().map(|one| (one.event.clone(), one.statuses.clone())).collect();
+    let restore = ExtendedCommand::Restore { topic: partition.topic_name(), events };
+    let plain = || EventsCommand::Restore {
+        topic: partition.topic_name(),
+        events: prepared.iter().map(|one| one.event.clone()).collect(),
+    };
+    let results = match topics::extended_or(cx, partition, &restore, plain)? {
+        EventsAnswer::Published(results) => results,
+        other => return Err(Refused::unexpected(&other).into()),
+    };
+    let mut again = Vec::new();
+    for (one, result) in prepared.iter().zip(results) {
+        match result {
+            Published::Accepted { offset, .. } => {
+                progress.origins.insert((partition.id, offset), one.origin);
+                progress.events += 1;
+            }
+            Published::Duplicate { offset }
+                if progress
+                    .origins
+                    .get(&(partition.id, offset))
+                    .is_some_and(|origin| *origin != one.origin) =>
+            {
+                let mut duplicate = one.clone();
+                duplicate.event.event.allow_duplicate = true;
+                again.push(duplicate);
+            }
+            // The backup lists it twice, or its recurring schedule has planned it again.
+            Published::Duplicate { .. } => {}
+            Published::Refused(Refusal::ExpiresTooEarly) => progress.expired += 1,
+            Published::Refused(why) => return Err(Refused::Invalid(error_text::of_refusal(&why)).into()),
+        }
+    }
+    Ok(again)
+}
+
+/// Restores message ids into their original partition. In a repartitioned topic an id's hash does not
+/// identify its partition, so every partition gets it.
+fn remember(
+    cx: &mut Context<'_>,
+    progress: &mut RestoreProgress,
+    (topic, partition_id): (&String, i32),
+    ids: &[(PastName, EventStatus)],
+) -> Step<()> {
+    let known = topics::get(cx, topic)?;
+    let partitions = if progress.repartitioned.contains_key(topic) {
+        cx.placement().partitions(&known)
+    } else {
+        vec![partition_of(cx, progress, &known, (partition_id, ""))?]
+    };
+    let remember = ExtendedCommand::Remember { topic: topic.clone(), names: ids.to_vec() };
+    let plain = || EventsCommand::Remember {
+        topic: topic.clone(),
+        names: ids.iter().map(|(past, _)| *past).collect(),
+    };
+    let counts =
+        cx.each(&partitions, |cx, partition| match topics::extended_or(cx, partition, &remember, plain)? {
+            EventsAnswer::Remembered(taken) => Ok(u64_of(taken.iter().flatten().count())),
+            other => Err(Refused::unexpected(&other).into()),
+        })?;
+    progress.ids += counts.iter().max().copied().unwrap_or_default();
+    Ok(())
+}
+
+/// Returns an event's original partition, or the partition of its key if the topic was repartitioned.
+fn partition_of(
+    cx: &Context<'_>,
+    progress: &RestoreProgress,
+    topic: &Arc<KnownTopic>,
+    (original_id, key): (i32, &str),
+) -> Result<Partition, Refused> {
+    if progress.repartitioned.contains_key(&topic.name) {
+        return Ok(cx.placement().partition_of(topic, key));
+    }
+    let position = u32::try_from(original_id).unwrap_or_default() % PARTITIONS_MAX;
+    let found = cx.placement().partitions(topic).into_iter().nth(usize_of(position));
+    found.ok_or_else(|| Refused::Invalid(format!("topic {} has no partition {position}", topic.name)))
+}
+
+/// The size of a batch, unless one event is larger. With [`EVENT_BYTES`], this also keeps the count
+/// within a command's limit.
+const BYTES_MAX: usize = 1 << 20;
+/// The overhead counted for each event.
+const EVENT_BYTES: usize = 256;
+/// The bytes of an ending beside its texts.
+const ENDING_BYTES: usize = 48;

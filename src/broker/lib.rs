@@ -1,0 +1,48 @@
+//! The broker: the event logic of a Chronon node, between the front ends and the replicated state
+//! machines. It is a pure state machine, which the server and the simulator both drive.
+//!
+//! ```text
+//! front end --Call--> Broker::step --Send--> nodes
+//!                          |  '------Post--> webhook receivers
+//!           <--Item, Respond
+//! ```
+//!
+//! A broker routes events to partitions, batches commands, sends them to each group's primary and
+//! reads from the local replica. On a primary's node it also plans recurring schedules, posts
+//! webhooks, compacts archives, reconciles topics and balances leadership. Its decisions take effect
+//! only through replicated commands, so it keeps no durable state of its own.
+//!
+//! | Layer | Modules |
+//! |---|---|
+//! | Interface | [`api`], [`io`], [`config`], [`report`], [`drain`] |
+//! | Calls | `calls`, `operations`, `jobs`, `publisher`, `consumer` |
+//! | Background work | `controllers` |
+//! | Procedures | `topics`, `cluster`, `recurrence` |
+//! | Foundation | `task`, `shared`, `router`, `scheduler` |
+//!
+//! This crate is internal and has no stable API. `docs/internals/broker.md` explains the design.
+
+pub mod api;
+mod batches;
+mod broker;
+mod calls;
+mod cluster;
+pub mod config;
+mod consumer;
+mod controllers;
+pub mod drain;
+pub mod io;
+mod jobs;
+mod operations;
+mod publisher;
+mod recurrence;
+pub mod report;
+mod router;
+mod scheduler;
+mod shared;
+mod task;
+mod topics;
+pub mod trace_context;
+mod units;
+
+pub use broker::{Broker, NoEventGroups};

@@ -1,0 +1,133 @@
+//! Administers a consumer group across all partitions of its topic.
+//!
+//! Each call is one command per partition. The commands are idempotent, so a call that fails halfway
+//! can be repeated.
+
+use std::sync::Arc;
+
+use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, GroupOptions, GroupView};
+
+use crate::api::{
+    AlterGroup, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,
+    SeekGroup, Sought, error_text,
+};
+use crate::task::{Catch, Context, Step};
+use crate::{consumer, topics};
+
+pub(crate) fn create(cx: &mut Context<'_>, CreateGroup { topic, group, options }: &CreateGroup) -> Step<()> {
+    let topic = topics::get(cx, topic)?;
+    let options = consumer::resolve_options(cx, &topic, group, options)?;
+    cx.each(&cx.placement().partitions(&topic), |cx, partition| make(cx, partition, group, &options))?;
+    Ok(())
+}
+
+pub(crate) fn alter(cx: &mut Context<'_>, AlterGroup { topic, group, change }: &AlterGroup) -> Step<()> {
+    let known = topics::existing(cx, topic)?;
+    check_no_endpoint(&known, group)?;
+    let partitions = everywhere(cx, &known, group)?;
+    let alter = EventsCommand::AlterGroup { topic: topic.clone(), group: group.clone(), change: *change };
+    cx.each(&partitions, |cx, partition| topics::command(cx, partition, &alter))?;
+    Ok(())
+}
+
+pub(crate) fn pause(cx: &mut Context<'_>, PauseGroup { topic, group, pauses }: &PauseGroup) -> Step<()> {
+    let known = topics::existing(cx, topic)?;
+    let partitions = everywhere(cx, &known, group)?;
+    let pause = EventsCommand::PauseGroup { topic: topic.clone(), group: group.clone(), pauses: *pauses };
+    cx.each(&partitions, |cx, partition| topics::command(cx, partition, &pause))?;
+    Ok(())
+}
+
+pub(crate) fn seek(cx: &mut Context<'_>, request: &SeekGroup) -> Step<Vec<Sought>> {
+    let SeekGroup { topic, group, to, partition_id } = request;
+    let known = topics::existing(cx, topic)?;
+    let mut partitions = everywhere(cx, &known, group)?;
+    if let Some(id) = *partition_id {
+        partitions = topics::some_partitions(cx, &known, id)?;
+    }
+    let seek = EventsCommand::Seek { topic: topic.clone(), group: group.clone(), to: *to };
+    let sought = cx.each(&partitions, |cx, partition| match topics::command(cx, partition, &seek)?.1 {
+        EventsAnswer::Sought { seq, closed } => Ok(Sought { partition_id: partition.shown_id, seq, closed }),
+        other => Err(Refused::unexpected(&other).into()),
+    })?;
+    Ok(sought.to_vec())
+}
+
+pub(crate) fn delete(
+    cx: &mut Context<'_>,
+    DeleteGroup { topic, group, force }: &DeleteGroup,
+) -> Step<DeletedGroup> {
+    let known = topics::existing(cx, topic)?;
+    check_no_endpoint(&known, group)?;
+    let views = views(cx, &known, group)?;
+    let members = views.iter().filter_map(|(_, view)| Some(view.as_ref()?.members)).max();
+    let members = members.ok_or_else(|| unknown(topic, group))?;
+    if members > 0 && !force {
+        // Check this before any partition deletes the group.
+        let error = EventsError::HasMembers { group: group.clone(), members };
+        return Err(Refused::Invalid(error_text::of_events(&error)).into());
+    }
+    let delete = EventsCommand::DeleteGroup { topic: topic.clone(), group: group.clone(), force: *force };
+    let mut deleted = DeletedGroup::default();
+    for (partition, _) in views.iter().filter(|(_, view)| view.is_some()) {
+        match topics::command(cx, partition, &delete).catch()? {
+            Ok((_, EventsAnswer::GroupDeleted { closed, dead })) => {
+                (deleted.closed, deleted.dead) = (deleted.closed + closed, deleted.dead + dead);
+            }
+            Ok((_, other)) => return Err(Refused::unexpected(&other).into()),
+            // A concurrent call deleted it first.
+            Err(Refused::NotFound(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(deleted)
+}
+
+/// Creates a group in one partition. If it exists there, it must have these options.
+pub(super) fn make(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    group: &str,
+    options: &GroupOptions,
+) -> Step<()> {
+    let (topic, group, options) = (partition.topic_name(), group.to_owned(), options.clone());
+    topics::command(cx, partition, &EventsCommand::MakeGroup { topic, group, options })?;
+    Ok(())
+}
+
+/// Returns a topic's partitions after creating the group in those that lack it, so that a call
+/// applies to all of them.
+fn everywhere(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Vec<Partition>> {
+    let views = views(cx, topic, group)?;
+    let first =
+        views.iter().find_map(|(_, view)| view.as_ref()).ok_or_else(|| unknown(&topic.name, group))?;
+    cx.each(&views, |cx, (partition, view)| match view {
+        Some(_) => Ok(()),
+        None => make(cx, partition, group, &first.options),
+    })?;
+    Ok(cx.placement().partitions(topic))
+}
+
+/// A topic's partitions, each with the group's state if it has the group.
+type Views = Arc<Vec<(Partition, Option<GroupView>)>>;
+
+fn views(cx: &mut Context<'_>, topic: &Arc<KnownTopic>, group: &str) -> Step<Views> {
+    cx.each(&cx.placement().partitions(topic), |cx, partition| {
+        Ok((partition.clone(), topics::group_view(cx, partition, group)?))
+    })
+}
+
+/// Rejects changes to an endpoint's consumer group, whose settings come from the endpoint.
+fn check_no_endpoint(topic: &KnownTopic, group: &str) -> Result<(), Refused> {
+    match topic.topic.endpoints.iter().find(|endpoint| endpoint.group() == group) {
+        Some(endpoint) => Err(Refused::Invalid(format!(
+            "consumer group {group} belongs to the topic's endpoint {}; change or remove the endpoint instead",
+            endpoint.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn unknown(topic: &str, group: &str) -> Refused {
+    Refused::NotFound(format!("topic {topic} has no consumer group {group}"))
+}

@@ -1,0 +1,240 @@
+//! Calls that act on all events of one message id: cancel, reschedule and replace.
+//!
+//! An event's ordering key chooses its partition, so the events of an id may be in any of them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronon_core::events::{
+    BATCH_MAX, Due, EventName, EventState, EventStatus, EventsAnswer, EventsCommand, EventsError, Expires,
+    ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, Published, Stored,
+};
+
+use super::page::Found;
+use crate::api::{
+    CallId, CancelEvents, GetScheduled, Partition, Receipt, Refused, ReplaceEvent, Replaced,
+    RescheduleEvents, Rescheduled, StoredEvent, error_text, routing_key,
+};
+use crate::task::{Catch, Context, Next, Step};
+use crate::topics;
+use crate::units::u64_of;
+
+/// The events of one id in all partitions of a topic.
+#[derive(Debug, Default)]
+pub(super) struct Named {
+    /// Scheduled events by due time, then unfinished ones, then the newest.
+    pub events: Vec<(Partition, FateReport)>,
+    /// True if a partition has more events of the id than it listed.
+    pub more: bool,
+    /// True if some of those are scheduled.
+    more_scheduled: bool,
+    under_other_keys: Vec<(Partition, Stored)>,
+}
+
+pub(crate) fn cancel(cx: &mut Context<'_>, CancelEvents { topic, event }: &CancelEvents) -> Step<u64> {
+    let named = known(cx, topic, event)?;
+    let cancelled =
+        cx.each(&named.partitions_with_scheduled(), |cx, partition| cancel_in(cx, partition, event))?;
+    Ok(cancelled.iter().find_map(|offsets| offsets.first().copied()).ok_or_else(|| named.not_scheduled())?)
+}
+
+pub(crate) fn reschedule(cx: &mut Context<'_>, request: &RescheduleEvents) -> Step<Rescheduled> {
+    let RescheduleEvents { topic, event, due } = request;
+    let named = known(cx, topic, event)?;
+    if named.more_scheduled {
+        return Err(Refused::Invalid(format!(
+            "too many scheduled events have the id {} to move them at once; cancel them and publish again",
+            event.message_id
+        ))
+        .into());
+    }
+    let mut moved = Vec::new();
+    for (partition, report) in named.events.iter().filter(|(_, report)| is_scheduled(report)) {
+        match cx.scope(|cx| reschedule_one(cx, (partition, report), event, *due)).catch()? {
+            Ok(one) => moved.push(one),
+            Err(Refused::Invalid(why)) if !moved.is_empty() => {
+                let count = moved.len();
+                let why = format!(
+                    "{count} of the events with this message id were rescheduled, and another was not: {why}"
+                );
+                return Err(Refused::Invalid(why).into());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(moved.first().copied().ok_or_else(|| named.not_scheduled())?)
+}
+
+pub(crate) fn replace(cx: &mut Context<'_>, ReplaceEvent { topic, event }: &ReplaceEvent) -> Step<Replaced> {
+    let known = topics::get(cx, topic)?;
+    let (partition, name) = (cx.placement().partition_of(&known, routing_key(event)), &event.name);
+    let named = find(cx, topic, name)?;
+    let with_scheduled = named.partitions_with_scheduled();
+    if name.partition_key.is_empty()
+        && with_scheduled.is_empty()
+        && let Some(key) = other_keys(cx, &named)?.first()
+    {
+        return Err(Refused::Invalid(format!(
+            "the id is scheduled under partition key {key:?}; to replace that event, give the new one the same \
+             meta partition_key"
+        ))
+        .into());
+    }
+    // A backup restores the event as it was logged, perhaps beside another event of its id.
+    let mut event = event.clone();
+    event.allow_duplicate = true;
+    let (published, mut count) =
+        match topics::extended(cx, &partition, &ExtendedCommand::Replace { topic: topic.clone(), event })? {
+            Some(ExtendedAnswer::Replaced { published, cancelled }) => (published, cancelled.len()),
+            Some(other) => return Err(Refused::unexpected(&other).into()),
+            None => return Err(Refused::Invalid(NEEDS_SCHEMA_2.to_owned()).into()),
+        };
+    let is_accepted = matches!(published, Published::Accepted { .. });
+    for other in with_scheduled.iter().filter(|other| is_accepted && other.id != partition.id) {
+        let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
+            Refused::Unavailable(format!(
+                "the new event is stored, but the event that it replaces may still be scheduled; retry: {error}"
+            ))
+        })?;
+        count += cancelled.len();
+    }
+    Ok(Replaced {
+        receipt: Receipt { partition_id: partition.shown_id, published, was_cancelled: false },
+        count,
+    })
+}
+
+pub(crate) fn get_scheduled(cx: &mut Context<'_>, call: CallId, request: &GetScheduled) -> Step<StoredEvent> {
+    let named = known(cx, &request.topic, &request.event)?;
+    let (partition, report) = &named.events[0];
+    let Some((due_ms, stored)) = report.view.open.filter(|_| is_scheduled(report)) else {
+        let id = &request.event.message_id;
+        let why = format!("event {id} is not scheduled any more; `chronon event show` shows its status");
+        return Err(Refused::NotFound(why).into());
+    };
+    Found { partition, offset: report.view.offset, due_ms, stored }.read_for(cx, call)
+}
+
+pub(super) fn find(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step<Arc<Named>> {
+    cx.scope(|cx| {
+        let known = topics::existing(cx, topic)?;
+        let query = FateQuery::Named { topic: topic.to_owned(), event: event.clone() };
+        let partitions = cx.placement().partitions(&known);
+        let views = cx.each(&partitions, |cx, partition| topics::fates(cx, partition, &query))?;
+        let mut named = Named::default();
+        for (partition, view) in partitions.iter().zip(views.iter()) {
+            let FateView::Named(here) = &**view else { continue };
+            named.more |= here.more;
+            named.more_scheduled |= here.more && here.events.iter().all(is_scheduled);
+            named.events.extend(here.events.iter().map(|report| (partition.clone(), report.clone())));
+            named.under_other_keys.extend(here.under_other_keys.iter().map(|at| (partition.clone(), *at)));
+        }
+        named.events.sort_by_key(|(_, report)| {
+            let due_ms = report.view.open.filter(|_| is_scheduled(report)).map(|(due_ms, _)| due_ms);
+            (due_ms.is_none(), due_ms, report.statuses.event.is_final(), Reverse(report.view.accepted_at))
+        });
+        Ok(Arc::new(named))
+    })
+}
+
+/// Like [`find`], but an unknown id is an error that says where else to look.
+pub(super) fn known(cx: &mut Context<'_>, topic: &str, event: &EventName) -> Step<Arc<Named>> {
+    let named = find(cx, topic, event)?;
+    if !named.events.is_empty() {
+        return Ok(named);
+    }
+    let unknown = error_text::of_events(&EventsError::UnknownEvent(event.message_id.clone()));
+    Err(Refused::NotFound(match other_keys(cx, &named)?.first() {
+        Some(key) => format!(
+            "{unknown}; one is scheduled under partition key {key:?}: pass it as partition_key (--partition-key)"
+        ),
+        None if event.partition_key.is_empty() => {
+            format!("{unknown}; if it was published with a partition_key, pass that too (--partition-key)")
+        }
+        None => unknown,
+    })
+    .into())
+}
+
+/// Returns the other partition keys under which the id is scheduled.
+pub(super) fn other_keys(cx: &mut Context<'_>, named: &Named) -> Step<Vec<String>> {
+    let some = &named.under_other_keys[..named.under_other_keys.len().min(DESCRIBED_MAX)];
+    let keys =
+        cx.each(some, |cx, (partition, stored)| Ok(cx.event(partition.group, *stored)?.name.partition_key))?;
+    Ok(keys.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+pub(crate) fn is_scheduled(report: &FateReport) -> bool {
+    report.statuses.event == EventStatus::Scheduled
+}
+
+/// Cancels the scheduled events of an id in one partition, and returns their offsets.
+fn cancel_in(cx: &mut Context<'_>, partition: &Partition, event: &EventName) -> Step<Arc<Vec<u64>>> {
+    let (topic, event) = (partition.topic_name(), event.clone());
+    let cancel = ExtendedCommand::Cancel { topic: topic.clone(), event: event.clone() };
+    let plain = EventsCommand::Cancel { topic, event };
+    let ((), cancelled) =
+        cx.collect((), |cx, (), cancelled| match topics::extended(cx, partition, &cancel)? {
+            Some(ExtendedAnswer::Cancelled(offsets)) => {
+                cancelled.extend(&offsets);
+                Ok(Next::again_if(u64_of(offsets.len()) >= BATCH_MAX))
+            }
+            Some(other) => Err(Refused::unexpected(&other).into()),
+            None => match topics::command(cx, partition, &plain)?.1 {
+                EventsAnswer::Cancelled { offset } => {
+                    cancelled.push(offset);
+                    Ok(Next::Done)
+                }
+                other => Err(Refused::unexpected(&other).into()),
+            },
+        })?;
+    Ok(cancelled)
+}
+
+fn reschedule_one(
+    cx: &mut Context<'_>,
+    (partition, report): (&Partition, &FateReport),
+    event: &EventName,
+    due: Due,
+) -> Step<Rescheduled> {
+    // Only the log knows whether the publisher gave a time to live or an expiry time.
+    let expires = match report.view.open {
+        Some((_, stored)) => cx.event(partition.group, stored)?.expires,
+        None => None,
+    };
+    let ttl_ms = if let Some(Expires::After(ttl_ms)) = expires { Some(ttl_ms) } else { None };
+    let (topic, offset) = (partition.topic_name(), report.view.offset);
+    let command = ExtendedCommand::Reschedule { topic, event: event.clone(), offset, due, ttl_ms };
+    let plain = || EventsCommand::Reschedule { topic: partition.topic_name(), event: event.clone(), due };
+    match topics::extended_or(cx, partition, &command, plain)? {
+        EventsAnswer::Rescheduled { offset, due_ms } => Ok(Rescheduled { offset, due_ms }),
+        other => Err(Refused::unexpected(&other).into()),
+    }
+}
+
+impl Named {
+    fn partitions_with_scheduled(&self) -> Vec<&Partition> {
+        let scheduled = self.events.iter().filter(|(_, report)| is_scheduled(report));
+        let mut partitions: Vec<&Partition> = scheduled.map(|(partition, _)| partition).collect();
+        partitions.sort_by_key(|partition| partition.id);
+        partitions.dedup_by_key(|partition| partition.id);
+        partitions
+    }
+
+    fn not_scheduled(&self) -> Refused {
+        let state = match self.events.first().map(|(_, report)| report.view.state) {
+            Some(EventState::Ready { .. }) => "ready",
+            Some(EventState::Settled) => "settled",
+            Some(EventState::Cancelled) => "cancelled",
+            Some(EventState::Expired { .. }) => "expired",
+            // It changed between the lookup and the command.
+            Some(EventState::Scheduled) | None => "ready or cancelled by now",
+        };
+        Refused::Invalid(EventsError::NotScheduled(state.to_owned()).to_string())
+    }
+}
+
+/// The events of one description. With 256 deliveries each, it stays below 4 MiB.
+pub(super) const DESCRIBED_MAX: usize = 16;
+const NEEDS_SCHEMA_2: &str = "replacing an event needs schema 2, which the cluster activates once every node has been upgraded and started; `chronon status` shows the nodes";

@@ -1,0 +1,289 @@
+//! Lists the events of a topic, one page at a time: scheduled ones by due time, or any by status.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use chronon_core::events::{
+    DeliveryState, EventStatus, EventsQuery, EventsView, FateQuery, FateView, KeptFrom, KeptView, Statuses,
+    Stored,
+};
+
+use super::page::{Found, PageSize, ROWS_MAX, row_limit};
+use crate::api::{CallId, ListEvents, ListScheduled, ListedEvent, Page, Partition, Refused, StoredEvent};
+use crate::task::{Context, Next, Step};
+use crate::topics;
+
+/// A listed event, before its payload has been read.
+struct Row {
+    mark: Mark,
+    seq: Option<u64>,
+    offset: u64,
+    due_ms: i64,
+    stored: Stored,
+    delivery: Option<(DeliveryState, EventStatus)>,
+}
+
+/// A row's position in its partition: its ready sequence number, or its due time and offset.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+struct Mark {
+    due_ms: i64,
+    number: u64,
+}
+
+/// The start of a page by status: after row `last` of the topic's partition at `index`.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+struct Cursor {
+    index: usize,
+    last: Option<Mark>,
+}
+
+/// The last event of a page by due time: its due time, partition and offset.
+type Last = (i64, i32, u64);
+
+pub(crate) fn scheduled(
+    cx: &mut Context<'_>,
+    call: CallId,
+    request: &ListScheduled,
+) -> Step<Page<StoredEvent>> {
+    let (limit, last) = (row_limit(request.limit, ROWS_MAX), read_last(&request.page)?);
+    let rows = cx.scope(|cx| {
+        let known = topics::existing(cx, &request.topic)?;
+        let partitions = cx.placement().partitions(&known);
+        let views = cx.each(&partitions, |cx, partition| {
+            let after = last.map(|last| behind(last, partition.id));
+            topics::view(cx, partition, EventsQuery::Scheduled { topic: request.topic.clone(), after })
+        })?;
+        let mut rows = Vec::new();
+        for (partition, view) in partitions.iter().zip(views.iter()) {
+            let EventsView::Scheduled(scheduled) = &**view else { continue };
+            rows.extend(scheduled.iter().map(|row| (partition.clone(), row.clone())));
+        }
+        rows.sort_by_key(|(partition, row)| (row.due_ms, partition.id, row.offset));
+        rows.truncate(limit);
+        Ok(Arc::new(rows))
+    })?;
+    let (_, events) = cx.collect(PageSize::default(), |cx, size, events| {
+        let Some((partition, row)) = rows.get(events.len()) else { return Ok(Next::Done) };
+        let found = Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored };
+        let Some(event) = size.add(cx, call, found, 0)? else { return Ok(Next::Done) };
+        events.push(event);
+        Ok(Next::Again)
+    })?;
+    // A partition lists a limited number at once, so more may follow a full page.
+    let last = events.last().filter(|_| rows.len() == limit || events.len() < rows.len());
+    let next = last.map(|last| format!("{}:{}:{}", last.due_ms, last.partition.id, last.offset));
+    Ok(Page { rows: events.to_vec(), next: next.unwrap_or_default() })
+}
+
+pub(crate) fn by_status(cx: &mut Context<'_>, call: CallId, request: &ListEvents) -> Step<Page<ListedEvent>> {
+    let (limit, start) = (row_limit(request.limit, ROWS_DEFAULT), Cursor::read(&request.page)?);
+    let known = topics::existing(cx, &request.topic)?;
+    let partitions = cx.placement().partitions(&known);
+    let ((cursor, ..), events) =
+        cx.collect((start, PageSize::default(), 0), |cx, (cursor, size, reads), events| {
+            let Some(partition) = partitions.get(cursor.index).filter(|_| *reads < READS_MAX) else {
+                return Ok(Next::Done);
+            };
+            *reads += 1;
+            let scanned = cx.scope(|cx| Ok(read_rows(cx, partition, request, cursor.last)?.map(Arc::new)))?;
+            let Some((rows, last_scanned)) = scanned.as_deref() else {
+                *cursor = Cursor { index: cursor.index + 1, last: None };
+                return Ok(Next::Again);
+            };
+            let room = limit - events.len();
+            let (grown, listed) = cx.collect(*size, |cx, size, listed| {
+                let Some(row) = rows.get(listed.len()).filter(|_| listed.len() < room) else {
+                    return Ok(Next::Done);
+                };
+                let found = Found { partition, offset: row.offset, due_ms: row.due_ms, stored: row.stored };
+                let extra_bytes =
+                    row.delivery.as_ref().map_or(0, |(state, _)| state_bytes(state) + request.group.len());
+                let Some(event) = size.add(cx, call, found, extra_bytes)? else { return Ok(Next::Done) };
+                listed.push(ListedEvent { event, seq: row.seq, delivery: row.delivery.clone() });
+                Ok(Next::Again)
+            })?;
+            *size = grown;
+            events.extend(listed.iter().cloned());
+            let is_cut = listed.len() < rows.len();
+            cursor.last = if is_cut {
+                rows[..listed.len()].last().map(|row| row.mark).or(cursor.last)
+            } else {
+                Some(*last_scanned)
+            };
+            Ok(Next::again_if(!is_cut && events.len() < limit))
+        })?;
+    let next = if cursor.index < partitions.len() { cursor.show() } else { String::new() };
+    Ok(Page { rows: events.to_vec(), next })
+}
+
+/// Reads the rows after `last` that have the status. Also returns the position of the last row
+/// scanned. Returns `None` at the end of the partition.
+fn read_rows(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    ListEvents { status, group, .. }: &ListEvents,
+    last: Option<Mark>,
+) -> Step<Option<(Vec<Row>, Mark)>> {
+    let (topic, from) = (partition.topic_name(), last.map_or(0, |mark| mark.number + 1));
+    let (view, statuses) = match status {
+        EventStatus::Scheduled => {
+            let after = last.map(|mark| (mark.due_ms, mark.number));
+            (topics::view(cx, partition, EventsQuery::Scheduled { topic, after })?, Vec::new())
+        }
+        EventStatus::Dead => (
+            topics::view(cx, partition, EventsQuery::Dead { topic, group: group.clone(), from })?,
+            Vec::new(),
+        ),
+        _ => {
+            let kept = EventsQuery::Kept { topic, group: group.clone(), from: KeptFrom::Seq(from) };
+            match &*topics::fates(cx, partition, &FateQuery::Rows(kept))? {
+                FateView::Rows(view, statuses) => (Arc::new(view.clone()), statuses.clone()),
+                _ => (Arc::new(EventsView::Unknown), Vec::new()),
+            }
+        }
+    };
+    let by_seq = |number| Mark { due_ms: 0, number };
+    let (rows, last_scanned): (Vec<Row>, _) = match &*view {
+        EventsView::Scheduled(rows) => {
+            let rows = rows.iter().map(|row| {
+                let mark = Mark { due_ms: row.due_ms, number: row.offset };
+                Row {
+                    mark,
+                    seq: None,
+                    offset: row.offset,
+                    due_ms: row.due_ms,
+                    stored: row.stored,
+                    delivery: None,
+                }
+            });
+            (rows.collect(), None)
+        }
+        EventsView::Dead(rows) => {
+            let rows = rows.iter().map(|row| {
+                let delivery = Some((DeliveryState::FailedTerminal(row.letter.clone()), EventStatus::Dead));
+                Row {
+                    mark: by_seq(row.seq),
+                    seq: Some(row.seq),
+                    offset: row.offset,
+                    due_ms: 0,
+                    stored: row.stored,
+                    delivery,
+                }
+            });
+            (rows.collect(), None)
+        }
+        EventsView::Kept { rows, .. } => {
+            let matching =
+                rows.iter().zip(&statuses).filter(|(row, statuses)| has_status(*status, row, statuses));
+            let matching = matching.map(|(row, statuses)| {
+                let delivery = row.delivery.clone().zip(statuses.deliveries.first().copied());
+                let KeptView { seq, offset, due_ms, stored, .. } = *row;
+                Row { mark: by_seq(seq), seq: Some(seq), offset, due_ms, stored, delivery }
+            });
+            (matching.collect(), rows.last().map(|row| by_seq(row.seq)))
+        }
+        // The partition has never been used, or does not have this group.
+        EventsView::Unknown if !group.is_empty() && topics::partition_view(cx, partition)?.is_some() => {
+            return Err(Refused::no_group(group).into());
+        }
+        _ => return Ok(None),
+    };
+    Ok(last_scanned.or(rows.last().map(|row| row.mark)).map(|mark| (rows, mark)))
+}
+
+/// Returns true if a retained event has a status: in the group that was named, or else over all
+/// groups.
+fn has_status(status: EventStatus, row: &KeptView, statuses: &Statuses) -> bool {
+    match status {
+        EventStatus::Ready => !row.ended,
+        _ => *statuses.deliveries.first().unwrap_or(&statuses.event) == status,
+    }
+}
+
+/// Returns an upper bound on the size of a delivery's description, without its group's name.
+fn state_bytes(state: &DeliveryState) -> usize {
+    /// The state's name, its numbers, and the longest fixed reason.
+    const FIXED_BYTES: usize = 160;
+    match state {
+        DeliveryState::FailedRetryable { why, .. } => FIXED_BYTES + why.len(),
+        DeliveryState::FailedTerminal(letter) => FIXED_BYTES + letter.why.len(),
+        _ => FIXED_BYTES,
+    }
+}
+
+impl Cursor {
+    fn read(text: &str) -> Result<Self, Refused> {
+        if text.is_empty() {
+            return Ok(Self::default());
+        }
+        let mut parts = text.split('.');
+        let mut read = || -> Option<Self> {
+            let index = parts.next()?.parse().ok()?;
+            let last = match parts.next() {
+                Some(due_ms) => Some(Mark {
+                    due_ms: due_ms.parse().ok()?,
+                    number: parts.next()?.parse().ok().filter(|number| *number < u64::MAX)?,
+                }),
+                None => None,
+            };
+            parts.next().is_none().then_some(Self { index, last })
+        };
+        read().ok_or_else(|| Refused::bad_page(text))
+    }
+
+    fn show(self) -> String {
+        match self.last {
+            Some(Mark { due_ms, number }) => format!("{}.{due_ms}.{number}", self.index),
+            None => self.index.to_string(),
+        }
+    }
+}
+
+fn read_last(page: &str) -> Result<Option<Last>, Refused> {
+    if page.is_empty() {
+        return Ok(None);
+    }
+    let mut parts = page.split(':');
+    let mut read =
+        || Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?));
+    read().filter(|_| parts.next().is_none()).map(Some).ok_or_else(|| Refused::bad_page(page))
+}
+
+/// Returns the position after which `partition` continues. Events with equal due times are ordered
+/// by partition id.
+fn behind((due_ms, of, offset): Last, partition: i32) -> (i64, u64) {
+    match partition.cmp(&of) {
+        Ordering::Less => (due_ms, u64::MAX),
+        Ordering::Equal => (due_ms, offset),
+        Ordering::Greater => (due_ms.saturating_sub(1), u64::MAX),
+    }
+}
+
+/// The default number of events in a page by status.
+const ROWS_DEFAULT: usize = 100;
+/// The number of partition queries for one page. The page then ends with what was found.
+const READS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::{Cursor, Mark, behind, read_last};
+
+    #[test]
+    fn a_page_token_reads_back_and_anything_else_is_refused() {
+        for last in [None, Some(Mark { due_ms: -5, number: 7 })] {
+            let cursor = Cursor { index: 2, last };
+            assert_eq!(Cursor::read(&cursor.show()), Ok(cursor));
+        }
+        for token in ["x", "1.2", "1.2.3.4", "-1", "0.0.18446744073709551615"] {
+            assert!(Cursor::read(token).is_err(), "{token}");
+        }
+        assert_eq!(read_last("5:1000:7"), Ok(Some((5, 1000, 7))));
+        assert!(["5", "5:1000", "5:1000:7:", "5:1000:-1"].iter().all(|token| read_last(token).is_err()));
+    }
+
+    #[test]
+    fn events_with_equal_due_times_continue_in_partition_order() {
+        let continued = [1000, 1001, 1002].map(|partition| behind((50, 1001, 7), partition));
+        assert_eq!(continued, [(50, u64::MAX), (50, 7), (49, u64::MAX)]);
+    }
+}

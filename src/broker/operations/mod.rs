@@ -1,0 +1,12 @@
+//! The procedures of the API's calls, by subject. `jobs` has the long-running ones.
+
+pub(crate) mod dead_letters;
+pub(crate) mod endpoints;
+pub(crate) mod fates;
+pub(crate) mod groups;
+pub(crate) mod ids;
+pub(crate) mod listing;
+pub(crate) mod page;
+pub(crate) mod partitions;
+pub(crate) mod schedules;
+pub(crate) mod topics;

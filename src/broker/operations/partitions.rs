@@ -1,0 +1,64 @@
+//! Calls that name a partition by its id alone: its state, and retention.
+
+use std::sync::Arc;
+
+use chronon_core::events::{BATCH_MAX, EventsAnswer, EventsCommand};
+
+use crate::api::{
+    DescribePartitions, Refused, Retained, RunRetention, SelectPartition, Selected, SelectedState,
+};
+use crate::task::{Context, Next, Step};
+use crate::topics;
+
+pub(crate) fn select(cx: &mut Context<'_>, request: &SelectPartition) -> Step<Selected> {
+    topics::select(cx, request.partition_id)
+}
+
+pub(crate) fn describe(cx: &mut Context<'_>, request: &DescribePartitions) -> Step<Vec<SelectedState>> {
+    let all = cx.scope(|cx| {
+        Ok(Arc::new(match request {
+            DescribePartitions::Id(id) => vec![topics::select(cx, *id)?],
+            DescribePartitions::Topic(topic) => topics::select_all(cx, Some(topic))?,
+            DescribePartitions::All => topics::select_all(cx, None)?,
+        }))
+    })?;
+    let states = cx.each(&all, |cx, selected| {
+        let counts = cx.each(&selected.partitions, |cx, partition| {
+            let view = topics::partition_view(cx, partition)?;
+            Ok(view.map_or((0, 0, 0), |view| (view.scheduled, view.ready, view.next_offset)))
+        })?;
+        Ok(SelectedState {
+            selected: selected.clone(),
+            scheduled: counts.iter().map(|(scheduled, ..)| scheduled).sum(),
+            ready: counts.iter().map(|(_, ready, _)| ready).sum(),
+            next_offset: counts.iter().map(|(.., next_offset)| *next_offset).max().unwrap_or_default(),
+        })
+    })?;
+    Ok(states.to_vec())
+}
+
+pub(crate) fn run_retention(cx: &mut Context<'_>, request: &RunRetention) -> Step<Retained> {
+    let RunRetention { partition_id, age, bytes, below } = *request;
+    let selected = cx.scope(|cx| topics::select(cx, partition_id).map(Arc::new))?;
+    if age.is_none() && bytes.is_none() && below.is_none() {
+        return Err(
+            Refused::Invalid("max_age_hours, max_size_bytes or min_offset is required".to_owned()).into()
+        );
+    }
+    if below.is_some() {
+        topics::at_most_one(&selected, "min_offset")?;
+    }
+    let (_, total) = cx.repeat((0, Retained::default()), |cx, (index, total)| {
+        let Some(partition) = selected.partitions.get(*index) else { return Ok(Next::Done) };
+        let retain = EventsCommand::Retain { topic: partition.topic_name(), age, bytes, below };
+        let (events, bytes) = match topics::command(cx, partition, &retain)?.1 {
+            EventsAnswer::Retained { events, bytes } => (events, bytes),
+            other => return Err(Refused::unexpected(&other).into()),
+        };
+        (total.events, total.bytes) = (total.events + events, total.bytes + bytes);
+        // One command deletes at most `BATCH_MAX` events.
+        *index += usize::from(events < BATCH_MAX);
+        Ok(Next::Again)
+    })?;
+    Ok(total)
+}

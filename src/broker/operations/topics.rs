@@ -1,0 +1,81 @@
+//! Creates, describes, alters, pauses and deletes topics.
+
+use std::sync::Arc;
+
+use chronon_core::catalog::CatalogCommand;
+use chronon_core::events::TopicConfig;
+
+use crate::api::{
+    AlterTopic, CreateTopic, DeleteTopic, DeletedCounts, DescribeTopics, KnownTopic, PartitionState,
+    PauseTopic, Refused, TopicState,
+};
+use crate::task::{Context, Step};
+use crate::topics;
+
+pub(crate) fn create(cx: &mut Context<'_>, request: &CreateTopic) -> Step<Arc<KnownTopic>> {
+    topics::create(cx, &request.topic, request.partitions, request.config.clone())
+}
+
+pub(crate) fn list(cx: &mut Context<'_>) -> Step<Vec<Arc<KnownTopic>>> {
+    Ok(topics::list(cx)?.to_vec())
+}
+
+pub(crate) fn describe(cx: &mut Context<'_>, request: &DescribeTopics) -> Step<Vec<TopicState>> {
+    let all = topics::named_or_all(cx, request.topic.as_deref())?;
+    let states = cx.each(&all, |cx, topic| {
+        let partitions = cx.each(&cx.placement().partitions(topic), |cx, partition| {
+            Ok(PartitionState { partition: partition.clone(), view: topics::partition_view(cx, partition)? })
+        })?;
+        Ok(TopicState { topic: Arc::clone(topic), partitions: partitions.to_vec() })
+    })?;
+    Ok(states.to_vec())
+}
+
+pub(crate) fn alter(cx: &mut Context<'_>, request: &AlterTopic) -> Step<Arc<KnownTopic>> {
+    let config = altered(&topics::existing(cx, &request.topic)?.topic.config, request)?;
+    change_everywhere(cx, &request.topic, &CatalogCommand::Alter { name: request.topic.clone(), config })
+}
+
+pub(crate) fn pause(
+    cx: &mut Context<'_>,
+    PauseTopic { topic, pauses }: &PauseTopic,
+) -> Step<Arc<KnownTopic>> {
+    change_everywhere(cx, topic, &CatalogCommand::Pause { name: topic.clone(), pauses: *pauses })
+}
+
+/// Deletes a topic. Lookups stop finding it as soon as the catalog has committed that.
+pub(crate) fn delete(cx: &mut Context<'_>, DeleteTopic { topic }: &DeleteTopic) -> Step<DeletedCounts> {
+    let deleted = topics::change(cx, topic, &CatalogCommand::Delete { name: topic.clone() })?;
+    topics::finish_deletion(cx, &deleted)
+}
+
+/// Changes the catalog and then each partition. If that is interrupted, the topic controller
+/// completes it.
+fn change_everywhere(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
+    let topic = topics::change(cx, name, command)?;
+    cx.each(&cx.placement().partitions(&topic), |cx, partition| topics::open(cx, &topic, partition.group))?;
+    Ok(topic)
+}
+
+fn altered(config: &TopicConfig, wanted: &AlterTopic) -> Result<TopicConfig, Refused> {
+    let most = TopicConfig::default().payload_bytes_max;
+    if let Some(max) = wanted.payload_bytes_max.filter(|max| !(1..=most).contains(max)) {
+        return Err(Refused::Invalid(format!("payload_bytes_max is {max}: it must be 1 to {most}")));
+    }
+    if wanted.dedup_ids_max == Some(0) {
+        return Err(Refused::Invalid("dedup_ids_max is 0: it must be 1 or more".to_owned()));
+    }
+    Ok(TopicConfig {
+        payload_bytes_max: wanted.payload_bytes_max.unwrap_or(config.payload_bytes_max),
+        dedup_window: wanted.dedup_window.unwrap_or(config.dedup_window),
+        dedup_ids_max: wanted.dedup_ids_max.unwrap_or(config.dedup_ids_max),
+        strict: wanted.strict.unwrap_or(config.strict),
+        pending_max: wanted.pending_max.unwrap_or(config.pending_max),
+        kept_max: wanted.kept_max.unwrap_or(config.kept_max),
+        dead_max: wanted.dead_max.unwrap_or(config.dead_max),
+        retain_age: wanted.retain_age.unwrap_or(config.retain_age),
+        retain_bytes: wanted.retain_bytes.unwrap_or(config.retain_bytes),
+        expires_unsettled: wanted.expires_unsettled.unwrap_or(config.expires_unsettled),
+        ..config.clone()
+    })
+}

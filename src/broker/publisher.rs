@@ -1,0 +1,326 @@
+//! Serves `Publish` and `PublishBatch`. Single events that arrive together, or while all of their
+//! group's sessions are busy, are combined into one command for each partition.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use chronon_core::events::NewEvent;
+use chronon_core::types::GroupId;
+
+use crate::api::{
+    CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, WhenFull, event_bytes,
+    routing_key,
+};
+use crate::batches::Batches;
+use crate::io::Effect;
+use crate::scheduler::{Outcome, Owner, Waiter};
+use crate::shared::Shared;
+use crate::task::{Catch, Tasks};
+use crate::topics::{self, PublishCommand};
+
+/// All publishes that are not answered yet.
+#[derive(Clone)]
+pub(crate) struct Publisher {
+    tasks: Tasks<Event>,
+    /// Single events that wait for the memory budget, in order of arrival.
+    overflow: VecDeque<(String, Single)>,
+    /// Single events whose topic is being looked up.
+    unrouted: BTreeMap<String, Vec<Single>>,
+    lanes: BTreeMap<GroupId, Lane>,
+    is_flush_due: bool,
+    /// The calls of each command in flight, and the bytes that they are charged.
+    commands: BTreeMap<u64, (Vec<CallId>, usize)>,
+    batches: BTreeMap<CallId, Batch>,
+}
+
+#[derive(Clone)]
+struct Single {
+    call: CallId,
+    event: NewEvent,
+    bytes: usize,
+}
+
+/// The single events for one consensus group.
+#[derive(Clone, Default)]
+struct Lane {
+    queues: BTreeMap<i32, (Partition, Batches<Single>)>,
+    /// The partitions that have a queue, in the order in which they are served.
+    turns: VecDeque<i32>,
+    in_flight: usize,
+}
+
+/// A `PublishBatch` call.
+#[derive(Clone)]
+struct Batch {
+    /// The events, until their topics are known.
+    events: Vec<(String, NewEvent)>,
+    results: Vec<Result<Receipt, String>>,
+    /// The indexes of the events of each partition that has not answered.
+    parts: BTreeMap<i32, Vec<usize>>,
+    failure: Option<Refused>,
+    bytes: usize,
+}
+
+type Found = Result<Arc<KnownTopic>, Refused>;
+
+#[derive(Clone)]
+enum Event {
+    Flush,
+    TopicFound(String, Found),
+    Published { command: u64, group: GroupId, receipts: Result<Vec<Receipt>, Refused> },
+    BatchTopicsFound(CallId, Result<BTreeMap<String, Found>, Refused>),
+    BatchPublished { call: CallId, partition: i32, receipts: Result<Vec<Receipt>, Refused> },
+}
+
+impl Publisher {
+    pub(crate) fn new() -> Self {
+        let (overflow, unrouted, lanes, commands, batches) = Default::default();
+        Self {
+            tasks: Tasks::new(Owner::Publisher),
+            overflow,
+            unrouted,
+            lanes,
+            is_flush_due: false,
+            commands,
+            batches,
+        }
+    }
+
+    pub(crate) fn publish(&mut self, shared: &mut Shared, call: CallId, request: Publish) {
+        let Publish { topic, event, when_full } = request;
+        let single = Single { call, bytes: event_bytes(&event) + CALL_BYTES, event };
+        if when_full == WhenFull::Wait && !self.overflow.is_empty() {
+            return self.overflow.push_back((topic, single));
+        }
+        match (shared.admit_publish(single.bytes), when_full) {
+            (Ok(()), _) => self.route(shared, topic, single),
+            (Err(_), WhenFull::Wait) => self.overflow.push_back((topic, single)),
+            (Err(full), WhenFull::Refuse) => respond(shared, call, Err(full)),
+        }
+    }
+
+    pub(crate) fn publish_batch(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        PublishBatch { events }: PublishBatch,
+    ) {
+        let bytes = events.iter().map(|(_, event)| event_bytes(event)).sum::<usize>() + CALL_BYTES;
+        if let Err(full) = shared.admit_publish(bytes) {
+            return respond(shared, call, Err(full));
+        }
+        let names: BTreeSet<&String> = events.iter().map(|(topic, _)| topic).collect();
+        let names: Vec<String> = names.into_iter().cloned().collect();
+        let batch = Batch { events, results: Vec::new(), parts: BTreeMap::new(), failure: None, bytes };
+        self.batches.insert(call, batch);
+        self.tasks.spawn(
+            shared,
+            move |cx| {
+                let found = cx.each(&names, |cx, name| match topics::get(cx, name).catch()? {
+                    // These concern only the events of that topic.
+                    found @ (Ok(_) | Err(Refused::Invalid(_) | Refused::NotFound(_))) => Ok(found),
+                    Err(other) => Err(other.into()),
+                })?;
+                Ok(names.iter().cloned().zip(found.iter().cloned()).collect())
+            },
+            move |found| Event::BatchTopicsFound(call, found),
+        );
+    }
+
+    pub(crate) fn resume(&mut self, shared: &mut Shared, waiter: Waiter, outcome: Outcome) {
+        match self.tasks.resume(shared, waiter, outcome) {
+            None => return,
+            Some(Event::Flush) => self.flush(shared),
+            Some(Event::TopicFound(name, found)) => {
+                for single in self.unrouted.remove(&name).into_iter().flatten() {
+                    match &found {
+                        Ok(topic) => self.enqueue(shared, topic, single),
+                        Err(error) => {
+                            shared.publish_bytes -= single.bytes;
+                            respond(shared, single.call, Err(error.clone()));
+                        }
+                    }
+                }
+            }
+            Some(Event::Published { command, group, receipts }) => {
+                self.on_published(shared, command, group, receipts)
+            }
+            Some(Event::BatchTopicsFound(call, found)) => self.send_batch(shared, call, found),
+            Some(Event::BatchPublished { call, partition, receipts }) => {
+                self.on_batch_published(shared, call, partition, receipts);
+            }
+        }
+        self.admit_overflow(shared);
+    }
+
+    /// Admits waiting events as far as the budget allows.
+    pub(crate) fn admit_overflow(&mut self, shared: &mut Shared) {
+        while let Some((topic, single)) =
+            self.overflow.pop_front_if(|(_, single)| shared.admit_publish(single.bytes).is_ok())
+        {
+            self.route(shared, topic, single);
+        }
+    }
+
+    fn route(&mut self, shared: &mut Shared, topic: String, single: Single) {
+        // Earlier events of the topic may still wait for its lookup, and must not be overtaken.
+        if let Some(waiting) = self.unrouted.get_mut(&topic) {
+            return waiting.push(single);
+        }
+        if let Some(known) = shared.catalog.get(&topic).cloned() {
+            return self.enqueue(shared, &known, single);
+        }
+        self.unrouted.insert(topic.clone(), vec![single]);
+        let name = topic.clone();
+        self.tasks.spawn(
+            shared,
+            move |cx| topics::get(cx, &name),
+            move |found| Event::TopicFound(topic.clone(), found),
+        );
+    }
+
+    fn enqueue(&mut self, shared: &mut Shared, topic: &Arc<KnownTopic>, single: Single) {
+        let partition = shared.placement.partition_of(topic, routing_key(&single.event));
+        let Lane { queues, turns, .. } = self.lanes.entry(partition.group).or_default();
+        let (_, queue) = queues.entry(partition.id).or_insert_with(|| {
+            turns.push_back(partition.id);
+            (partition, Batches::default())
+        });
+        let bytes = single.bytes - CALL_BYTES;
+        queue.push(single, bytes);
+        self.flush_soon(shared);
+    }
+
+    fn flush_soon(&mut self, shared: &mut Shared) {
+        if !std::mem::replace(&mut self.is_flush_due, true) {
+            self.tasks.timer(shared, shared.now(), Event::Flush);
+        }
+    }
+
+    /// Sends a command for each queue in turn, while its group has a free session.
+    fn flush(&mut self, shared: &mut Shared) {
+        self.is_flush_due = false;
+        let limits = shared.config.limits;
+        for (&group, lane) in &mut self.lanes {
+            while lane.in_flight < limits.sessions
+                && let Some(id) = lane.turns.pop_front()
+                && let Some((partition, mut queue)) = lane.queues.remove(&id)
+            {
+                let singles = queue.take(&limits);
+                if !queue.is_empty() {
+                    lane.queues.insert(id, (partition.clone(), queue));
+                    lane.turns.push_back(id);
+                }
+                let bytes = singles.iter().map(|single| single.bytes).sum();
+                let (calls, events) = singles.into_iter().map(|single| (single.call, single.event)).unzip();
+                let (command, commands) = (shared.scheduler.number(), PublishCommand::of(&partition, events));
+                self.commands.insert(command, (calls, bytes));
+                lane.in_flight += 1;
+                self.tasks.spawn(
+                    shared,
+                    move |cx| topics::publish(cx, &partition, &commands),
+                    move |receipts| Event::Published { command, group, receipts },
+                );
+            }
+        }
+    }
+
+    fn on_published(
+        &mut self,
+        shared: &mut Shared,
+        command: u64,
+        group: GroupId,
+        receipts: Result<Vec<Receipt>, Refused>,
+    ) {
+        let Some((calls, bytes)) = self.commands.remove(&command) else { return };
+        shared.publish_bytes -= bytes;
+        match receipts {
+            Ok(receipts) => {
+                for (call, receipt) in calls.into_iter().zip(receipts) {
+                    respond(shared, call, Ok(Response::Publish(receipt)));
+                }
+            }
+            Err(error) => calls.into_iter().for_each(|call| respond(shared, call, Err(error.clone()))),
+        }
+        let lane = self.lanes.entry(group).or_default();
+        lane.in_flight -= 1;
+        if !lane.turns.is_empty() {
+            self.flush_soon(shared);
+        }
+    }
+
+    /// Publishes to all partitions of a batch concurrently, since each waits for its own commit.
+    fn send_batch(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        found: Result<BTreeMap<String, Found>, Refused>,
+    ) {
+        let Some(batch) = self.batches.get_mut(&call) else { return };
+        let mut parts: BTreeMap<i32, (Partition, Vec<usize>, Vec<NewEvent>)> = BTreeMap::new();
+        match found {
+            Ok(found) => {
+                batch.results = vec![Err(String::new()); batch.events.len()];
+                for (index, (topic, event)) in std::mem::take(&mut batch.events).into_iter().enumerate() {
+                    match &found[&topic] {
+                        Ok(topic) => {
+                            let partition = shared.placement.partition_of(topic, routing_key(&event));
+                            let (_, indexes, events) = parts
+                                .entry(partition.id)
+                                .or_insert_with(|| (partition, Vec::new(), Vec::new()));
+                            indexes.push(index);
+                            events.push(event);
+                        }
+                        Err(error) => batch.results[index] = Err(error.to_string()),
+                    }
+                }
+            }
+            Err(error) => batch.failure = Some(error),
+        }
+        for (id, (partition, indexes, events)) in parts {
+            batch.parts.insert(id, indexes);
+            let commands = PublishCommand::of(&partition, events);
+            self.tasks.spawn(
+                shared,
+                move |cx| topics::publish(cx, &partition, &commands),
+                move |receipts| Event::BatchPublished { call, partition: id, receipts },
+            );
+        }
+        self.end_batch_if_done(shared, call);
+    }
+
+    fn on_batch_published(
+        &mut self,
+        shared: &mut Shared,
+        call: CallId,
+        partition: i32,
+        receipts: Result<Vec<Receipt>, Refused>,
+    ) {
+        let Some(batch) = self.batches.get_mut(&call) else { return };
+        let indexes = batch.parts.remove(&partition).into_iter().flatten();
+        match receipts {
+            Ok(receipts) => {
+                indexes.zip(receipts).for_each(|(index, receipt)| batch.results[index] = Ok(receipt))
+            }
+            Err(Refused::Invalid(why)) => indexes.for_each(|index| batch.results[index] = Err(why.clone())),
+            Err(other) => batch.failure = batch.failure.take().or(Some(other)),
+        }
+        self.end_batch_if_done(shared, call);
+    }
+
+    fn end_batch_if_done(&mut self, shared: &mut Shared, call: CallId) {
+        if self.batches.get(&call).is_some_and(|batch| batch.parts.is_empty())
+            && let Some(Batch { results, failure, bytes, .. }) = self.batches.remove(&call)
+        {
+            shared.publish_bytes -= bytes;
+            respond(shared, call, failure.map_or(Ok(Response::PublishBatch(results)), Err));
+        }
+    }
+}
+
+fn respond(shared: &mut Shared, call: CallId, result: Result<Response, Refused>) {
+    shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+}
+
+/// The memory that a waiting call takes beside its events.
+const CALL_BYTES: usize = 256;

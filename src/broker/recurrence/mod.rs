@@ -1,0 +1,140 @@
+//! Turns the rule of a recurring schedule into instants.
+//!
+//! ```text
+//! request --dialect--> Rule --fields--> Calendar (civil times) --timetable--> instants
+//! ```
+//!
+//! A stored rule never changes its meaning. [`check`] is stricter than [`instants`], and applies to
+//! new rules only. The caller looks up the time zone, because zone tables are files.
+
+mod calendar;
+mod dialect;
+mod fields;
+#[cfg(test)]
+mod tests;
+mod timetable;
+
+use chronon_core::events::{NAME_BYTES_MAX, Rule};
+use jiff::Timestamp;
+
+use self::calendar::Calendar;
+pub use self::timetable::Timetable;
+use crate::io::Zone;
+use crate::units::usize_of;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Builds the rule that a request asks for. An empty `cron` or `zone`, or a zero `every_ms`, counts
+/// as not given. The caller checks the fields of a cron rule with [`check`].
+///
+/// # Errors
+/// The zone contradicts the expression, or the request has no single rule.
+pub fn rule(cron: &str, zone: &str, every_ms: u64) -> Result<Rule, String> {
+    for (what, text) in [("cron expression", cron), ("time zone", zone)] {
+        if text.len() > usize_of(NAME_BYTES_MAX) {
+            return Err(format!("the {what} has {} bytes; the limit is {NAME_BYTES_MAX}", text.len()));
+        }
+    }
+    let (prefix, expression) = dialect::split_zone(cron);
+    let zone = match (prefix, zone.trim()) {
+        (None, "") => "UTC",
+        (None, zone) | (Some(zone), "") => zone,
+        (Some(prefix), zone) if prefix.eq_ignore_ascii_case(zone) => zone,
+        (Some(prefix), zone) => {
+            return Err(format!(
+                "cron expression {cron:?} names the time zone {prefix:?}, but the request names {zone:?}; \
+                 give the zone once"
+            ));
+        }
+    };
+    match (cron.is_empty(), every_ms) {
+        (true, 1..) => Ok(Rule::Every { ms: every_ms }),
+        (false, 0) => match dialect::interval_ms(expression).map_err(|why| unreadable(cron, &why))? {
+            Some(ms) if ms > 0 && ms.is_multiple_of(DAY_MS) && !zone.eq_ignore_ascii_case("UTC") => {
+                Err(format!(
+                    "{expression:?} is a fixed interval that starts at midnight UTC, so it cannot follow the time zone \
+                 {zone:?}; use fields, as in 0 9 * * *, or leave the zone out"
+                ))
+            }
+            Some(ms) => Ok(Rule::Every { ms }),
+            None => Ok(Rule::Cron { expression: expression.to_owned(), zone: zone.to_owned() }),
+        },
+        (true, 0) => Err("either cron or every_ms is required".to_owned()),
+        (false, 1..) => Err("either cron or every_ms is required, not both".to_owned()),
+    }
+}
+
+/// Checks a new rule: it must have one meaning only, and an instant after `now_ms`.
+///
+/// # Errors
+/// The cause and the remedy, for the user.
+pub fn check(rule: &Rule, zone: &Zone, now_ms: i64) -> Result<(), String> {
+    zone.as_ref()?;
+    let Rule::Cron { expression, .. } = rule else { return Ok(()) };
+    dialect::fields(expression).map_err(|why| unreadable(expression, &why))?;
+    if instants(rule, zone, now_ms, 1)?.is_empty() {
+        return Err(format!(
+            "cron expression {expression:?} never fires: no future date and time matches all its fields; \
+             check the day, the month and the year"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns true if two rules differ in blanks and letter case at most.
+pub fn is_same(a: &Rule, b: &Rule) -> bool {
+    let plain = |rule: &Rule| match rule {
+        Rule::Cron { expression, zone } => Rule::Cron {
+            expression: expression.split_whitespace().collect::<Vec<_>>().join(" ").to_uppercase(),
+            zone: zone.to_uppercase(),
+        },
+        Rule::Every { ms } => Rule::Every { ms: *ms },
+    };
+    plain(a) == plain(b)
+}
+
+/// Returns the next `count` instants after `after_ms`, in milliseconds since the Unix epoch, or
+/// fewer if the rule ends.
+///
+/// # Errors
+/// This node cannot read the expression or does not know the zone.
+pub fn instants(rule: &Rule, zone: &Zone, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
+    match rule {
+        Rule::Every { ms } => {
+            let step = i64::try_from(*ms).unwrap_or(i64::MAX).max(1);
+            let multiples =
+                (after_ms.div_euclid(step)..i64::MAX).map_while(|nth| (nth + 1).checked_mul(step));
+            Ok(multiples.take(count).collect())
+        }
+        Rule::Cron { expression, .. } => {
+            Ok(Timetable::new(expression, zone.clone()?)?.after(after_ms).take(count).collect())
+        }
+    }
+}
+
+/// Returns the name of the zone in which a stored rule is evaluated.
+pub fn zone_name(rule: &Rule) -> &str {
+    match rule {
+        // Earlier releases stored this placeholder and treated it as UTC. New rules cannot name it.
+        Rule::Cron { zone, .. } if !zone.eq_ignore_ascii_case("Etc/Unknown") => zone,
+        Rule::Cron { .. } | Rule::Every { .. } => "UTC",
+    }
+}
+
+/// Formats an instant as it appears in the name of an occurrence.
+pub fn label(at_ms: i64) -> String {
+    Timestamp::from_millisecond(at_ms).map_or_else(|_| at_ms.to_string(), |at| at.to_string())
+}
+
+/// Reads a stored expression.
+///
+/// Earlier releases stored whatever croner accepts, so croner's own reading comes first. [`check`]
+/// refuses every expression that [`fields`] would read differently.
+fn calendar(expression: &str) -> Result<Calendar, String> {
+    let translated = || dialect::fields(expression).and_then(|fields| fields.calendar());
+    Calendar::parse(expression).or_else(|_| translated()).map_err(|why| unreadable(expression, &why))
+}
+
+fn unreadable(expression: &str, why: &str) -> String {
+    format!("cron expression {expression:?} cannot be read: {why}")
+}

@@ -1,0 +1,104 @@
+//! Observations that a broker emits for logs and metrics. No decision depends on them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::{PartitionView, Published};
+use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
+use chronon_status::EndpointReport;
+
+use crate::api::{Partition, Refused};
+use crate::trace_context::Traced;
+
+/// An observation.
+#[derive(Clone, Debug)]
+pub enum Report {
+    /// A background action failed. The broker retries it, or a timeout has the same effect.
+    Retrying { action: &'static str, error: Refused },
+    /// The number of consumer-group members at this broker has changed by this much.
+    Members(i64),
+    /// An event was handed to a consumer or an endpoint, `late` after it was due and accepted.
+    Delivered { attempt: u32, late: Duration },
+    /// An event of a sampled trace was published.
+    TracedPublish { traced: Box<Traced>, partition: Partition, published: Published },
+    /// An event of a sampled trace was delivered.
+    TracedDelivery { traced: Box<Traced>, partition: Partition, group: String, attempt: u32 },
+    /// Claimed events that the worker did not get could not be released. They stay open until their
+    /// leases end.
+    ClaimLeftOpen { partition: i32, error: Refused },
+    /// A consumer could not keep up with its leases, so it now gets at most `window` deliveries.
+    SlowConsumer { topic: String, group: String, window: usize },
+    /// A webhook request or a forward has ended: `done`, `refused` or `failed`.
+    Posted { result: &'static str },
+    /// The circuit breakers of the endpoints that this broker serves.
+    Endpoints(Vec<EndpointReport>),
+    /// The state of an endpoint has changed.
+    Endpoint { topic: String, endpoint: String, change: EndpointChange },
+    /// The partitions of the local replicas.
+    Survey(Vec<GroupSurvey>),
+    /// A partition had an older configuration than the catalog, and now has this revision.
+    PartitionReconciled { topic: String, group: GroupId, revision: u64 },
+    /// Schema 2 was activated.
+    SchemaActivated { group: GroupId, op: Op },
+    /// The balancer has transferred the leadership of a group.
+    LeaderMoved { group: GroupId, to: NodeId },
+    /// Compaction has moved `events` and dropped `ended` settled ones, so nothing refers to the log
+    /// below `below`.
+    Compacted { group: GroupId, below: Op, events: usize, ended: usize, reason: CompactionReason },
+    /// Something about a recurring schedule needs an operator's attention.
+    Schedule { topic: String, schedule: String, notice: ScheduleNotice },
+}
+
+/// A change of an endpoint's state.
+#[derive(Clone, Debug)]
+pub enum EndpointChange {
+    /// The circuit breaker has opened for this time.
+    BreakerOpened(Duration),
+    BreakerClosed,
+    /// The receiver sent `Retry-After` with this time.
+    Resting(Duration),
+    /// The receiver answered 410 Gone, so the endpoint's consumer group was paused.
+    Paused {
+        why: String,
+    },
+    /// The endpoint's member failed in one partition, and is restarted.
+    Failed(Refused),
+}
+
+/// The partitions in the local replica of one consensus group.
+#[derive(Clone, Debug)]
+pub struct GroupSurvey {
+    pub group: GroupId,
+    /// The time of the group's next timer.
+    pub next_alarm: Option<Timestamp>,
+    /// The partitions, by topic.
+    pub partitions: Arc<Vec<(String, PartitionView)>>,
+}
+
+/// The cause of a compaction.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum CompactionReason {
+    /// The archive exceeds its configured length.
+    Overlong,
+    /// A few events pin many chunks.
+    Sparse,
+    /// The group refuses commands for lack of space.
+    DiskFull,
+    /// It has done so for several rounds.
+    DiskStillFull,
+}
+
+/// A notice about a recurring schedule.
+#[derive(Clone, Debug)]
+pub enum ScheduleNotice {
+    /// The partition refused `count` occurrences, which will not fire.
+    OccurrencesRefused { count: usize, why: String },
+    /// A plan that no longer matched the rule was replaced.
+    PlanReplaced,
+    /// Such a plan could not be replaced.
+    PlanNotReplaced(Refused),
+    /// This node cannot evaluate the rule.
+    RuleUnreadable(String),
+    /// A client declared the stored rule again, which would be refused for a new schedule.
+    RuleKept(String),
+}

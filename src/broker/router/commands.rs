@@ -1,0 +1,253 @@
+//! Executes commands exactly once, through a pool of client sessions for each group.
+//!
+//! A session has one command in flight, and every retry repeats its request number, so the group
+//! executes the command at most once. A session whose command has an unknown outcome is dropped.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use chronon_core::kernel::{Command, Outcome as Executed};
+use chronon_core::node::{Answer, Request};
+use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op, RequestNumber, SessionId};
+
+use super::{Job, Router, Silence, describe};
+use crate::io::{NodeReply, NodeRequest};
+use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
+
+/// The client sessions of one group, and the commands that wait for one.
+#[derive(Clone, Debug)]
+pub(super) struct SessionPool {
+    idle: Vec<Session>,
+    busy: usize,
+    queue: VecDeque<Queued>,
+    /// The last known primary.
+    primary: NodeId,
+}
+
+#[derive(Clone, Debug)]
+struct Queued {
+    waiter: Waiter,
+    body: Blob,
+    until: Duration,
+}
+
+#[derive(Clone, Debug)]
+struct Session {
+    client: ClientId,
+    /// `None` until the session is registered.
+    id: Option<SessionId>,
+    /// The number of its last executed command.
+    number: RequestNumber,
+}
+
+/// A command that has a session.
+#[derive(Clone, Debug)]
+pub(super) struct CommandJob {
+    waiter: Waiter,
+    group: GroupId,
+    body: Blob,
+    session: Session,
+    began: Duration,
+    /// The reason why the last attempt failed.
+    why: String,
+    /// True once an attempt of the command itself has gone unanswered. It may have been
+    /// executed all the same.
+    is_in_doubt: bool,
+}
+
+impl SessionPool {
+    pub(super) fn new(primary: NodeId) -> Self {
+        Self { idle: Vec::new(), busy: 0, queue: VecDeque::new(), primary }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.queue.front().map(|queued| queued.until)
+    }
+}
+
+impl Session {
+    fn new(scheduler: &mut Scheduler) -> Self {
+        Self { client: ClientId::new(scheduler.random_id()), id: None, number: RequestNumber::default() }
+    }
+}
+
+impl Router {
+    /// Executes a command. Commands get their sessions in the order of these calls.
+    pub(crate) fn command(&mut self, scheduler: &mut Scheduler, waiter: Waiter, group: GroupId, body: Blob) {
+        let Some(pool) = self.pools.get_mut(&group) else {
+            let why = format!(
+                "group {group} does not exist in this cluster; `chronon status` lists the consensus groups"
+            );
+            return scheduler.wake(waiter, Outcome::Answered(Err(Failure::Unavailable(why))));
+        };
+        pool.queue.push_back(Queued { waiter, body, until: scheduler.now + self.config.timeouts.request });
+        self.start_command(scheduler, group);
+    }
+
+    fn start_command(&mut self, scheduler: &mut Scheduler, group: GroupId) {
+        let sessions_max = self.config.limits.sessions;
+        let pool = self.pool(group);
+        if pool.busy >= sessions_max {
+            return;
+        }
+        let Some(Queued { waiter, body, .. }) = pool.queue.pop_front() else { return };
+        pool.busy += 1;
+        let session = pool.idle.pop().unwrap_or_else(|| Session::new(scheduler));
+        let (began, why) = (scheduler.now, String::new());
+        let job = CommandJob { waiter, group, body, session, began, why, is_in_doubt: false };
+        self.attempt_command(scheduler, job);
+    }
+
+    pub(super) fn attempt_command(&mut self, scheduler: &mut Scheduler, mut job: CommandJob) {
+        if scheduler.now >= job.began + self.config.timeouts.request {
+            let why = std::mem::take(&mut job.why);
+            return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
+        }
+        let Session { client, id, number } = job.session;
+        let command = match id {
+            None => Command::register(client),
+            Some(session) => Command { client, session, number: number.next(), body: job.body.clone() },
+        };
+        let (primary, request) = (self.pool(job.group).primary, Request { group: job.group, command });
+        self.send(scheduler, primary, NodeRequest::Command(request), Duration::ZERO, Job::Command(job));
+    }
+
+    pub(super) fn on_command_reply(
+        &mut self,
+        scheduler: &mut Scheduler,
+        mut job: CommandJob,
+        node: NodeId,
+        reply: Result<NodeReply, Silence>,
+    ) {
+        let group = job.group;
+        job.is_in_doubt |= job.session.id.is_some() && reply.is_err();
+        let answer = match reply {
+            Ok(NodeReply::Answer(answer)) => answer,
+            other => {
+                let has_waited = matches!(other, Err(Silence::TimedOut));
+                job.why = describe(node, other);
+                self.try_next_node(group, node);
+                return if has_waited {
+                    self.attempt_command(scheduler, job)
+                } else {
+                    self.pause(scheduler, Job::Command(job))
+                };
+            }
+        };
+        // These conditions tend to last, so fail before the client's own timeout hides the cause.
+        let has_lasted = scheduler.now > job.began + PERSISTENT_ERROR_WAIT;
+        job.why = match answer {
+            Answer::Committed { op, outcome } => return self.on_committed(scheduler, job, op, outcome),
+            Answer::TooLong { max } => {
+                let why = format!("the command exceeds the limit of {max} bytes; send less in one request");
+                return self.end_command(scheduler, job, Err(Failure::TooLong(why)));
+            }
+            Answer::Full if has_lasted => {
+                let failure = if job.is_in_doubt { Failure::Unavailable } else { Failure::Overloaded };
+                return self.end_command(scheduler, job, Err(failure(NO_SPACE.to_owned())));
+            }
+            Answer::NoTime if has_lasted => {
+                let why = chronon_status::CLOCKS_DISAGREE.to_owned();
+                return self.end_command(scheduler, job, Err(Failure::Unavailable(why)));
+            }
+            Answer::NotPrimary { primary, .. } if primary != node && self.nodes.contains(&primary) => {
+                // Two nodes may name each other during a view change, so only the first redirect is
+                // followed without a pause.
+                let is_first = job.why.is_empty();
+                job.why = format!("node {primary} leads group {group}");
+                self.pool(group).primary = primary;
+                return if is_first {
+                    self.attempt_command(scheduler, job)
+                } else {
+                    self.pause(scheduler, Job::Command(job))
+                };
+            }
+            Answer::NotPrimary { primary, .. } => {
+                self.try_next_node(group, node);
+                if primary == node {
+                    format!(
+                        "group {group} has no primary; electing one needs a majority of its voters to be running"
+                    )
+                } else {
+                    format!(
+                        "node {primary} leads group {group}, but node {} does not know its request address yet",
+                        self.config.node
+                    )
+                }
+            }
+            Answer::Busy => format!("node {node} is busy, or has just started"),
+            other => format!("node {node} answered {other:?}"),
+        };
+        // A node that stays busy may be outside the group, or unable to recover.
+        if has_lasted {
+            self.try_next_node(group, node);
+        }
+        self.pause(scheduler, Job::Command(job));
+    }
+
+    fn on_committed(&mut self, scheduler: &mut Scheduler, mut job: CommandJob, op: Op, executed: Executed) {
+        let result = match (job.session.id, executed) {
+            (None, Executed::Registered { session }) => {
+                job.session.id = Some(session);
+                return self.attempt_command(scheduler, job);
+            }
+            (Some(_), Executed::Done(answer)) => Ok((op, answer)),
+            (Some(_), Executed::Refused(error)) => Err(Failure::Refused(error)),
+            // An earlier attempt may have been executed before the session was evicted.
+            (Some(_), Executed::Evicted) if job.is_in_doubt => Err(Failure::Unavailable(format!(
+                "group {} has evicted the client session, so the outcome of the command is unknown",
+                job.group
+            ))),
+            (Some(_), Executed::Evicted) => {
+                job.session = Session::new(scheduler);
+                return self.attempt_command(scheduler, job);
+            }
+            (_, other) => Err(Failure::Unavailable(format!("group {} answered {other:?}", job.group))),
+        };
+        self.end_command(scheduler, job, result);
+    }
+
+    fn end_command(
+        &mut self,
+        scheduler: &mut Scheduler,
+        job: CommandJob,
+        result: Result<(Op, Blob), Failure>,
+    ) {
+        let CommandJob { waiter, group, session, .. } = job;
+        let pool = self.pool(group);
+        pool.busy -= 1;
+        if matches!(result, Ok(_) | Err(Failure::Refused(_))) {
+            pool.idle.push(Session { number: session.number.next(), ..session });
+        }
+        scheduler.wake(waiter, Outcome::Answered(result));
+        self.start_command(scheduler, group);
+    }
+
+    pub(super) fn expire_queued_commands(&mut self, scheduler: &mut Scheduler) {
+        let now = scheduler.now;
+        for (group, pool) in &mut self.pools {
+            while let Some(Queued { waiter, .. }) = pool.queue.pop_front_if(|queued| queued.until <= now) {
+                let why = format!(
+                    "group {group} is overloaded: the command timed out in the queue; try again later"
+                );
+                scheduler.wake(waiter, Outcome::Answered(Err(Failure::Overloaded(why))));
+            }
+        }
+    }
+
+    /// Gives up on `node` as the group's primary, unless another command has already done so.
+    fn try_next_node(&mut self, group: GroupId, node: NodeId) {
+        let next = self.nodes.iter().find(|next| **next > node).or(self.nodes.first()).copied();
+        let pool = self.pool(group);
+        if pool.primary == node {
+            pool.primary = next.unwrap_or(node);
+        }
+    }
+
+    fn pool(&mut self, group: GroupId) -> &mut SessionPool {
+        self.pools.get_mut(&group).expect("a command is queued only for a known group")
+    }
+}
+
+const PERSISTENT_ERROR_WAIT: Duration = Duration::from_secs(1);
+const NO_SPACE: &str = "no space is left on the nodes' disks; requests are rejected until space is freed";

@@ -1,0 +1,99 @@
+//! Sends queries and long polls to the local replicas.
+
+use std::time::Duration;
+
+use chronon_core::node::{About, Freshness, Query, QueryAnswer};
+use chronon_core::types::{Blob, GroupId, Op};
+
+use super::{Job, Router, Silence, describe};
+use crate::api::Refused;
+use crate::io::{NodeReply, NodeRequest};
+use crate::scheduler::{Failure, Outcome, Scheduler, Waiter};
+use crate::units::{duration, nanos};
+
+/// A query in progress.
+#[derive(Clone, Debug)]
+pub(super) struct QueryJob {
+    /// `None` for a shared long poll.
+    waiter: Option<Waiter>,
+    group: GroupId,
+    body: Blob,
+    freshness: Freshness,
+    until: Duration,
+}
+
+impl Router {
+    /// Queries the local replica of a group.
+    pub(crate) fn query(
+        &mut self,
+        scheduler: &mut Scheduler,
+        waiter: Waiter,
+        group: GroupId,
+        body: Blob,
+        freshness: Freshness,
+    ) {
+        let until = scheduler.now + self.config.timeouts.request;
+        self.attempt_query(scheduler, QueryJob { waiter: Some(waiter), group, body, freshness, until });
+    }
+
+    /// Wakes `waiter` when a long poll ends for any reason. All tasks that wait for the same query
+    /// share one poll at the node.
+    pub(crate) fn share_long_poll(
+        &mut self,
+        scheduler: &mut Scheduler,
+        waiter: Waiter,
+        group: GroupId,
+        body: Blob,
+    ) -> Result<(), Refused> {
+        let key = (group, body.as_slice().to_vec());
+        if let Some(waiters) = self.shared_polls.get_mut(&key) {
+            waiters.push(waiter);
+            return Ok(());
+        }
+        let max = self.config.limits.long_polls;
+        if self.shared_polls.len() >= max {
+            return Err(Refused::at_limit(max, "long-polled consumer groups"));
+        }
+        self.shared_polls.insert(key, vec![waiter]);
+        let freshness = Freshness::Awaited { patience: nanos(self.config.timeouts.long_poll) };
+        let until = scheduler.now + self.config.timeouts.request;
+        self.attempt_query(scheduler, QueryJob { waiter: None, group, body, freshness, until });
+        Ok(())
+    }
+
+    pub(super) fn attempt_query(&mut self, scheduler: &mut Scheduler, job: QueryJob) {
+        let QueryJob { group, freshness, .. } = job;
+        let held = match freshness {
+            Freshness::Awaited { patience } => duration(patience),
+            Freshness::Linearizable | Freshness::Stale => Duration::ZERO,
+        };
+        // The driver matches the answer by the request's id, so the number is unused.
+        let query = Query { number: 0, group, about: About::State, body: job.body.clone(), freshness };
+        self.send(scheduler, self.config.node, NodeRequest::Query(query), held, Job::Query(job));
+    }
+
+    pub(super) fn on_query_reply(
+        &mut self,
+        scheduler: &mut Scheduler,
+        job: QueryJob,
+        reply: Result<NodeReply, Silence>,
+    ) {
+        let result = match reply {
+            Ok(NodeReply::Query(QueryAnswer::State { op, body })) => Ok((op, body)),
+            Ok(NodeReply::Query(QueryAnswer::TooLong { max })) => Err(Failure::TooLong(format!(
+                "the answer is longer than {max} bytes; ask for less at a time"
+            ))),
+            _ if scheduler.now < job.until => return self.pause(scheduler, Job::Query(job)),
+            other => Err(Failure::Unavailable(describe(self.config.node, other))),
+        };
+        self.end_query(scheduler, &job, result);
+    }
+
+    fn end_query(&mut self, scheduler: &mut Scheduler, job: &QueryJob, result: Result<(Op, Blob), Failure>) {
+        if let Some(waiter) = job.waiter {
+            return scheduler.wake(waiter, Outcome::Answered(result));
+        }
+        let waiters = self.shared_polls.remove(&(job.group, job.body.as_slice().to_vec()));
+        waiters.into_iter().flatten().for_each(|waiter| scheduler.wake(waiter, Outcome::Woken));
+    }
+}

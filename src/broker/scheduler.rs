@@ -1,0 +1,145 @@
+//! The broker's clock, timers and queue of tasks that can continue.
+//!
+//! A task waits for one thing at a time. Each wait has its own [`Waiter`], so a task can register
+//! with several sources, and every outcome after the first is ignored.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::node::Answer;
+use chronon_core::types::{Blob, Entry, Hash, NodeId, Now, Op};
+use chronon_status::StatusReport;
+
+use crate::io::{Effect, Zone};
+use crate::report::Report;
+
+/// The time of the current step, its effects, and everything that waits for time to pass.
+#[derive(Clone, Debug)]
+pub(crate) struct Scheduler {
+    /// The monotonic time.
+    pub now: Duration,
+    /// The time since the Unix epoch by this machine's clock, which may be wrong.
+    pub wall: Duration,
+    pub effects: Vec<Effect>,
+    pub ready: VecDeque<(Waiter, Outcome)>,
+    timers: BTreeSet<(Duration, Waiter)>,
+    entropy: [u8; 32],
+    last_number: u64,
+}
+
+/// One wait of one task.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
+pub(crate) struct Waiter {
+    pub owner: Owner,
+    pub task: u64,
+    /// The number of the task's earlier waits.
+    pub turn: u64,
+}
+
+/// The part of the broker that owns a task.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
+pub(crate) enum Owner {
+    Calls,
+    Publisher,
+    Subscriptions,
+    SubscriptionFeeds,
+    SubscriptionSettler,
+    Endpoints,
+    EndpointFeeds,
+    EndpointSettler,
+    Forwarder,
+    Controllers,
+}
+
+/// The end of a wait.
+#[derive(Clone, Debug)]
+pub(crate) enum Outcome {
+    /// The task starts, its timer has fired, or the condition that it waits for may hold.
+    Woken,
+    /// The op and the application's answer for a command or query.
+    Answered(Result<(Op, Blob), Failure>),
+    Entries(Result<Arc<Vec<Entry>>, Failure>),
+    Statuses(Statuses),
+    Admin(Result<Answer, String>),
+    Zone(Zone),
+}
+
+/// The status of every node; `None` for one that did not answer in time.
+pub(crate) type Statuses = Arc<BTreeMap<NodeId, Option<StatusReport>>>;
+
+/// The reason why a request to the cluster failed.
+#[derive(Clone, Debug)]
+pub(crate) enum Failure {
+    /// The application rejected it. Holds an encoded `BuiltinError`.
+    Refused(Blob),
+    /// The cluster is unavailable. The request may or may not have been executed.
+    Unavailable(String),
+    /// The request or its answer exceeds a size limit.
+    TooLong(String),
+    /// The cluster is overloaded or out of disk space. The request was not executed.
+    Overloaded(String),
+}
+
+impl Scheduler {
+    pub(crate) fn new(entropy: [u8; 32]) -> Self {
+        let (now, wall) = (Duration::ZERO, Duration::ZERO);
+        let (effects, ready, timers) = Default::default();
+        Self { now, wall, effects, ready, timers, entropy, last_number: 0 }
+    }
+
+    pub(crate) fn set_time(&mut self, now: Now) {
+        self.now = Duration::from_nanos(now.monotonic.as_nanos());
+        self.wall = Duration::from_nanos(now.wall.as_nanos());
+    }
+
+    /// Returns the wall time in milliseconds since the Unix epoch.
+    pub(crate) fn wall_ms(&self) -> i64 {
+        i64::try_from(self.wall.as_millis()).unwrap_or(i64::MAX)
+    }
+
+    /// Returns a number that this broker has not used before.
+    pub(crate) fn number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    /// Returns an id that no other broker or earlier process has used.
+    pub(crate) fn random_id(&mut self) -> u128 {
+        let number = self.number().to_le_bytes();
+        id_of(&Hash::of_pieces(&[&self.entropy, &number]))
+    }
+
+    pub(crate) fn wake(&mut self, waiter: Waiter, outcome: Outcome) {
+        self.ready.push_back((waiter, outcome));
+    }
+
+    pub(crate) fn report(&mut self, report: Report) {
+        self.effects.push(Effect::Report(report));
+    }
+
+    pub(crate) fn set_timer(&mut self, at: Duration, waiter: Waiter) {
+        self.timers.insert((at, waiter));
+    }
+
+    pub(crate) fn clear_timer(&mut self, at: Duration, waiter: Waiter) {
+        self.timers.remove(&(at, waiter));
+    }
+
+    /// Wakes the tasks whose timers are due.
+    pub(crate) fn fire_timers(&mut self) {
+        while let Some((_, waiter)) = self.timers.first().copied().filter(|(at, _)| *at <= self.now) {
+            self.timers.pop_first();
+            self.wake(waiter, Outcome::Woken);
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        if self.ready.is_empty() { self.timers.first().map(|(at, _)| *at) } else { Some(self.now) }
+    }
+}
+
+/// Derives an id from a hash.
+pub(crate) fn id_of(hash: &Hash) -> u128 {
+    hash.as_bytes().iter().take(16).rev().fold(0, |id, byte| id << 8 | u128::from(*byte))
+}

@@ -1,0 +1,149 @@
+//! The cache of the topic catalog, and the placement of partitions in consensus groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronon_core::catalog::{PARTITIONS_MAX, Topic};
+use chronon_core::types::{GroupId, Op};
+
+use crate::api::{KnownTopic, Partition};
+use crate::config::{Config, KeyHash};
+use crate::units::usize_of;
+
+/// The topics that the broker knows. Every record carries the catalog op that it reflects, so a late
+/// or stale answer never replaces a newer one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalog {
+    /// `None` records that a topic does not exist.
+    topics: BTreeMap<String, (Op, Option<Arc<KnownTopic>>)>,
+    by_number: BTreeMap<u32, Arc<KnownTopic>>,
+    /// The op of the last complete listing.
+    listed_at: Op,
+}
+
+/// Maps topics to partitions.
+#[derive(Clone, Debug)]
+pub(crate) struct Placement {
+    /// The group that holds the catalog.
+    pub catalog: GroupId,
+    /// The groups that hold partitions, in ascending order.
+    pub groups: Arc<[GroupId]>,
+    numbers_from_zero: bool,
+    key_hash: KeyHash,
+}
+
+impl Catalog {
+    pub(crate) fn get(&self, name: &str) -> Option<&Arc<KnownTopic>> {
+        self.topics.get(name)?.1.as_ref()
+    }
+
+    pub(crate) fn by_number(&self, number: u32) -> Option<&Arc<KnownTopic>> {
+        self.by_number.get(&number)
+    }
+
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<KnownTopic>> {
+        self.by_number.values()
+    }
+
+    /// Returns a number that grows when a listing has brought changes.
+    pub(crate) fn version(&self) -> u64 {
+        self.listed_at.get()
+    }
+
+    /// Records the state of a topic as of `op`. A topic that is being deleted counts as absent.
+    pub(crate) fn note(&mut self, op: Op, name: &str, topic: Option<&Arc<KnownTopic>>) {
+        let known_at = self.topics.get(name).map(|(at, _)| *at);
+        // Clients can ask for any name, so absence is recorded only for a topic that existed.
+        if op < known_at.unwrap_or(self.listed_at) || (known_at.is_none() && topic.is_none()) {
+            return;
+        }
+        let topic = topic.filter(|known| !known.topic.is_going);
+        if let Some((_, Some(before))) = self.topics.insert(name.to_owned(), (op, topic.cloned())) {
+            self.by_number.remove(&before.topic.number);
+        }
+        self.by_number.extend(topic.map(|known| (known.topic.number, Arc::clone(known))));
+    }
+
+    /// Records a complete listing that is at least as new as `op`.
+    pub(crate) fn note_listing(&mut self, op: Op, listed: &[Arc<KnownTopic>]) {
+        if op < self.listed_at {
+            return;
+        }
+        listed.iter().for_each(|known| self.note(op, &known.name, Some(known)));
+        let names: BTreeSet<&str> = listed.iter().map(|known| known.name.as_str()).collect();
+        self.topics.retain(|name, (at, _)| *at > op || names.contains(name.as_str()));
+        let topics = self.topics.values().filter_map(|(_, known)| known.as_ref());
+        self.by_number = topics.map(|known| (known.topic.number, Arc::clone(known))).collect();
+        self.listed_at = op;
+    }
+}
+
+impl Placement {
+    pub(super) fn new(config: &Config) -> Option<Self> {
+        let (catalog, groups) = (*config.groups_of("catalog").first()?, config.groups_of("events"));
+        let (numbers_from_zero, key_hash) = (config.policy.numbers_from_zero, config.policy.key_hash);
+        (!groups.is_empty()).then(|| Self { catalog, groups: groups.into(), numbers_from_zero, key_hash })
+    }
+
+    /// Returns the partitions of a topic, in order.
+    pub(crate) fn partitions(&self, topic: &Arc<KnownTopic>) -> Vec<Partition> {
+        (0..topic.topic.partitions).map(|position| self.nth(topic, position)).collect()
+    }
+
+    /// Returns the partition that a routing key maps to.
+    pub(crate) fn partition_of(&self, topic: &Arc<KnownTopic>, key: &str) -> Partition {
+        let position = match topic.topic.partitions {
+            0 | 1 => 0,
+            count => self.key_hash.of(key) % u64::from(count),
+        };
+        self.nth(topic, u32::try_from(position).unwrap_or_default())
+    }
+
+    /// Returns the topic's partition in `group`, if it has one there.
+    pub(crate) fn partition_in(&self, topic: &Arc<KnownTopic>, group: GroupId) -> Option<Partition> {
+        self.partitions(topic).into_iter().find(|partition| partition.group == group)
+    }
+
+    pub(crate) fn nth(&self, topic: &Arc<KnownTopic>, position: u32) -> Partition {
+        let Topic { number, .. } = topic.topic;
+        // Each topic starts at a different group, which spreads single-partition topics.
+        let group = self.groups[usize_of(number + position) % self.groups.len()];
+        let id = i32::try_from(number * PARTITIONS_MAX + position).unwrap_or(i32::MAX);
+        let shown_id = if self.numbers_from_zero { position.cast_signed() } else { id };
+        Partition { topic: Arc::clone(topic), id, shown_id, group }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use chronon_core::catalog::Topic;
+    use chronon_core::events::TopicConfig;
+    use chronon_core::types::Op;
+
+    use super::{Catalog, KnownTopic};
+
+    fn topic(name: &str, number: u32) -> Arc<KnownTopic> {
+        let config = TopicConfig::default();
+        let topic = Topic { number, partitions: 1, config, endpoints: Vec::new(), is_going: false };
+        Arc::new(KnownTopic { name: name.to_owned(), topic })
+    }
+
+    #[test]
+    fn an_older_answer_never_replaces_a_newer_one() {
+        let (mut catalog, op) = (Catalog::default(), Op::new);
+        let number = |catalog: &Catalog, name| catalog.get(name).map(|known| known.topic.number);
+        catalog.note(op(10), "a", Some(&topic("a", 2)));
+        catalog.note_listing(op(5), &[topic("a", 1), topic("b", 3)]);
+        assert_eq!((number(&catalog, "a"), number(&catalog, "b")), (Some(2), Some(3)));
+
+        catalog.note(op(11), "b", None);
+        catalog.note_listing(op(6), &[topic("b", 3)]);
+        assert_eq!((number(&catalog, "a"), number(&catalog, "b")), (Some(2), None));
+
+        catalog.note_listing(op(12), &[]);
+        catalog.note(op(10), "a", Some(&topic("a", 2)));
+        assert_eq!((catalog.topics().count(), catalog.topics.len()), (0, 0));
+    }
+}

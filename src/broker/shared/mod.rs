@@ -1,0 +1,155 @@
+//! The state that all parts of the broker use: the router, the caches and the memory budget.
+
+mod catalog;
+mod payloads;
+mod responses;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::events::{Delivery, NewEvent, Published};
+use chronon_core::types::{GroupId, Nanos, Timestamp};
+
+use crate::api::{Partition, Refused};
+use crate::config::Config;
+use crate::io::{Effect, LocalStatus, Zone};
+use crate::report::Report;
+use crate::router::Router;
+use crate::scheduler::{Outcome, Scheduler, Waiter};
+use crate::trace_context::Traced;
+pub(crate) use catalog::{Catalog, Placement};
+pub(crate) use payloads::PayloadCache;
+pub(crate) use responses::Responses;
+
+/// The state that all parts of the broker use.
+#[derive(Clone, Debug)]
+pub(crate) struct Shared {
+    pub config: Arc<Config>,
+    pub placement: Placement,
+    pub scheduler: Scheduler,
+    pub router: Router,
+    pub status: LocalStatus,
+    pub catalog: Catalog,
+    pub payloads: PayloadCache,
+    pub responses: Responses,
+    pub zones: Zones,
+    /// The bytes of published events that are not committed yet.
+    pub publish_bytes: usize,
+    /// The groups in which schema 2 is known to be active.
+    pub tracking_fates: BTreeSet<GroupId>,
+    /// The number of claims so far.
+    pub claims: usize,
+    /// The last known ack timeout of the groups that workers claim from, by partition and name.
+    pub ack_timeouts: BTreeMap<(i32, String), Nanos>,
+}
+
+/// A cache of the driver's time zone table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Zones {
+    /// The name and version of the table.
+    pub table: Arc<str>,
+    loaded: BTreeMap<String, Zone>,
+    waiters: BTreeMap<String, Vec<Waiter>>,
+}
+
+impl Shared {
+    /// Returns `None` if the cluster has no catalog or no event groups.
+    pub(crate) fn new(config: Config, entropy: [u8; 32]) -> Option<Self> {
+        let config = Arc::new(config);
+        Some(Self {
+            placement: Placement::new(&config)?,
+            scheduler: Scheduler::new(entropy),
+            router: Router::new(Arc::clone(&config)),
+            status: LocalStatus::default(),
+            catalog: Catalog::default(),
+            payloads: PayloadCache::new(config.buffers.cache),
+            responses: Responses::new(&config),
+            zones: Zones::default(),
+            publish_bytes: 0,
+            tracking_fates: BTreeSet::new(),
+            claims: 0,
+            ack_timeouts: BTreeMap::new(),
+            config,
+        })
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.scheduler.now
+    }
+
+    /// Charges a publish to the budget. One larger than the whole share is admitted if it is alone.
+    pub(crate) fn admit_publish(&mut self, bytes: usize) -> Result<(), Refused> {
+        let max = self.config.buffers.publishes;
+        if self.publish_bytes > 0 && self.publish_bytes + bytes > max {
+            return Err(Refused::Overloaded(format!(
+                "this node has reached its limit of {} MiB of unacknowledged events; publish again later",
+                max >> 20
+            )));
+        }
+        self.publish_bytes += bytes;
+        Ok(())
+    }
+
+    /// Reports a failure that a retry or a timeout makes up for.
+    pub(crate) fn report_retry(&mut self, action: &'static str, error: Refused) {
+        self.scheduler.report(Report::Retrying { action, error });
+    }
+
+    /// Reports the result for a published event of a sampled trace.
+    pub(crate) fn report_publish(&mut self, traced: Traced, partition: &Partition, result: &Published) {
+        let (traced, partition, published) = (Box::new(traced), partition.clone(), result.clone());
+        self.scheduler.report(Report::TracedPublish { traced, partition, published });
+    }
+
+    /// Reports that an event was handed to a consumer. Its lateness counts from its due time or its
+    /// acceptance, whichever is later.
+    pub(crate) fn report_delivery(
+        &mut self,
+        (partition, group): (&Partition, &str),
+        delivery: &Delivery,
+        accepted: Timestamp,
+        event: &NewEvent,
+    ) {
+        let due = Duration::from_millis(u64::try_from(delivery.due_ms).unwrap_or_default());
+        let late = self.scheduler.wall.saturating_sub(due.max(Duration::from_nanos(accepted.as_nanos())));
+        let attempt = delivery.attempt;
+        self.scheduler.report(Report::Delivered { attempt, late });
+        if let Some(traced) = Traced::of(event).map(Box::new) {
+            let (partition, group) = (partition.clone(), group.to_owned());
+            self.scheduler.report(Report::TracedDelivery { traced, partition, group, attempt });
+        }
+    }
+}
+
+impl Zones {
+    /// Wakes `waiter` with a zone, which the driver loads unless it is cached.
+    pub(crate) fn load(&mut self, scheduler: &mut Scheduler, waiter: Waiter, name: &str) {
+        if let Some(zone) = self.loaded.get(name) {
+            return scheduler.wake(waiter, Outcome::Zone(zone.clone()));
+        }
+        let waiters = self.waiters.entry(name.to_owned()).or_default();
+        waiters.push(waiter);
+        if waiters.len() == 1 {
+            scheduler.effects.push(Effect::LoadZone { name: name.to_owned() });
+        }
+    }
+
+    pub(crate) fn on_loaded(&mut self, scheduler: &mut Scheduler, name: String, zone: Zone) {
+        for waiter in self.waiters.remove(&name).into_iter().flatten() {
+            scheduler.wake(waiter, Outcome::Zone(zone.clone()));
+        }
+        if self.loaded.len() >= ZONES_MAX {
+            self.loaded.clear();
+        }
+        self.loaded.insert(name, zone);
+    }
+
+    pub(crate) fn set_table(&mut self, table: &str) {
+        self.table = table.into();
+        self.loaded.clear();
+    }
+}
+
+/// The number of cached zones. Clients choose the names, so unknown ones count too.
+const ZONES_MAX: usize = 1024;

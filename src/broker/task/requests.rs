@@ -1,0 +1,312 @@
+//! The things that a task can read and wait for: time, the cluster, the log, zones and memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
+use chronon_core::catalog::CatalogError;
+use chronon_core::codec;
+use chronon_core::codec::wire::{Decode, Encode};
+use chronon_core::events::{EventsError, NewEvent, Stored};
+use chronon_core::node::{AdminRequest, Answer, Freshness};
+use chronon_core::types::{Blob, Entry, GroupId, NodeId, Op, Timestamp};
+
+use super::journal::{Catch, Context, Next, Step, Value};
+use crate::api::{CallId, Item, Refused, error_text};
+use crate::io::Zone;
+use crate::report::Report;
+use crate::scheduler::{Failure, Outcome, Statuses};
+use crate::shared::Shared;
+
+impl Context<'_> {
+    pub(crate) fn now(&mut self) -> Step<Duration> {
+        self.once(|shared| shared.now())
+    }
+
+    /// Returns this machine's time in milliseconds since the Unix epoch.
+    pub(crate) fn wall_ms(&mut self) -> Step<i64> {
+        self.once(|shared| shared.scheduler.wall_ms())
+    }
+
+    /// Returns true if the local node is the primary of `group`.
+    pub(crate) fn leads(&mut self, group: GroupId) -> Step<bool> {
+        self.once(|shared| shared.status.leads(group))
+    }
+
+    pub(crate) fn report(&mut self, report: Report) -> Step<()> {
+        self.once(|shared| shared.scheduler.report(report))
+    }
+
+    /// Runs `part`. If it fails, reports that the action will be retried, and returns `None`.
+    pub(crate) fn attempt<T>(
+        &mut self,
+        action: &'static str,
+        part: impl FnOnce(&mut Self) -> Step<T>,
+    ) -> Step<Option<T>> {
+        match part(self).catch()? {
+            Ok(value) => Ok(Some(value)),
+            Err(error) => self.report(Report::Retrying { action, error }).map(|()| None),
+        }
+    }
+
+    /// Waits for `span`. Even a zero span lets the broker take other inputs.
+    pub(crate) fn sleep(&mut self, span: Duration) -> Step<()> {
+        self.wait(|shared, _| Some(shared.now().saturating_add(span)), |_, _| ())
+    }
+
+    pub(crate) fn sleep_until(&mut self, at: Duration) -> Step<()> {
+        self.wait(|_, _| Some(at), |_, _| ())
+    }
+
+    /// Executes a command. Returns its op and the application's answer.
+    pub(crate) fn execute<A: Decode<()> + Value>(
+        &mut self,
+        group: GroupId,
+        body: impl FnOnce() -> Blob,
+    ) -> Step<Result<(Op, A), Failure>> {
+        self.wait(
+            |shared, waiter| {
+                shared.router.command(&mut shared.scheduler, waiter, group, body());
+                None
+            },
+            |_, outcome| decoded(outcome),
+        )
+    }
+
+    /// Queries the local replica of a group. Returns the op that the answer reflects, and the part
+    /// of the answer that `select` takes.
+    pub(crate) fn query<T: Value>(
+        &mut self,
+        (group, freshness): (GroupId, Freshness),
+        query: impl FnOnce() -> BuiltinQuery,
+        select: impl FnOnce(BuiltinView) -> Result<T, Refused>,
+    ) -> Step<(Op, T)> {
+        Ok(self.wait(
+            |shared, waiter| {
+                shared.router.query(&mut shared.scheduler, waiter, group, encoded(&query()), freshness);
+                None
+            },
+            |_, outcome| {
+                let (op, view) = decoded(outcome).map_err(|failure| refused(&failure))?;
+                select(view).map(|selected| (op, selected))
+            },
+        )??)
+    }
+
+    /// Waits until one of the long polls ends, or until `deadline`.
+    pub(crate) fn long_poll_any(
+        &mut self,
+        polls: &[(GroupId, BuiltinQuery)],
+        deadline: Duration,
+    ) -> Step<()> {
+        let waited = self.wait(
+            |Shared { router, scheduler, .. }, waiter| {
+                let mut share = |(group, query): &(GroupId, BuiltinQuery)| {
+                    router.share_long_poll(scheduler, waiter, *group, encoded(query))
+                };
+                if let Err(refusal) = polls.iter().try_for_each(&mut share) {
+                    scheduler.wake(waiter, Outcome::Answered(Err(Failure::Overloaded(refusal.to_string()))));
+                }
+                Some(deadline)
+            },
+            |_, outcome| match outcome {
+                Outcome::Answered(Err(failure)) => Err(refused(&failure)),
+                _ => Ok(()),
+            },
+        );
+        Ok(waited??)
+    }
+
+    /// Reads the log entry at `op`, and those that follow within the read-ahead.
+    pub(crate) fn entries(&mut self, group: GroupId, op: Op) -> Step<Arc<Vec<Entry>>> {
+        let read_ahead = self.config().limits.read_ahead_bytes;
+        self.look_up((group, op), read_ahead, |_, entries| Ok(entries))
+    }
+
+    /// Reads one event.
+    pub(crate) fn event(&mut self, group: GroupId, stored: Stored) -> Step<NewEvent> {
+        Ok(self.read_event(group, stored, 0)?.1)
+    }
+
+    /// Reads an event and the time at which it was accepted, with read-ahead for sequential readers.
+    pub(crate) fn next_event(&mut self, group: GroupId, stored: Stored) -> Step<(Timestamp, NewEvent)> {
+        self.read_event(group, stored, self.config().limits.read_ahead_bytes)
+    }
+
+    fn read_event(&mut self, group: GroupId, stored: Stored, read_ahead: u32) -> Step<(Timestamp, NewEvent)> {
+        if let Some(cached) = self.once(|shared| shared.payloads.get(group, stored))? {
+            return Ok(cached);
+        }
+        self.look_up((group, stored.op), read_ahead, |shared, entries| {
+            shared.payloads.insert(group, &entries);
+            let missing = || Refused::Unavailable(format!("group {group} has no event at {stored:?}"));
+            shared.payloads.get(group, stored).ok_or_else(missing)
+        })
+    }
+
+    fn look_up<T: Value>(
+        &mut self,
+        at: (GroupId, Op),
+        read_ahead: u32,
+        select: impl FnOnce(&mut Shared, Arc<Vec<Entry>>) -> Result<T, Refused>,
+    ) -> Step<T> {
+        Ok(self.wait(
+            |shared, waiter| {
+                shared.router.look_up(&mut shared.scheduler, waiter, at, read_ahead);
+                None
+            },
+            |shared, outcome| {
+                let Outcome::Entries(entries) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                select(shared, entries.map_err(|failure| refused(&failure))?)
+            },
+        )??)
+    }
+
+    /// Fetches every node's status.
+    pub(crate) fn statuses(&mut self) -> Step<Statuses> {
+        self.wait(
+            |shared, waiter| {
+                shared.router.statuses(&mut shared.scheduler, waiter);
+                None
+            },
+            |_, outcome| {
+                let Outcome::Statuses(statuses) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                statuses
+            },
+        )
+    }
+
+    /// Sends an admin request to a node once. The inner error says why there is no answer.
+    pub(crate) fn admin(&mut self, to: NodeId, request: AdminRequest) -> Step<Result<Answer, String>> {
+        self.wait(
+            |shared, waiter| {
+                shared.router.admin(&mut shared.scheduler, waiter, to, request);
+                None
+            },
+            |_, outcome| {
+                let Outcome::Admin(answer) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                answer
+            },
+        )
+    }
+
+    pub(crate) fn zone(&mut self, name: &str) -> Step<Zone> {
+        self.wait(
+            |shared, waiter| {
+                shared.zones.load(&mut shared.scheduler, waiter, name);
+                None
+            },
+            |_, outcome| {
+                let Outcome::Zone(zone) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+                zone
+            },
+        )
+    }
+
+    /// Reserves memory for the call's next item or its reply, if the budget has room now.
+    pub(crate) fn try_reserve(&mut self, call: CallId, bytes: usize) -> Step<bool> {
+        self.once(|shared| shared.responses.try_reserve(call, bytes))
+    }
+
+    /// Waits until the budget may have room for `bytes`, or with 0, until the call's stream may take
+    /// another item. Fails if the client has gone.
+    pub(crate) fn await_room(&mut self, call: CallId, bytes: usize) -> Step<()> {
+        if !self.once(|shared| shared.responses.is_open(call))? {
+            return Err(Refused::Unavailable("the client has disconnected".to_owned()).into());
+        }
+        self.wait(
+            |shared, waiter| {
+                if bytes == 0 && shared.responses.has_window(call) {
+                    shared.scheduler.wake(waiter, Outcome::Woken);
+                } else {
+                    shared.responses.wait(&mut shared.scheduler, waiter, call, bytes);
+                }
+                // Other clients may stall meanwhile, and only a new wait evicts them.
+                (bytes > 0).then(|| shared.now() + STARVED_RETRY)
+            },
+            |_, _| (),
+        )
+    }
+
+    /// Makes a value and reserves its bytes for the call. While the budget has no room, the task
+    /// does not hold the value, but makes it again later.
+    pub(crate) fn reserved<T: Value>(
+        &mut self,
+        call: CallId,
+        mut make: impl FnMut(&mut Context<'_>) -> Step<(T, usize)>,
+    ) -> Step<T> {
+        let (_, value) = self.repeat((0, None), |cx, (needed, reserved)| {
+            if *needed > 0 {
+                cx.await_room(call, *needed)?;
+            }
+            let (value, bytes) = make(cx)?;
+            *needed = bytes.max(1);
+            *reserved = cx.try_reserve(call, *needed)?.then_some(value);
+            Ok(Next::again_if(reserved.is_none()))
+        })?;
+        Ok(value.expect("the loop ends only with a value"))
+    }
+
+    /// Waits until the call's stream may take another item.
+    pub(crate) fn await_window(&mut self, call: CallId) -> Step<()> {
+        if self.once(|shared| shared.responses.has_window(call))? {
+            return Ok(());
+        }
+        self.await_room(call, 0)
+    }
+
+    /// Adds an item to the call's stream, with the bytes that were reserved for it.
+    pub(crate) fn send(&mut self, call: CallId, item: Item) -> Step<()> {
+        self.once(|shared| shared.responses.send(&mut shared.scheduler, call, item))
+    }
+
+    /// Makes an item of the given size and streams it, as soon as the window and the budget allow.
+    pub(crate) fn emit(
+        &mut self,
+        call: CallId,
+        make: impl FnMut(&mut Context<'_>) -> Step<(Item, usize)>,
+    ) -> Step<()> {
+        self.await_window(call)?;
+        let item = self.reserved(call, make)?;
+        self.send(call, item)
+    }
+}
+
+/// Encodes a command or query for an application.
+pub(crate) fn encoded(value: &impl Encode) -> Blob {
+    Blob::from(codec::encode(value))
+}
+
+/// Converts a failure of the cluster into the error for the client.
+pub(crate) fn refused(failure: &Failure) -> Refused {
+    match failure {
+        Failure::Refused(error) => match codec::decode(error.as_slice()) {
+            Ok(BuiltinError::Events(EventsError::NotAMember)) => Refused::NotAMember,
+            Ok(
+                error @ (BuiltinError::Catalog(CatalogError::UnknownTopic(_))
+                | BuiltinError::Events(
+                    EventsError::UnknownTopic(_)
+                    | EventsError::TopicDeleted(_)
+                    | EventsError::UnknownGroup(_)
+                    | EventsError::UnknownEvent(_),
+                )),
+            ) => Refused::NotFound(error_text::of_error(&error)),
+            Ok(error) => Refused::Invalid(error_text::of_error(&error)),
+            Err(error) => Refused::Unavailable(error.to_string()),
+        },
+        Failure::TooLong(why) => Refused::Invalid(why.clone()),
+        Failure::Overloaded(why) => Refused::Overloaded(why.clone()),
+        Failure::Unavailable(why) => Refused::Unavailable(why.clone()),
+    }
+}
+
+fn decoded<A: Decode<()>>(outcome: Outcome) -> Result<(Op, A), Failure> {
+    let Outcome::Answered(answer) = outcome else { unreachable!("{WRONG_OUTCOME}") };
+    let (op, body) = answer?;
+    let value = codec::decode(body.as_slice()).map_err(|error| Failure::Unavailable(error.to_string()))?;
+    Ok((op, value))
+}
+
+const WRONG_OUTCOME: &str = "each source wakes its waiters with its own kind of outcome";
+/// The interval at which a call that waits for the budget checks it again.
+const STARVED_RETRY: Duration = Duration::from_millis(250);

@@ -1,0 +1,155 @@
+//! Looks up and changes topics in the catalog, and keeps the broker's cache of it current.
+
+use std::sync::Arc;
+
+use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_core::catalog::{CatalogCommand, CatalogQuery, PARTITIONS_MAX, Topic};
+use chronon_core::events::{EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
+use chronon_core::node::Freshness;
+use chronon_core::types::Op;
+
+use crate::api::{DeletedCounts, KnownTopic, Refused};
+use crate::task::{Catch, Context, Next, Step, encoded, refused};
+use crate::units::{u32_of, usize_of};
+
+/// Topics by name.
+type Listing = Arc<Vec<Arc<KnownTopic>>>;
+
+/// Returns a topic from the cache or the catalog, and creates it if the policy allows.
+pub(crate) fn get(cx: &mut Context<'_>, name: &str) -> Step<Arc<KnownTopic>> {
+    if let Some(known) = cx.once(|shared| shared.catalog.get(name).cloned())? {
+        return Ok(known);
+    }
+    check_name(name)?;
+    if let Some(found) = find(cx, name)? {
+        return Ok(found);
+    }
+    if !cx.config().policy.creates_topics {
+        let why = format!("no such topic: {name}; create it with `chronon topic create`");
+        return Err(Refused::NotFound(why).into());
+    }
+    create(cx, name, 0, cx.config().policy.config.clone())
+}
+
+/// Looks a topic up with a linearizable read.
+pub(crate) fn find(cx: &mut Context<'_>, name: &str) -> Step<Option<Arc<KnownTopic>>> {
+    let (op, found) = ask(cx, CatalogQuery::Topic(name.to_owned()), Freshness::Linearizable)?;
+    let found = found.iter().find(|known| !known.topic.is_going).cloned();
+    cx.once(|shared| shared.catalog.note(op, name, found.as_ref()))?;
+    Ok(found)
+}
+
+/// Like [`find`], but a topic that does not exist is an error.
+pub(crate) fn existing(cx: &mut Context<'_>, name: &str) -> Step<Arc<KnownTopic>> {
+    Ok(find(cx, name)?.ok_or_else(|| Refused::no_topic(name))?)
+}
+
+/// Lists all topics with a linearizable read.
+pub(crate) fn list(cx: &mut Context<'_>) -> Step<Listing> {
+    cx.scope(|cx| {
+        let all = list_as(cx, Freshness::Linearizable)?;
+        Ok(Arc::new(all.iter().filter(|known| !known.topic.is_going).cloned().collect()))
+    })
+}
+
+/// Lists the topics of the local replica, including those that are being deleted.
+pub(crate) fn list_stale(cx: &mut Context<'_>) -> Step<Listing> {
+    list_as(cx, Freshness::Stale)
+}
+
+/// Returns one existing topic, or all.
+pub(crate) fn named_or_all(cx: &mut Context<'_>, name: Option<&str>) -> Step<Listing> {
+    match name {
+        Some(name) => Ok(Arc::new(vec![existing(cx, name)?])),
+        None => list(cx),
+    }
+}
+
+/// Creates a topic, or returns the existing one. With 0 `partitions`, it gets one per event group.
+pub(crate) fn create(
+    cx: &mut Context<'_>,
+    name: &str,
+    partitions: u32,
+    config: TopicConfig,
+) -> Step<Arc<KnownTopic>> {
+    check_name(name)?;
+    let most = u32_of(cx.placement().groups.len()).min(PARTITIONS_MAX);
+    let partitions = if partitions == 0 { most } else { partitions };
+    if partitions > most {
+        return Err(Refused::Invalid(format!(
+            "cannot create {partitions} partitions: the limit in this cluster is {most}, one per group of kind `events`"
+        ))
+        .into());
+    }
+    change(cx, name, &CatalogCommand::Create { name: name.to_owned(), partitions, config })
+}
+
+/// Executes a catalog command, and returns the topic as it is afterwards.
+pub(crate) fn change(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Arc<KnownTopic>> {
+    let executed = cx.execute::<Topic>(cx.placement().catalog, || encoded(command))?;
+    let (op, topic) = executed.map_err(|failure| refused(&failure))?;
+    cx.once(|shared| {
+        let known = Arc::new(KnownTopic { name: name.to_owned(), topic });
+        shared.catalog.note(op, name, Some(&known));
+        known
+    })
+}
+
+/// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
+pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
+    let (name, id) = (&topic.name, topic.topic.number);
+    let mut deleted = DeletedCounts::default();
+    for partition in cx.placement().partitions(topic) {
+        let closed =
+            cx.execute(partition.group, || encoded(&EventsCommand::Close { topic: name.clone(), id }))?;
+        match closed.map_err(|failure| refused(&failure))?.1 {
+            EventsAnswer::Closed { scheduled, ready, dead } => {
+                deleted.scheduled += scheduled;
+                deleted.ready += ready;
+                deleted.dead += dead;
+            }
+            other => return Err(Refused::unexpected(&other).into()),
+        }
+    }
+    match change(cx, name, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
+        // Another broker may have finished first.
+        Ok(_) | Err(Refused::NotFound(_)) => Ok(deleted),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn list_as(cx: &mut Context<'_>, freshness: Freshness) -> Step<Listing> {
+    let ((first_op, _), all) = cx.collect((None, String::new()), |cx, (first_op, after), all| {
+        let (op, page) = ask(cx, CatalogQuery::TopicsAfter(after.clone()), freshness)?;
+        first_op.get_or_insert(op);
+        let Some(last) = page.last() else { return Ok(Next::Done) };
+        after.clone_from(&last.name);
+        all.extend(page.iter().cloned());
+        Ok(Next::Again)
+    })?;
+    cx.once(|shared| shared.catalog.note_listing(first_op.unwrap_or_default(), &all))?;
+    Ok(all)
+}
+
+fn ask(cx: &mut Context<'_>, query: CatalogQuery, freshness: Freshness) -> Step<(Op, Listing)> {
+    cx.query(
+        (cx.placement().catalog, freshness),
+        || BuiltinQuery::Catalog(query),
+        |view| match view {
+            BuiltinView::Topics(topics) => Ok(Arc::new(
+                topics.into_iter().map(|(name, topic)| Arc::new(KnownTopic { name, topic })).collect(),
+            )),
+            other => Err(Refused::Unavailable(format!("the catalog answered {other:?}"))),
+        },
+    )
+}
+
+fn check_name(name: &str) -> Result<(), Refused> {
+    if name.is_empty() {
+        return Err(Refused::Invalid("topic is required".to_owned()));
+    }
+    if name.len() > usize_of(NAME_BYTES_MAX) {
+        return Err(Refused::Invalid(format!("topic exceeds {NAME_BYTES_MAX} characters")));
+    }
+    Ok(())
+}

@@ -1,0 +1,48 @@
+//! Keeps the options of an endpoint's consumer group equal to the endpoint's settings.
+
+use chronon_core::catalog::Endpoint;
+use chronon_core::events::{EventsCommand, GroupChange, GroupOptions};
+
+use super::catalog::existing;
+use super::partition::command;
+use crate::api::{Partition, Refused};
+use crate::task::{Catch, Context, Step};
+
+/// Returns true if [`alter_endpoint_group`] would change a group with these options.
+pub(crate) fn endpoint_group_differs(endpoint: &Endpoint, options: &GroupOptions) -> bool {
+    change_to(&endpoint.group_options()) != change_to(options)
+}
+
+/// Applies an endpoint's settings to its consumer group, if the partition has that group.
+pub(crate) fn alter_endpoint_group(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    endpoint: &Endpoint,
+) -> Step<()> {
+    let (topic, group, change) =
+        (partition.topic_name(), endpoint.group(), change_to(&endpoint.group_options()));
+    match command(cx, partition, &EventsCommand::AlterGroup { topic, group, change }).catch()? {
+        Ok(_) | Err(Refused::NotFound(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Like [`alter_endpoint_group`], with the endpoint as the catalog has it now. The cached one may be
+/// older than the group's options.
+pub(crate) fn reconcile_endpoint_group(cx: &mut Context<'_>, partition: &Partition, name: &str) -> Step<()> {
+    let current = existing(cx, &partition.topic.name)?;
+    let endpoint = current.topic.endpoints.iter().find(|endpoint| endpoint.name == name);
+    match endpoint.filter(|_| current.topic.number == partition.topic.topic.number) {
+        Some(endpoint) => alter_endpoint_group(cx, partition, endpoint),
+        None => Ok(()),
+    }
+}
+
+fn change_to(options: &GroupOptions) -> GroupChange {
+    GroupChange {
+        ack_timeout: Some(options.ack_timeout),
+        attempts_max: Some(options.attempts_max),
+        rest: Some(options.rest),
+        rest_max: Some(options.rest_max),
+    }
+}

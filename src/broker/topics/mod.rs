@@ -1,0 +1,21 @@
+//! Procedures on topics and partitions, which all calls and controllers build on.
+
+mod activation;
+mod catalog;
+mod endpoint_groups;
+mod partition;
+mod publish;
+mod schema;
+mod selection;
+
+pub(crate) use activation::{activate_schema, fates_as};
+pub(crate) use catalog::{
+    change, create, existing, find, finish_deletion, get, list, list_stale, named_or_all,
+};
+pub(crate) use endpoint_groups::{alter_endpoint_group, endpoint_group_differs, reconcile_endpoint_group};
+pub(crate) use partition::{command, execute, group_view, long_poll, open, partition_view, read, view};
+pub(crate) use publish::{PublishCommand, publish, publish_all};
+pub(crate) use schema::{extended, extended_or, fates};
+pub(crate) use selection::{
+    at_most_one, partition, replayed_partitions, select, select_all, some_partitions,
+};

@@ -1,0 +1,189 @@
+//! Publishes events to one partition, and turns the results into receipts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronon_core::events::{
+    BATCH_MAX, EventsAnswer, EventsCommand, FateQuery, FateView, NAME_BYTES_MAX, NewEvent, Published,
+};
+use chronon_core::types::Blob;
+
+use super::partition::execute;
+use super::schema::fates;
+use crate::api::{Partition, Receipt, Refused, event_bytes};
+use crate::task::{Catch, Context, Step, encoded};
+use crate::trace_context::Traced;
+use crate::units::{u64_of, usize_of};
+
+/// An encoded command that publishes events atomically.
+#[derive(Clone, Debug)]
+pub(crate) struct PublishCommand {
+    body: Blob,
+    count: usize,
+    /// The events of sampled traces, by their index.
+    traced: Vec<(usize, Traced)>,
+}
+
+impl PublishCommand {
+    /// Encodes events in their order, in as few commands as hold them.
+    pub(crate) fn of(partition: &Partition, events: Vec<NewEvent>) -> Vec<Self> {
+        let encode = |events: Vec<NewEvent>| {
+            let traced =
+                events.iter().enumerate().filter_map(|(index, event)| Some((index, Traced::of(event)?)));
+            let (traced, count) = (traced.collect(), events.len());
+            Self {
+                body: encoded(&EventsCommand::Publish { topic: partition.topic_name(), events }),
+                count,
+                traced,
+            }
+        };
+        split(events).into_iter().map(encode).collect()
+    }
+}
+
+/// Executes the commands one after the other, and returns a receipt for each event.
+pub(crate) fn publish(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    commands: &[PublishCommand],
+) -> Step<Vec<Receipt>> {
+    let mut receipts = Vec::new();
+    for command in commands {
+        match publish_one(cx, partition, command).catch()? {
+            Ok(published) if receipts.is_empty() => receipts = published,
+            Ok(published) => receipts.extend(published),
+            Err(error) if receipts.is_empty() => return Err(error.into()),
+            // Any other error would tell the client that nothing was stored.
+            Err(error) => {
+                return Err(Refused::Unavailable(format!(
+                    "only a part of the batch was stored; publish it again with the same message ids: {error}"
+                ))
+                .into());
+            }
+        }
+    }
+    Ok(receipts)
+}
+
+/// Like [`publish`], for events that a task has made.
+pub(crate) fn publish_all(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    events: Vec<NewEvent>,
+) -> Step<Vec<Receipt>> {
+    let commands = cx.once(|_| Arc::new(PublishCommand::of(partition, events)))?;
+    publish(cx, partition, &commands)
+}
+
+fn publish_one(cx: &mut Context<'_>, partition: &Partition, command: &PublishCommand) -> Step<Vec<Receipt>> {
+    let results = match execute(cx, partition, || command.body.clone())?.1 {
+        EventsAnswer::Published(results) if results.len() == command.count => results,
+        other => return Err(Refused::unexpected(&other).into()),
+    };
+    if !command.traced.is_empty() {
+        cx.once(|shared| {
+            for (index, traced) in &command.traced {
+                shared.report_publish(traced.clone(), partition, &results[*index]);
+            }
+        })?;
+    }
+    let cancelled = cancelled_duplicates(cx, partition, &results)?;
+    let receipt = |published| Receipt {
+        partition_id: partition.shown_id,
+        was_cancelled: matches!(published, Published::Duplicate { offset } if cancelled.contains(&offset)),
+        published,
+    };
+    Ok(results.into_iter().map(receipt).collect())
+}
+
+/// Returns the offsets of the duplicates whose id was cancelled. Their publishers would otherwise
+/// wait for a delivery that never comes.
+fn cancelled_duplicates(
+    cx: &mut Context<'_>,
+    partition: &Partition,
+    results: &[Published],
+) -> Step<BTreeSet<u64>> {
+    let offset =
+        |result: &Published| if let Published::Duplicate { offset } = result { Some(*offset) } else { None };
+    let offsets: Vec<u64> = results.iter().filter_map(offset).collect();
+    if offsets.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    // The receipts are correct without this detail, and other events of a batch are stored.
+    let query = FateQuery::Cancelled { topic: partition.topic_name(), offsets };
+    match cx
+        .attempt("tell whether a duplicate's event was cancelled", |cx| fates(cx, partition, &query))?
+        .as_deref()
+    {
+        Some(FateView::Cancelled(offsets)) => Ok(offsets.iter().copied().collect()),
+        _ => Ok(BTreeSet::new()),
+    }
+}
+
+/// Splits events into runs that each fit into one command.
+fn split(events: Vec<NewEvent>) -> Vec<Vec<NewEvent>> {
+    if u64_of(events.len()) <= BATCH_MAX
+        && events.iter().map(event_bytes).sum::<usize>() <= events_bytes_max()
+    {
+        return vec![events];
+    }
+    let (mut runs, mut bytes) = (Vec::<Vec<NewEvent>>::new(), 0);
+    for event in events {
+        let size = event_bytes(&event);
+        match runs.last_mut() {
+            Some(last) if u64_of(last.len()) < BATCH_MAX && bytes + size <= events_bytes_max() => {
+                bytes += size;
+                last.push(event);
+            }
+            _ => {
+                bytes = size;
+                runs.push(vec![event]);
+            }
+        }
+    }
+    runs
+}
+
+/// Returns the bytes that a node accepts in a command, less its kind, its topic and the count of its
+/// events.
+fn events_bytes_max() -> usize {
+    (5 << 20) - (4 + 8 + usize_of(NAME_BYTES_MAX) + 8)
+}
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::codec;
+    use chronon_core::consensus::Limits;
+    use chronon_core::events::{Due, EventName, Expires};
+
+    use super::{EventsCommand, NAME_BYTES_MAX, NewEvent, event_bytes, events_bytes_max, split, usize_of};
+
+    fn event(payload: usize) -> NewEvent {
+        NewEvent {
+            name: EventName { partition_key: "key".to_owned(), message_id: "id".to_owned() },
+            ordering_key: "ordering".to_owned(),
+            due: Due::In(0),
+            expires: None,
+            payload: vec![0; payload].into(),
+            meta: vec![("a".to_owned(), "bc".to_owned())],
+            allow_duplicate: false,
+        }
+    }
+
+    #[test]
+    fn the_fullest_command_is_as_long_as_a_node_allows() {
+        let expiring = NewEvent { expires: Some(Expires::After(1)), ..event(1) };
+        let rest = events_bytes_max() - event_bytes(&expiring) - event_bytes(&event(0));
+        assert_eq!(split(vec![expiring.clone(), event(rest + 1)]).len(), 2);
+        let [events] = split(vec![expiring, event(rest)]).try_into().unwrap();
+        let command = EventsCommand::Publish { topic: "t".repeat(usize_of(NAME_BYTES_MAX)), events };
+        assert_eq!(codec::encode(&command).len(), usize_of(Limits::default().command_bytes_max));
+    }
+
+    #[test]
+    fn a_batch_is_split_by_bytes_and_by_count() {
+        let lengths = |events| split(events).iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(lengths(vec![event(1 << 20); 9]), [4, 4, 1]);
+        assert_eq!(lengths(vec![event(1); 5000]), [4096, 904]);
+    }
+}

@@ -1,0 +1,84 @@
+//! Propagates W3C Trace Context (level 1), which an event carries as `traceparent` in its meta.
+//! Events of a sampled trace are logged with its ids, and webhooks receive the context as headers.
+
+use chronon_core::events::NewEvent;
+
+/// An event of a sampled trace.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Traced {
+    pub trace_id: String,
+    /// The span that the event was published in.
+    pub parent_id: String,
+    pub message_id: String,
+}
+
+impl Traced {
+    /// Returns `None` if the event has no trace context or the trace is not sampled.
+    pub(crate) fn of(event: &NewEvent) -> Option<Self> {
+        let parent = event.meta.iter().find(|(key, _)| key == TRACEPARENT)?;
+        let (trace_id, parent_id) = sampled(&parent.1)?;
+        let message_id = event.name.message_id.clone();
+        Some(Self { trace_id: trace_id.to_owned(), parent_id: parent_id.to_owned(), message_id })
+    }
+}
+
+/// Returns the headers that propagate an event's trace context, sampled or not.
+pub(crate) fn headers(event: &NewEvent) -> impl Iterator<Item = (&'static str, &str)> {
+    let handed_on = |name| event.meta.iter().find(move |(key, _)| key == name);
+    [TRACEPARENT, TRACESTATE].into_iter().filter_map(move |name| Some((name, handed_on(name)?.1.as_str())))
+}
+
+/// Parses the trace id and parent id of a `traceparent`. Returns `None` if it is malformed or not
+/// sampled.
+fn sampled(text: &str) -> Option<(&str, &str)> {
+    let mut fields = text.split('-');
+    let mut field = |length: usize| {
+        let is_lower_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
+        fields.next().filter(|field| field.len() == length && field.bytes().all(is_lower_hex))
+    };
+    let (version, trace_id, parent_id, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
+    let is_nothing = |id: &str| id.bytes().all(|byte| byte == b'0');
+    // Future versions may add fields after the flags.
+    let is_well_formed = version != "ff" && (version != "00" || fields.next().is_none());
+    let flags = u8::from_str_radix(flags, 16).ok()?;
+    let counts = is_well_formed && !is_nothing(trace_id) && !is_nothing(parent_id) && flags & SAMPLED != 0;
+    counts.then_some((trace_id, parent_id))
+}
+
+const TRACEPARENT: &str = "traceparent";
+const TRACESTATE: &str = "tracestate";
+/// The `sampled` bit of the trace flags.
+const SAMPLED: u8 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::sampled;
+
+    #[test]
+    fn only_a_sampled_context_is_recognized_as_sampled() {
+        let (trace, parent) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+        let with = |version: &str, rest: &str| format!("{version}-{trace}-{parent}-{rest}");
+        for text in [with("00", "01"), with("00", "03"), with("01", "01"), with("cc", "01-what-comes-later")]
+        {
+            assert_eq!(sampled(&text), Some((trace, parent)), "{text}");
+        }
+        let zeros = "0".repeat(32);
+        let malformed = [
+            with("00", "00"),
+            with("00", "02"),
+            with("ff", "01"),
+            with("00", "01-more"),
+            with("00", "1"),
+            with("0", "01"),
+            with("00", "0g"),
+            with("00", "01").to_uppercase(),
+            format!("00-{zeros}-{parent}-01"),
+            format!("00-{trace}-{}-01", &zeros[..16]),
+            format!("00-{trace}-{parent}"),
+            String::new(),
+        ];
+        for text in malformed {
+            assert_eq!(sampled(&text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Converts the records of a backup between the broker's types and backup format 1.
+
+use chronon_core::events::Expires;
+
+use super::backup_statuses::{read_ending, read_name, write_ending, write_name};
+use crate::grpc::service::convert::{self, signed, span_ms};
+use crate::grpc::service::{effects, groups, recurring, topics};
+use chronon_broker::api::{
+    BackedUpEvent, BackupRecord, CreateGroup, PauseGroup, PauseSchedule, PauseTopic, Refused, SetSchedule,
+};
+use chronon_broker::config::KeyHash;
+use chronon_wire::proto::cronos_db::{CreateConsumerGroupRequest, Event};
+use chronon_wire::proto::ext::backup_record::What;
+use chronon_wire::proto::ext::{
+    self, BackedUpNames, CreateTopicRequest, GroupRequest, PauseTopicRequest, RecurringRequest,
+    SetEndpointRequest, SetRecurringRequest,
+};
+
+pub(super) fn write(record: BackupRecord) -> What {
+    match record {
+        BackupRecord::Topic { topic, partitions, key_hash } => {
+            let dedup_window_ms = if key_hash == KeyHash::Fnv1a { FNV_MARK } else { 0 };
+            What::Topic(CreateTopicRequest {
+                topic,
+                partitions,
+                dedup_window_ms,
+                ..CreateTopicRequest::default()
+            })
+        }
+        BackupRecord::Limits(limits) => What::Limits(topics::write_limits(limits)),
+        BackupRecord::PausedTopic(PauseTopic { topic, .. }) => What::PausedTopic(PauseTopicRequest { topic }),
+        BackupRecord::Group(CreateGroup { topic, group, options }) => {
+            What::Group(CreateConsumerGroupRequest {
+                group_id: group,
+                topic,
+                mode: options.mode.map(groups::group_mode).unwrap_or_default().into(),
+                max_deliver: options.attempts_max.unwrap_or_default(),
+                ack_timeout_ms: options.ack_timeout.map_or(0, span_ms),
+                backoff_ms: options.backoff.map_or(0, span_ms),
+                backoff_max_ms: options.backoff_max.map_or(0, span_ms),
+                filter: options.filter.into_iter().collect(),
+                ..CreateConsumerGroupRequest::default()
+            })
+        }
+        BackupRecord::PausedGroup(PauseGroup { topic, group, .. }) => {
+            What::PausedGroup(GroupRequest { topic, consumer_group: group })
+        }
+        BackupRecord::Endpoint(endpoint) => {
+            let secrets = endpoint.secrets.clone();
+            What::Endpoint(SetEndpointRequest { endpoint: Some(effects::to_message(endpoint)), secrets })
+        }
+        BackupRecord::Schedule(SetSchedule { topic, name, cron, zone, every_ms, event }) => {
+            // The time to live applies to each occurrence, from its own due time.
+            let ttl_ms = if let Some(Expires::After(ttl_ms)) = event.expires { signed(ttl_ms) } else { 0 };
+            let event = convert::unplaced_event(0, 0, event);
+            let expires_ts = if ttl_ms > 0 { 0 } else { event.expires_ts };
+            let event = Some(Event { topic, ttl_ms, expires_ts, ..event });
+            What::Recurring(SetRecurringRequest { event, name, cron, zone, every_ms })
+        }
+        BackupRecord::PausedSchedule(PauseSchedule { topic, name, .. }) => {
+            What::PausedRecurring(RecurringRequest { topic, name })
+        }
+        BackupRecord::Event(event) => What::Event(write_event(event)),
+        BackupRecord::Ids { topic, partition_id, ids } => {
+            let names = ids.iter().map(|(past, status)| write_name(past, *status)).collect();
+            What::Names(BackedUpNames { topic, partition_id, names })
+        }
+    }
+}
+
+/// Reverses [`write`]. Returns `None` for the record that ends a backup.
+pub(super) fn read(what: What) -> Result<Option<BackupRecord>, Refused> {
+    Ok(Some(match what {
+        What::Topic(CreateTopicRequest { topic, partitions, dedup_window_ms, .. }) => {
+            let key_hash = if dedup_window_ms == FNV_MARK { KeyHash::Fnv1a } else { KeyHash::Blake3 };
+            BackupRecord::Topic { topic, partitions, key_hash }
+        }
+        What::Limits(limits) => BackupRecord::Limits(topics::read_limits(limits)?),
+        What::PausedTopic(PauseTopicRequest { topic }) => {
+            BackupRecord::PausedTopic(PauseTopic { topic, pauses: true })
+        }
+        What::Group(group) => BackupRecord::Group(groups::create_call(group)),
+        What::PausedGroup(GroupRequest { topic, consumer_group: group }) => {
+            BackupRecord::PausedGroup(PauseGroup { topic, group, pauses: true })
+        }
+        What::Endpoint(endpoint) => BackupRecord::Endpoint(effects::read(endpoint)?),
+        What::Recurring(schedule) => BackupRecord::Schedule(recurring::read(schedule)?),
+        What::PausedRecurring(RecurringRequest { topic, name }) => {
+            BackupRecord::PausedSchedule(PauseSchedule { topic, name, pauses: true })
+        }
+        What::Event(event) => BackupRecord::Event(read_event(event)?),
+        What::Names(BackedUpNames { topic, partition_id, names }) => BackupRecord::Ids {
+            topic,
+            partition_id,
+            ids: names.iter().map(read_name).collect::<Result<_, _>>()?,
+        },
+        What::End(_) => return Ok(None),
+    }))
+}
+
+fn write_event(record: BackedUpEvent) -> ext::BackedUpEvent {
+    let BackedUpEvent { topic, partition_id, offset, due_ms, expires_ms, ttl_ms, event, planned_by, endings } =
+        record;
+    let (allow_duplicate, expires_ts, ttl_ms) =
+        (event.allow_duplicate, expires_ms.unwrap_or(0), ttl_ms.map_or(0, signed));
+    let event =
+        Event { topic, partition_id, expires_ts, ttl_ms, ..convert::unplaced_event(offset, due_ms, event) };
+    let endings = endings.into_iter().map(|(ending, status)| write_ending(ending, status)).collect();
+    ext::BackedUpEvent { event: Some(event), allow_duplicate, planned_by, endings }
+}
+
+fn read_event(record: ext::BackedUpEvent) -> Result<BackedUpEvent, Refused> {
+    let ext::BackedUpEvent { event, allow_duplicate, planned_by, endings } = record;
+    let mut event = event.ok_or_else(|| Refused::Invalid("event is required".to_owned()))?;
+    Ok(BackedUpEvent {
+        topic: std::mem::take(&mut event.topic),
+        partition_id: event.partition_id,
+        offset: event.offset.cast_unsigned(),
+        due_ms: event.schedule_ts,
+        expires_ms: Some(event.expires_ts).filter(|at| *at != 0),
+        ttl_ms: u64::try_from(event.ttl_ms).ok().filter(|ttl_ms| *ttl_ms > 0),
+        event: convert::stored_event(event, allow_duplicate)?,
+        planned_by,
+        endings: endings.into_iter().map(read_ending).collect(),
+    })
+}
+
+/// Marks a topic whose keys are hashed with FNV-1a. It stands in a limit field that restores ignore,
+/// because the real limits follow in the next record.
+const FNV_MARK: i64 = -1;

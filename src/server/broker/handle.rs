@@ -1,0 +1,219 @@
+//! The front ends' side of the broker: typed calls, their streams, and the memory that they hold.
+
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use chronon_broker::api::{Call, CallId, Item, Refused, Request, Response};
+use chronon_broker::drain::ServingState;
+use chronon_broker::io::Input;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+/// A front end's access to the broker.
+#[derive(Clone, Debug)]
+pub struct BrokerHandle {
+    driver: Outbox,
+    last_call: Arc<AtomicU64>,
+    serving: watch::Receiver<ServingState>,
+    drained: watch::Receiver<bool>,
+}
+
+/// The client request on whose behalf a front end calls the broker.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// The memory of the responses that the transport has not taken yet.
+    held: Arc<Mutex<Vec<Held>>>,
+    hangup: Arc<Notify>,
+}
+
+/// Bytes of the broker's memory budget. They return to it when this is dropped, which a front end
+/// does once it has written them.
+#[derive(Debug)]
+pub struct Held {
+    call: CallId,
+    bytes: usize,
+    driver: Outbox,
+}
+
+/// A call that has been sent. Dropping it cancels the call.
+#[derive(Debug)]
+pub struct Pending<C> {
+    open: OpenCall,
+    end: oneshot::Receiver<End>,
+    call: PhantomData<fn() -> C>,
+}
+
+/// The items of a streaming call. Dropping it cancels the call.
+#[derive(Debug)]
+pub struct Items {
+    open: OpenCall,
+    outputs: mpsc::UnboundedReceiver<Output>,
+}
+
+#[derive(Debug)]
+struct OpenCall {
+    call: CallId,
+    caller: Option<Caller>,
+    /// `None` once the call has ended.
+    driver: Option<Outbox>,
+}
+
+/// A message to the driver. The broker's limits bound their number.
+#[derive(Debug)]
+pub(super) enum Message {
+    Call { call: CallId, request: Request, sink: Sink, hangup: Option<Arc<Notify>> },
+    Input(Input),
+}
+
+/// The receiver of a call's effects.
+#[derive(Debug)]
+pub(super) enum Sink {
+    Unary(oneshot::Sender<End>),
+    Stream(mpsc::UnboundedSender<Output>),
+}
+
+pub(super) type Outbox = mpsc::UnboundedSender<Message>;
+type End = (Result<Response, Refused>, Option<Held>);
+/// An item, or with `None`, the successful end of a stream.
+type Output = (Result<Option<Item>, Refused>, Option<Held>);
+
+impl BrokerHandle {
+    pub(super) fn new(
+        driver: Outbox,
+        serving: watch::Receiver<ServingState>,
+        drained: watch::Receiver<bool>,
+    ) -> Self {
+        Self { driver, last_call: Arc::default(), serving, drained }
+    }
+
+    /// Sends a call. The broker takes calls in the order in which they were sent.
+    pub fn begin<C: Call>(&self, caller: Option<Caller>, call: C) -> Pending<C> {
+        let (sink, end) = oneshot::channel();
+        Pending { open: self.send(caller, call.into(), Sink::Unary(sink)), end, call: PhantomData }
+    }
+
+    /// Sends a streaming call.
+    pub fn stream(&self, caller: Option<Caller>, call: impl Call) -> Items {
+        let (sink, outputs) = mpsc::unbounded_channel();
+        Items { open: self.send(caller, call.into(), Sink::Stream(sink)), outputs }
+    }
+
+    /// Returns the current serving state.
+    pub fn state(&self) -> watch::Ref<'_, ServingState> {
+        self.serving.borrow()
+    }
+
+    /// Waits until the serving state satisfies `is_so`, and returns its reason for clients.
+    pub async fn until(&self, is_so: impl Fn(&ServingState) -> bool) -> String {
+        let reason = self.serving.clone().wait_for(is_so).await.ok().and_then(|state| state.reason());
+        reason.unwrap_or_else(|| stopped().to_string())
+    }
+
+    /// Starts the shutdown, and waits until all consumers have left their groups.
+    pub async fn drain(&self) {
+        feed(&self.driver, Input::Drain);
+        // An error means that the driver has stopped, so there is nothing left to wait for.
+        let _ = self.drained.clone().wait_for(|is_drained| *is_drained).await;
+    }
+
+    fn send(&self, caller: Option<Caller>, request: Request, sink: Sink) -> OpenCall {
+        let call = CallId(self.last_call.fetch_add(1, Ordering::Relaxed));
+        let hangup = caller.as_ref().map(|caller| Arc::clone(&caller.hangup));
+        // If the driver has stopped, the sink is dropped, and the call fails.
+        let _ = self.driver.send(Message::Call { call, request, sink, hangup });
+        OpenCall { call, caller, driver: Some(self.driver.clone()) }
+    }
+}
+
+impl Caller {
+    /// Creates the caller for one request. The broker notifies `hangup` to have its connection closed.
+    pub fn new(hangup: Arc<Notify>) -> Self {
+        Self { held: Arc::default(), hangup }
+    }
+
+    /// Takes the memory of the responses so far, which the transport is about to write.
+    pub fn take_held(&self) -> Vec<Held> {
+        std::mem::take(&mut self.held.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Held {
+    pub(super) fn new(call: CallId, bytes: usize, driver: Outbox) -> Self {
+        Self { call, bytes, driver }
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        feed(&self.driver, Input::Consumed { call: self.call, bytes: self.bytes });
+    }
+}
+
+impl<C: Call> Pending<C> {
+    /// Waits for the reply.
+    ///
+    /// # Errors
+    /// The broker has refused the call, or has stopped.
+    pub async fn reply(mut self) -> Result<C::Reply, Refused> {
+        let (result, held) = (&mut self.end).await.map_err(|_| stopped())?;
+        self.open.driver = None;
+        self.open.keep(held);
+        Ok(C::reply(result?).expect("the broker answers a call with the response of its name"))
+    }
+}
+
+impl Items {
+    pub fn call(&self) -> CallId {
+        self.open.call
+    }
+
+    /// Waits for the next item. Returns `None` after the last one or an error.
+    pub async fn next(&mut self) -> Option<Result<Item, Refused>> {
+        self.open.driver.as_ref()?;
+        let (output, held) = self.outputs.recv().await.unwrap_or_else(|| (Err(stopped()), None));
+        self.open.keep(held);
+        if !matches!(output, Ok(Some(_))) {
+            self.open.driver = None;
+        }
+        output.transpose()
+    }
+}
+
+impl OpenCall {
+    fn keep(&self, held: Option<Held>) {
+        if let (Some(held), Some(caller)) = (held, &self.caller) {
+            caller.held.lock().unwrap_or_else(PoisonError::into_inner).push(held);
+        }
+    }
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        self.driver.iter().for_each(|driver| feed(driver, Input::Cancel { call: self.call }));
+    }
+}
+
+/// A send fails only if the client has gone, and the broker is about to learn of that.
+impl Sink {
+    pub(super) fn item(&self, item: Item, held: Option<Held>) {
+        if let Self::Stream(outputs) = self {
+            let _ = outputs.send((Ok(Some(item)), held));
+        }
+    }
+
+    pub(super) fn end(self, result: Result<Response, Refused>, held: Option<Held>) {
+        match self {
+            Self::Unary(end) => drop(end.send((result, held))),
+            Self::Stream(outputs) => drop(outputs.send((result.map(|_| None), held))),
+        }
+    }
+}
+
+/// Queues an input, unless the driver has stopped.
+pub(super) fn feed(driver: &Outbox, input: Input) {
+    let _ = driver.send(Message::Input(input));
+}
+
+fn stopped() -> Refused {
+    Refused::Unavailable("this node is shutting down; retry on another node".to_owned())
+}

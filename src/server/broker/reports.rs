@@ -1,0 +1,181 @@
+//! Turns the broker's reports into log lines and metrics.
+
+use chronon_broker::api::Partition;
+use chronon_broker::report::{CompactionReason, EndpointChange, Report, ScheduleNotice};
+use chronon_broker::trace_context::Traced;
+use chronon_core::events::{FATES_SCHEMA, Published};
+
+use super::sample::Sample;
+use crate::metrics::GatewayMetrics;
+use crate::status_cell::StatusCell;
+use chronon_wire::status::{BreakerReport, EndpointReport};
+
+/// The destinations of reports.
+#[derive(Debug)]
+pub(super) struct Reports {
+    metrics: GatewayMetrics,
+    status: StatusCell,
+    last_sample: Sample,
+}
+
+impl Reports {
+    pub(super) fn new(metrics: GatewayMetrics, status: StatusCell) -> Self {
+        Self { metrics, status, last_sample: Sample::default() }
+    }
+
+    pub(super) fn take(&mut self, report: Report) {
+        match report {
+            Report::Retrying { action, error } => tracing::debug!(%error, "cannot {action} yet"),
+            Report::Members(change) => _ = self.metrics.members.inc_by(change),
+            Report::Delivered { attempt, late } => self.metrics.delivered(attempt, late),
+            Report::TracedPublish { traced, partition, published } => {
+                log_publish(&traced, &partition, &published)
+            }
+            Report::TracedDelivery { traced, partition, group, attempt } => {
+                let Traced { trace_id, parent_id, message_id } = *traced;
+                let (topic, partition) = (&*partition.topic.name, partition.id);
+                tracing::info!(
+                    trace_id,
+                    parent_id,
+                    message_id,
+                    topic,
+                    partition,
+                    group,
+                    attempt,
+                    "delivered"
+                );
+            }
+            Report::ClaimLeftOpen { partition, error } => {
+                tracing::warn!(%error, partition, "cannot release deliveries that were claimed but not returned to the worker; no other worker gets them until their leases end");
+            }
+            Report::SlowConsumer { topic, group, window } => {
+                tracing::warn!(
+                    topic,
+                    group,
+                    window,
+                    "a consumer cannot settle its deliveries within the ack timeout, so it now gets fewer at a time; lower its max_buffer_size or raise the timeout"
+                );
+            }
+            Report::Posted { result } => self.metrics.posted(result),
+            Report::Endpoints(endpoints) => self.set_endpoints(endpoints),
+            Report::Endpoint { topic, endpoint, change } => log_endpoint(&topic, &endpoint, change),
+            Report::Survey(groups) => self.last_sample = self.last_sample.next(&groups, &self.metrics),
+            Report::PartitionReconciled { topic, group, revision } => {
+                tracing::info!(topic, %group, revision, "applied the topic's latest configuration to a partition that lacked it");
+            }
+            Report::SchemaActivated { group, op } => {
+                tracing::info!(%group, %op, "activated schema {FATES_SCHEMA}, which tracks the fates of events");
+            }
+            Report::LeaderMoved { group, to } => {
+                tracing::info!(%group, node = %to, "transferred leadership of a consensus group, to spread the primaries evenly over the nodes");
+            }
+            Report::Compacted { group, below, events, ended, reason } => {
+                if events + ended > 0 {
+                    tracing::info!(%group, %below, events, ended, ?reason, "compacted the archive: old events were appended to the log again, so their chunks can be deleted");
+                }
+                if reason == CompactionReason::DiskStillFull && ended > 0 {
+                    tracing::warn!(%group, ended, "the disk is full: the oldest settled events were dropped before their retention ended; add space or lower the topics' retention");
+                }
+            }
+            Report::Schedule { topic, schedule, notice } => log_schedule(&topic, &schedule, notice),
+        }
+    }
+
+    fn set_endpoints(&self, endpoints: Vec<EndpointReport>) {
+        self.metrics.breakers(endpoints.iter().map(|report| {
+            let state = match report.breaker {
+                BreakerReport::Closed => 0,
+                BreakerReport::HalfOpen => 1,
+                BreakerReport::Open { .. } => 2,
+            };
+            (report.topic.as_str(), report.endpoint.as_str(), state)
+        }));
+        self.status.set_endpoints(endpoints);
+    }
+}
+
+fn log_publish(
+    Traced { trace_id, parent_id, message_id }: &Traced,
+    partition: &Partition,
+    published: &Published,
+) {
+    let (topic, partition) = (&*partition.topic.name, partition.id);
+    match published {
+        Published::Accepted { offset, due_ms } => {
+            tracing::info!(trace_id, parent_id, message_id, topic, partition, offset, due_ms, "accepted");
+        }
+        Published::Duplicate { offset } => {
+            tracing::info!(trace_id, parent_id, message_id, topic, partition, offset, "duplicate");
+        }
+        Published::Refused(why) => {
+            tracing::info!(trace_id, parent_id, message_id, topic, partition, %why, "refused")
+        }
+    }
+}
+
+fn log_endpoint(topic: &str, endpoint: &str, change: EndpointChange) {
+    match change {
+        EndpointChange::BreakerOpened(rest) => {
+            tracing::warn!(
+                endpoint,
+                ?rest,
+                topic,
+                "circuit breaker opened: the target keeps failing, so posting is suspended"
+            );
+        }
+        EndpointChange::BreakerClosed => {
+            tracing::info!(endpoint, topic, "circuit breaker closed: the target responds again")
+        }
+        EndpointChange::Resting(rest) => {
+            tracing::info!(
+                endpoint,
+                ?rest,
+                topic,
+                "posting is suspended: the target sent Retry-After, or this node may not post to it"
+            );
+        }
+        EndpointChange::Paused { why } => {
+            tracing::warn!(
+                endpoint,
+                topic,
+                why,
+                "the target answered 410 Gone, so the endpoint is paused and keeps its events; continue with `chronon endpoint resume`"
+            );
+        }
+        EndpointChange::Failed(error) => {
+            tracing::warn!(%error, endpoint, topic, "posting events to an endpoint failed, and will restart");
+        }
+    }
+}
+
+fn log_schedule(topic: &str, schedule: &str, notice: ScheduleNotice) {
+    match notice {
+        ScheduleNotice::OccurrencesRefused { count, why } => {
+            tracing::warn!(
+                ?topic,
+                ?schedule,
+                count,
+                "occurrences of a recurring schedule were refused and will not fire: {why}"
+            );
+        }
+        ScheduleNotice::PlanReplaced => {
+            tracing::info!(
+                ?topic,
+                ?schedule,
+                "replaced planned times of a recurring schedule that no longer matched the rule"
+            );
+        }
+        ScheduleNotice::PlanNotReplaced(error) => {
+            tracing::warn!(%error, ?topic, ?schedule, "a recurring schedule's planned times no longer match its rule and could not be replaced; it may fire at the old times until a later review succeeds");
+        }
+        ScheduleNotice::RuleUnreadable(error) => {
+            tracing::warn!(%error, ?topic, ?schedule, "this node cannot plan a schedule: it cannot evaluate the recurrence rule, so it leaves the planned times unchecked");
+        }
+        ScheduleNotice::RuleKept(why) => {
+            tracing::warn!(
+                ?schedule,
+                "the schedule keeps its stored recurrence rule, but a new schedule with that rule would be refused: {why}"
+            );
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Sums the broker's survey of its partitions by topic and consumer group, and updates their metrics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use chronon_broker::report::GroupSurvey;
+use chronon_core::events::PartitionView;
+use chronon_core::types::Timestamp;
+
+use crate::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
+
+/// The totals over all partitions of the cluster.
+#[derive(Debug, Default)]
+pub(super) struct Sample {
+    topics: BTreeMap<String, TopicTotals>,
+    consumers: BTreeMap<(String, String), ConsumerSample>,
+}
+
+/// A consumer group, summed over the partitions of its topic.
+#[derive(Clone, Copy, Debug, Default)]
+struct ConsumerSample {
+    totals: ConsumerTotals,
+    dead_dropped: u64,
+    /// The topic's limit of dead letters per partition.
+    dead_max: u32,
+}
+
+impl Sample {
+    /// Returns the sample that follows this one, after exporting it.
+    pub(super) fn next(&self, groups: &[GroupSurvey], metrics: &GatewayMetrics) -> Self {
+        let mut sample = Self::default();
+        for GroupSurvey { group, next_alarm, partitions } in groups {
+            metrics.overdue(group.get(), next_alarm.map_or(Duration::ZERO, ago));
+            partitions.iter().for_each(|(topic, partition)| sample.add(topic, partition));
+        }
+        sample.export(self, metrics);
+        sample.warn_of_losses(self);
+        sample
+    }
+
+    fn add(&mut self, topic: &str, partition: &PartitionView) {
+        let dedup_window = Duration::from_nanos(partition.config.dedup_window.as_nanos());
+        let totals = self
+            .topics
+            .entry(topic.to_owned())
+            .or_insert(TopicTotals { dedup_window, ..TopicTotals::default() });
+        totals.dedup_window = totals.dedup_window.min(partition.ids_since.map_or(dedup_window, ago));
+        totals.scheduled += partition.scheduled;
+        totals.ready += partition.ready;
+        totals.message_ids += partition.ids;
+        for group in &partition.groups {
+            let consumer = self.consumers.entry((topic.to_owned(), group.name.clone())).or_default();
+            consumer.dead_dropped += group.dead_dropped;
+            consumer.dead_max = partition.config.dead_max;
+            let totals = &mut consumer.totals;
+            totals.lag += group.lag;
+            totals.open += group.open;
+            totals.dead += group.dead;
+            totals.expired += group.expired;
+        }
+    }
+
+    /// Updates the series of the first [`SERIES_MAX`] names, and removes those that only `before`
+    /// had.
+    fn export(&self, before: &Self, metrics: &GatewayMetrics) {
+        for topic in with_series(&before.topics).difference(&with_series(&self.topics)) {
+            metrics.forget_topic(topic);
+        }
+        for (topic, group) in with_series(&before.consumers).difference(&with_series(&self.consumers)) {
+            metrics.forget_consumer_group(topic, group);
+        }
+        for (topic, totals) in self.topics.iter().take(SERIES_MAX) {
+            metrics.topic(topic, *totals);
+        }
+        for ((topic, group), consumer) in self.consumers.iter().take(SERIES_MAX) {
+            metrics.consumer_group(topic, group, consumer.totals);
+            metrics.dead_letters_dropped(topic, group, consumer.dead_dropped);
+        }
+    }
+
+    /// Logs each group that has lost deliveries since `before`, whether it has series or not.
+    fn warn_of_losses(&self, before: &Self) {
+        for (name @ (topic, group), now) in &self.consumers {
+            let before = before.consumers.get(name).copied().unwrap_or_default();
+            if let Some(count) = growth(before.dead_dropped, now.dead_dropped) {
+                tracing::warn!(
+                    topic,
+                    group,
+                    count,
+                    total = now.dead_dropped,
+                    limit = now.dead_max,
+                    "dead letters were dropped and cannot be redriven: a partition keeps `limit` of them, within the \
+                     topic's retention; raise the limit with `chronon topic alter TOPIC --dead N`"
+                );
+            }
+            if let Some(count) = growth(before.totals.expired, now.totals.expired) {
+                let total = now.totals.expired;
+                tracing::warn!(
+                    topic,
+                    group,
+                    count,
+                    total,
+                    "events expired before the group acknowledged them, and will not be delivered to it \
+                     again"
+                );
+            }
+        }
+    }
+}
+
+fn with_series<K: Ord, V>(all: &BTreeMap<K, V>) -> BTreeSet<&K> {
+    all.keys().take(SERIES_MAX).collect()
+}
+
+/// Returns by how much a total has grown. A lower total belongs to a new group of the same name.
+fn growth(before: u64, now: u64) -> Option<u64> {
+    Some(now.checked_sub(before).unwrap_or(now)).filter(|count| *count > 0)
+}
+
+/// Returns the time elapsed since `time`, by this machine's clock.
+fn ago(time: Timestamp) -> Duration {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    now.saturating_sub(Duration::from_nanos(time.as_nanos()))
+}
+
+/// Maximum number of topics with series, and likewise of consumer groups.
+const SERIES_MAX: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use super::{ConsumerSample, SERIES_MAX, Sample, TopicTotals, growth};
+    use crate::metrics::Metrics;
+    use chronon_wire::status::StatusReport;
+
+    fn sample(topics: impl IntoIterator<Item = String>, dead_dropped: u64) -> Sample {
+        let mut sample = Sample::default();
+        for topic in topics {
+            let consumer = ConsumerSample { dead_dropped, ..ConsumerSample::default() };
+            sample.consumers.insert((topic.clone(), "g".to_owned()), consumer);
+            sample.topics.insert(topic, TopicTotals::default());
+        }
+        sample
+    }
+
+    fn series(metrics: &Metrics, part: &str) -> Vec<String> {
+        let text = metrics.text(&StatusReport::default());
+        text.lines().filter(|line| line.contains(part)).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn transient_names_leave_no_series_and_stay_within_the_bound() {
+        let metrics = Metrics::default();
+        let many = |prefix: &str| sample((0..=SERIES_MAX).map(|number| format!("{prefix}{number}")), 0);
+        let (old, new) = (many("old"), many("new"));
+        old.export(&Sample::default(), &metrics.gateway);
+        let full = series(&metrics, "topic=\"old").len();
+        assert_eq!(full, 9 * SERIES_MAX);
+        new.export(&old, &metrics.gateway);
+        assert_eq!((series(&metrics, "topic=\"old").len(), series(&metrics, "topic=\"new").len()), (0, full));
+    }
+
+    #[test]
+    fn the_count_of_dropped_dead_letters_follows_the_group_also_when_it_is_recreated() {
+        let (metrics, mut before) = (Metrics::default(), Sample::default());
+        for total in [0, 10, 10, 12, 3] {
+            let now = sample(["t".to_owned()], total);
+            now.export(&before, &metrics.gateway);
+            before = now;
+            let line =
+                format!("chronon_dead_letters_dropped_total{{topic=\"t\",consumer_group=\"g\"}} {total}");
+            assert_eq!(series(&metrics, "dropped_total{"), [line]);
+        }
+        assert_eq!(
+            [growth(10, 10), growth(10, 12), growth(12, 3), growth(3, 0)],
+            [None, Some(2), Some(3), None]
+        );
+    }
+}
