@@ -26,6 +26,7 @@
 //! | Present a failure | [`report`]: text explanation, HTML report |
 //! | Command line | [`cli`], [`units`] |
 
+mod broker;
 pub mod checker;
 pub mod cli;
 pub mod config;

@@ -2,7 +2,9 @@
 //!
 //! A seed draws a configuration at random, and a scenario file states one.
 
+mod brokers;
 mod changes;
+mod cron;
 mod forks;
 mod setup;
 
@@ -20,6 +22,8 @@ use crate::faults::changes::{Change, draw_changes, draw_replacement, draw_surviv
 use crate::faults::plan::{Damage, Fault, FaultKind, PlanShape, draw_excess};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
+pub use brokers::{BrokerSetup, TimedPublish};
+pub use cron::{Cron, SimZone};
 pub use forks::Ahead;
 pub use setup::Setup;
 

@@ -13,7 +13,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::WorldConfig;
+use super::{BrokerSetup, WorldConfig};
 
 /// The complete description of one run. Dereferences to its [`WorldConfig`].
 ///
@@ -23,6 +23,8 @@ use super::WorldConfig;
 pub struct Setup {
     /// The cluster, its clients, its environment and its timed faults.
     pub world: WorldConfig,
+    /// The brokers and their users. Only the built-in applications can have them.
+    pub broker: Option<BrokerSetup>,
 }
 
 impl Setup {
@@ -39,6 +41,11 @@ impl Setup {
         Self::from(world)
     }
 
+    /// Gives the run brokers if its seed draws them.
+    pub(crate) fn draw_brokers(&mut self) {
+        self.broker = BrokerSetup::draw(&mut self.world);
+    }
+
     /// Returns this run with `world` in place of its own.
     #[must_use]
     pub fn with_world(&self, world: WorldConfig) -> Self {
@@ -50,7 +57,7 @@ impl Setup {
 
 impl From<WorldConfig> for Setup {
     fn from(world: WorldConfig) -> Self {
-        Self { world }
+        Self { world, broker: None }
     }
 }
 

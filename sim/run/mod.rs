@@ -313,7 +313,11 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
 
     /// Draws the run of `seed` for this workload, as `swarm` and `replay` do.
     pub fn setup_of_seed(&self, seed: u64) -> Setup {
-        Setup::drawn(self.config_of_seed(seed))
+        let mut setup = Setup::drawn(self.config_of_seed(seed));
+        if self.workload.has_brokers() {
+            setup.draw_brokers();
+        }
+        setup
     }
 
     /// Draws the [`WorldConfig`] of `seed`. Run alone, it lacks the other settings and faults of

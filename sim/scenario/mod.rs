@@ -30,6 +30,7 @@
 //! Errors give the file, line and column, the offending value and the allowed values.
 
 pub(crate) mod aliases;
+mod brokers;
 mod changes;
 mod descriptions;
 pub(crate) mod error;
@@ -113,7 +114,10 @@ impl Scenario {
             check_table_applies((events.span(), "events"), "events", kinds, &config.groups)?;
             events.get_ref().apply(&mut config.events);
         }
-        config.asking = asking(&file.clients, &config.groups)?;
+        config.broker = file.broker.as_ref().map(|broker| broker.read(&config)).transpose()?;
+        let mut of_clients = config.groups.clone();
+        of_clients.retain(|init| config.broker.iter().all(|broker| !broker.groups.contains(&init.group)));
+        config.asking = asking(&file.clients, &of_clients)?;
         check_requests_suffice(&config)?;
         let scope = FaultScope { nodes, clients: config.client_ids(), length_ns: config.faults_ns };
         let faults = file.fault.iter().map(|fault| scope.faults(fault));

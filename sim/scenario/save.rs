@@ -43,6 +43,7 @@ impl fmt::Display for ScenarioText<'_> {
         write_sinks(f, config.sinks, usual.sinks)?;
         write_operator(f, config.operator, usual.operator)?;
         write_events(f, config.events, usual.events)?;
+        config.broker.iter().try_for_each(|broker| super::brokers::write(f, broker))?;
         config.plan.iter().try_for_each(|fault| write_fault(f, fault))?;
         config.changes.iter().try_for_each(|change| write_change(f, change, config))?;
         config.forks.iter().try_for_each(|Fork { at, branch }| {

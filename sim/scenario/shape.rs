@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chronon_core::kernel::COMMAND_OVERHEAD_BYTES;
 use toml::Spanned;
 
+use super::brokers::BrokerShape;
 use super::changes::ChangeShape;
 use super::error::Located;
 use super::fault_shape::FaultShape;
@@ -38,6 +39,7 @@ pub(super) struct File {
     #[serde(default)]
     pub(super) operator: OperatorShape,
     pub(super) events: Option<Spanned<EventsShape>>,
+    pub(super) broker: Option<BrokerShape>,
     #[serde(default)]
     pub(super) fault: Vec<Spanned<FaultShape>>,
     #[serde(default)]

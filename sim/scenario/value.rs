@@ -6,6 +6,7 @@ use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::types::Nanos;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
+use crate::config::SimZone;
 use crate::env::net::MessageKind;
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -141,6 +142,10 @@ pub(super) trait Words: Copy + 'static {
 }
 
 impl Words for MessageKind {
+    const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
+}
+
+impl Words for SimZone {
     const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
 }
 

@@ -37,7 +37,8 @@ impl Setup {
 
     /// Returns this run in a `world` that has fewer nodes, groups or clients.
     fn within(&self, world: WorldConfig) -> Self {
-        self.with_world(world)
+        let broker = self.broker.as_ref().and_then(|broker| broker.within(&world));
+        Self { broker, ..self.with_world(world) }
     }
 }
 

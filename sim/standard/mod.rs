@@ -157,6 +157,10 @@ impl Workload<Standard> for StandardWorkload {
         Some(fragile::KIND)
     }
 
+    fn has_brokers(&self) -> bool {
+        true
+    }
+
     fn begin(&mut self, config: &WorldConfig) {
         self.builtin.begin(config);
         self.fragile = Handling::of(config);

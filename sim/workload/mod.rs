@@ -68,6 +68,12 @@ pub trait Workload<A: ChrApplication>: Clone {
         None
     }
 
+    /// Returns true if some seeds run brokers. The application must then run the built-in `catalog`
+    /// and `events` groups.
+    fn has_brokers(&self) -> bool {
+        false
+    }
+
     /// Receives the run's configuration before the run begins.
     fn begin(&mut self, config: &WorldConfig) {
         let _ = config;

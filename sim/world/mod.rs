@@ -12,6 +12,7 @@
 //! all faults end and the cluster must converge.
 
 mod agenda;
+mod brokers;
 mod clients;
 mod execution;
 mod faults;
@@ -37,6 +38,7 @@ use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, View};
 
 use agenda::Agenda;
+use brokers::{BrokerEvent, Brokers};
 use execution::Execution;
 #[cfg(test)]
 pub(crate) use execution::RESTORED_EVERY;
@@ -112,6 +114,7 @@ pub struct World<A: ChrApplication, W> {
     readers: Readers,
     sinks: Sinks,
     workers: Workers,
+    brokers: Option<Brokers>,
     /// Number of the configuration's forks that have been taken.
     forked: usize,
     failure: Option<Failure>,
@@ -164,6 +167,8 @@ enum Item {
     Worker(Box<WorkerStep>),
     /// A reader looks up an entry.
     LookUp { machine: usize },
+    /// Something happens to a broker or its users.
+    Broker(Box<BrokerEvent>),
     /// The fault phase ends.
     Heal,
     /// The world checks whether it has converged.
@@ -237,6 +242,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let execution = |init| Execution::new(application.clone(), init);
         let executions = config.groups.iter().map(execution).collect();
         let memberships = config.groups.iter().map(Memberships::new).collect();
+        let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, config.nodes.len()));
         let mut world = Self {
             nodes: config.nodes.iter().copied().collect(),
             config: Arc::new(config),
@@ -271,6 +277,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             readers: Readers::default(),
             sinks,
             workers: Workers::default(),
+            brokers,
             stage: Stage::Faults,
             forked: 0,
             failure: None,
@@ -384,6 +391,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.oracles.count(&mut counts);
         self.executions.iter().for_each(|execution| execution.count(&mut counts));
         counts.add("ConfigEqualsLog", self.memberships.iter().map(|known| known.compared).sum());
+        self.brokers.iter().for_each(|brokers| brokers.count(&mut counts));
         counts.add("Heals", u64::from(self.stage == Stage::Over));
         counts
     }
@@ -439,6 +447,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.session_timers.push(None);
             self.schedule_session(self.sessions.len() - 1);
         }
+        if self.brokers.is_some() {
+            self.put_broker_event(0, BrokerEvent::Tick);
+        }
         self.expect_faults();
         self.agenda.put(WorldTime::from_nanos(config.faults_ns), Item::Heal);
         Ok(())
@@ -486,6 +497,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Item::WorkerPoll { group, look } => self.poll_for_work(group, look),
             Item::Worker(step) => self.worker_steps(*step),
             Item::LookUp { machine } => self.periodic_lookup(machine),
+            Item::Broker(event) => self.broker_event(*event),
             Item::Heal => self.heal(),
             Item::Check => self.check(),
         }

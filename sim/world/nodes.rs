@@ -1,5 +1,6 @@
 //! Runs the nodes: feeds them inputs, shows each step to the oracles, and carries out its effects.
 
+use chronon_broker::io::NodeReply;
 use chronon_core::codec::frame::ProtocolVersion;
 use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
@@ -9,6 +10,7 @@ use chronon_core::node::{
 };
 use chronon_core::types::{EntryKind, NodeId};
 
+use super::brokers::Asker;
 use super::faults::skipped::Injection;
 use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
@@ -36,6 +38,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.trace.note(self.now, Entity::Node(node), "start", [node.get(), boot], line);
         self.oracles.see(self.now, &Observed::Start { node, boot });
         self.schedule_timeout(index);
+        self.start_broker(index);
     }
 
     pub(super) fn timeout(&mut self, index: usize) {
@@ -165,6 +168,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     }
                 }
             }
+            Effect::Reply { route, reply } if let Some(asker) = Asker::on(route) => {
+                self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));
+            }
+            Effect::Answer { route, answer, .. } if let Some(asker) = Asker::on(route) => {
+                self.answer_broker(index, asker, Ok(NodeReply::Query(answer)));
+            }
+            Effect::Found { route, found } if let Some(asker) = Asker::on(route) => {
+                self.answer_broker(index, asker, Ok(NodeReply::LookUp(found)));
+            }
             Effect::Reply { route: OPERATOR, reply } => self.check_admin_reply(index, &reply),
             Effect::Reply { route, reply } => self.reply(index, route, reply),
             Effect::Answer { route, answer, .. } => self.told(self.machines[index].node, route, answer),
@@ -227,6 +239,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             found.extend(self.executions[group].show(node, status, entry, &mut applied));
             for entry in &applied {
                 self.oracles.see(self.now, &Observed::Applied { group: status.group, entry });
+                self.brokers.iter_mut().for_each(|brokers| brokers.logged(status.group, entry));
             }
             if !applied.is_empty()
                 && let Some((op, needed)) = self.executions[group].needs()
@@ -346,4 +359,4 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 /// The route of admin requests, distinct from those of clients and readers.
 pub(super) const OPERATOR: Route = Route(1 << 62);
 /// A node that takes more steps than this at one instant is considered to be in a loop.
-const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
+pub(super) const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;

@@ -3,7 +3,8 @@
 //! 1. Clients continue until enough operations are acknowledged.
 //! 2. Clients finish their pending requests and repeat their last one.
 //! 3. Each group serves one new request.
-//! 4. The replicas become equal and answer the final reads.
+//! 4. Any brokers deliver what they owe, and stop.
+//! 5. The replicas become equal and answer the final reads.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -63,16 +64,18 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.skip_disarmed_faults();
         self.note_faults_cut_short();
         self.oracles.see(self.now, &Observed::Healed);
+        self.heal_brokers();
         self.stage = Stage::GoingOn;
         self.check();
     }
 
     pub(super) fn check(&mut self) {
         let idle = self.sessions.iter().all(|session| session.is_stopped());
+        let brokers_are_done = self.finish_brokers();
         match self.stage {
             Stage::GoingOn if self.tally.committed >= self.config.operations_min => self.wind_down(),
             Stage::WindingDown if idle => self.probe(),
-            Stage::Probing if idle => self.stage = Stage::Converging,
+            Stage::Probing if idle && brokers_are_done => self.stage = Stage::Converging,
             Stage::Converging if self.has_converged() => {
                 let is_blocked = |init| self.blocked_change(init).is_some();
                 if self.has_halted_nodes() || self.config.groups.iter().any(is_blocked) {
@@ -100,7 +103,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         // Copying counts as progress, but only for a limited time, in case the change is stuck for
         // another reason.
         let copied_at = self.copied.1.as_nanos().min(changed_at + self.config.heal_ns);
-        let quiet_since = changed_at.max(copied_at);
+        let quiet_since = changed_at.max(copied_at) + self.brokers.as_ref().map_or(0, |brokers| brokers.delay_ns);
         if self.now.as_nanos() > quiet_since + self.config.heal_ns {
             if let Some(stalls) = self.justified_stalls() {
                 self.finish_stalled(&stalls);

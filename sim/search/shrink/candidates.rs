@@ -1,6 +1,6 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
-use crate::config::{Asks, ClientModel, Setup};
+use crate::config::{Asks, BrokerSetup, ClientModel, Setup};
 use crate::scenario::quiet_config;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -24,6 +24,8 @@ fn end_by(config: &mut Setup, ns: u64) {
     config.faults_ns = config.faults_ns.min(ns);
     let last = WorldTime::from_nanos(config.faults_ns.saturating_sub(1));
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
+    let publishes = config.broker.iter_mut().flat_map(|broker| &mut broker.publishes);
+    publishes.for_each(|publish| publish.at = publish.at.min(last));
 }
 
 /// Returns runs with a single group, and then runs with one group removed.
@@ -82,7 +84,21 @@ type Reset = fn(&Setup) -> Setup;
 
 /// Returns the simplifications that change `config`. Each resets a setting or rounds its numbers.
 pub(super) fn resets(config: &Setup) -> Vec<Reset> {
-    let all: [Reset; 23] = [
+    let all: [Reset; 37] = [
+        |config| with(config, |own, _| own.broker = None),
+        |config| with_brokers(config, |own| own.tuning = 0),
+        |config| with_brokers(config, |own| own.publish_every_ns = 0),
+        |config| with_brokers(config, |own| own.schedules.clear()),
+        |config| with_brokers(config, |own| own.slow = 0),
+        |config| with_brokers(config, |own| own.stuck = 0),
+        |config| with_brokers(config, |own| own.vanishing = 0),
+        |config| with_brokers(config, |own| own.workers = 0),
+        |config| with_brokers(config, |own| own.filter = false),
+        |config| with_brokers(config, |own| own.forward = false),
+        |config| with_brokers(config, |own| own.webhook = false),
+        |config| with_brokers(config, |own| own.webhook_fail_ppm = 0),
+        |config| with_brokers(config, |own| own.operator_every_ns = 0),
+        |config| with_brokers(config, |own| own.restore = false),
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, usual| own.net = usual.net),
         |config| with(config, |own, _| own.net.loss_ppm = 0),
@@ -132,6 +148,10 @@ fn with(config: &Setup, change: impl Fn(&mut Setup, &Setup)) -> Setup {
     let mut changed = config.clone();
     change(&mut changed, &quiet_config(&config.nodes, &[]).into());
     changed
+}
+
+fn with_brokers(config: &Setup, change: fn(&mut BrokerSetup)) -> Setup {
+    with(config, |own, _| own.broker.iter_mut().for_each(change))
 }
 
 /// Rounds spans to two significant digits, for readability.

@@ -1,0 +1,21 @@
+//! Collects the comparisons and violations of the end-to-end oracles.
+
+use crate::oracle::{Counts, Violation};
+
+/// The results of all checks so far.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Findings {
+    pub counts: Counts,
+    pub violations: Vec<Violation>,
+}
+
+impl Findings {
+    /// Counts one comparison, and records a violation unless it `holds`.
+    #[track_caller]
+    pub(crate) fn check(&mut self, invariant: &'static str, holds: bool, what: impl FnOnce() -> String) {
+        self.counts.add(invariant, 1);
+        if !holds {
+            self.violations.push(Violation::new(invariant, what()));
+        }
+    }
+}

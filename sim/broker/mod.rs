@@ -1,0 +1,24 @@
+//! The shipped [`chronon_broker::Broker`] under simulation: its process, its users, the webhook
+//! receiver, and the end-to-end oracles. `world/brokers.rs` connects them to the nodes.
+//!
+//! ```text
+//! users --calls--> host (one Broker per node) --requests--> nodes
+//!   |                '--posts--> receiver
+//!   '---------> history <-----------'
+//! ```
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `host` | One broker process, and the checks on its memory and its calls |
+//! | `users` | Publishers, consumers and the operator, who call only [`chronon_broker::api`] |
+//! | `receiver` | The webhook receiver |
+//! | `history` | The oracles, which see only calls, replies, posts and the log's timestamps |
+//! | `tuning` | The limits, buffers and timeouts of a run |
+//! | `names` | The topics, consumer groups and endpoints that users create |
+
+pub(crate) mod history;
+pub(crate) mod host;
+mod names;
+pub(crate) mod receiver;
+pub(crate) mod tuning;
+pub(crate) mod users;

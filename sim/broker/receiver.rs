@@ -1,0 +1,38 @@
+//! A simulated webhook receiver, which fails in every way that a real one can.
+
+use std::time::Duration;
+
+use chronon_broker::io::{Post, PostOutcome};
+
+use crate::random::Draw;
+use crate::time::MILLISECOND;
+
+/// The receiver's handling of one post.
+pub(crate) struct Handling {
+    /// True if the receiver has processed the event, whatever the broker hears.
+    pub is_processed: bool,
+    pub outcome: PostOutcome,
+    /// The time until the broker learns the outcome.
+    pub after_ns: u64,
+}
+
+/// Handles a post, which fails with a probability of `fail_ppm` parts per million.
+pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
+    let timeout_ns = post.timeout.as_nanos() as u64;
+    let after_ns = draw.tailed(10 * MILLISECOND).min(timeout_ns);
+    if !draw.chance(fail_ppm) {
+        return Handling { is_processed: true, outcome: PostOutcome::Accepted, after_ns };
+    }
+    let failed = |why: &str, ms| PostOutcome::Failed { why: why.to_owned(), retry_after: Duration::from_millis(ms) };
+    let rejected = |status| PostOutcome::Rejected { status, why: format!("status {status}") };
+    let (is_processed, outcome, after_ns) = match draw.below(16) {
+        0..=2 => (false, failed("timed out", 0), timeout_ns),
+        3..=5 => (true, failed("the reply was lost", 0), timeout_ns),
+        6..=8 => (false, failed("status 503", 0), after_ns),
+        9 => (true, failed("status 500", 0), after_ns),
+        10..=12 => (false, failed("status 429", draw.between(1, 3) * 1000), after_ns),
+        13 | 14 => (false, rejected(401), after_ns),
+        _ => (false, rejected(410), after_ns),
+    };
+    Handling { is_processed, outcome, after_ns }
+}

@@ -1,0 +1,66 @@
+//! Derives the brokers' configuration from [`BrokerSetup::tuning`]. The values are small enough for
+//! a run of a few hundred short events to reach them.
+
+use std::time::Duration;
+
+use chronon_broker::config::{Buffers, Config, KeyHash, Limits, Timeouts, TopicPolicy};
+use chronon_core::types::NodeId;
+
+use crate::config::{BrokerSetup, WorldConfig};
+use crate::random::{Draw, Purpose, Randomness};
+
+/// Returns the configuration of the broker on `node`.
+pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> Config {
+    let groups = world.groups.iter().filter(|init| setup.groups.contains(&init.group));
+    let mut config = Config::new(node, groups.cloned().collect(), TopicPolicy::default());
+    if setup.tuning != 0 {
+        let draw = &mut draw(setup, 0);
+        config.policy.key_hash = *draw.pick(&[KeyHash::Blake3, KeyHash::Fnv1a]);
+        config.policy.numbers_from_zero = draw.coin();
+        config.buffers = Buffers::of(*draw.pick(&[16 << 10, 64 << 10, 1 << 20]));
+        (config.limits, config.timeouts) = (limits(draw), timeouts(draw));
+    }
+    // A simulated node takes much shorter commands than a real one.
+    let fitting = world.limits.command_bytes_max as usize / 2;
+    config.limits.batch_bytes = config.limits.batch_bytes.min(fitting);
+    config
+}
+
+/// Returns the draw for one part of the tuning. It is the same in every branch of a run.
+pub(super) fn draw(setup: &BrokerSetup, part: u64) -> Draw {
+    Randomness::new(u64::from(setup.tuning), 0).draw(Purpose::Config, part, &[])
+}
+
+fn limits(draw: &mut Draw) -> Limits {
+    Limits {
+        calls: *draw.pick(&[16, 1000]),
+        sessions: *draw.pick(&[1, 2, 16]),
+        lookups: *draw.pick(&[1, 4]),
+        read_ahead_bytes: *draw.pick(&[0, 2 << 10, 64 << 10]),
+        batch_items: *draw.pick(&[1, 3, 1024]),
+        batch_bytes: *draw.pick(&[256, 4 << 10]),
+        settlements: *draw.pick(&[8, 1000]),
+        members: *draw.pick(&[40, 1000]),
+        long_polls: *draw.pick(&[3, 1000]),
+        event_watchers: *draw.pick(&[1, 1000]),
+        posts: *draw.pick(&[1, 4, 1024]),
+        stream_window_bytes: *draw.pick(&[512, 4 << 10, 256 << 10]),
+        page_bytes: *draw.pick(&[1 << 10, 1 << 20]),
+    }
+}
+
+fn timeouts(draw: &mut Draw) -> Timeouts {
+    let mut millis = |low, high| Duration::from_millis(draw.between(low, high));
+    Timeouts {
+        request: millis(3000, 8000),
+        attempt: millis(400, 2000),
+        long_poll: millis(500, 3000),
+        member_lease: millis(6000, 15_000),
+        cut_off: millis(500, 4000),
+        stalled_stream: millis(300, 3000),
+        reconcile: millis(300, 1000),
+        survey: millis(2000, 6000),
+        balance: millis(2000, 10_000),
+        review: millis(3000, 30_000),
+    }
+}

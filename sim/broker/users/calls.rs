@@ -1,0 +1,79 @@
+//! The connections between users and brokers: it numbers calls, picks their nodes, and shows them to
+//! the history.
+
+use std::collections::BTreeMap;
+
+use chronon_broker::api::{CallId, Request};
+use chronon_broker::io::Input;
+
+use super::super::history::History;
+use crate::random::Draw;
+use crate::time::{SECOND, WorldTime};
+
+/// The user who made a call.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Caller {
+    Publisher,
+    Operator,
+    Consumer(usize),
+    /// A consumer that settles deliveries and does not wait for the result.
+    Settler,
+}
+
+/// A call that has not ended.
+#[derive(Clone)]
+pub(super) struct OpenCall {
+    pub caller: Caller,
+    pub machine: usize,
+    pub request: Request,
+    /// The time at which the user cancels the call.
+    pub until: WorldTime,
+    /// The bytes that a user who never reads has been sent.
+    pub unread: usize,
+}
+
+/// All open calls.
+#[derive(Clone, Default)]
+pub(super) struct Calls {
+    pub open: BTreeMap<CallId, OpenCall>,
+    /// The inputs for the brokers, each with the index of its machine.
+    pub outbox: Vec<(usize, Input)>,
+    count: u64,
+}
+
+/// The surroundings of one user's action.
+pub(super) struct Turn<'a> {
+    pub now: WorldTime,
+    /// The true time, in milliseconds since the Unix epoch.
+    pub wall_ms: i64,
+    pub is_healed: bool,
+    pub machines: usize,
+    pub draw: &'a mut Draw,
+    pub calls: &'a mut Calls,
+    pub history: &'a mut History,
+}
+
+impl Turn<'_> {
+    /// Calls a random node, with the usual timeout.
+    pub(super) fn call(&mut self, caller: Caller, request: impl Into<Request>) {
+        self.call_for(caller, request.into(), TIMEOUT_NS);
+    }
+
+    /// Calls a random node, and cancels the call after `patience_ns`.
+    pub(super) fn call_for(&mut self, caller: Caller, request: Request, patience_ns: u64) {
+        self.history.asked(&request);
+        self.calls.count += 1;
+        let (call, machine) = (CallId(self.calls.count), self.draw.below(self.machines as u64) as usize);
+        self.calls.outbox.push((machine, Input::Call { call, request: request.clone() }));
+        let until = self.now.after(patience_ns);
+        self.calls.open.insert(call, OpenCall { caller, machine, request, until, unread: 0 });
+    }
+
+    /// Returns a time that is on average `mean_ns` from now.
+    pub(super) fn in_about(&mut self, mean_ns: u64) -> WorldTime {
+        self.now.after(self.draw.below(2 * mean_ns + 1))
+    }
+}
+
+/// Longer than a broker retries a request.
+const TIMEOUT_NS: u64 = 10 * SECOND;

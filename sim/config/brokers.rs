@@ -1,0 +1,147 @@
+//! The description of a run's brokers: their groups, their limits and the users who call them.
+
+use chronon_core::node::flush_bytes_least;
+use chronon_core::types::{Archiving, GroupId, GroupInit};
+
+use super::cron::{Cron, SimZone};
+use super::{LONG_COMMAND_BYTES, WorldConfig};
+use crate::random::{Draw, Purpose, Randomness};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+
+/// The brokers of a run, one on each node, and their users. The default has no users.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct BrokerSetup {
+    /// One `catalog` group and at least one `events` group, ascending. No client session uses them.
+    pub groups: Vec<GroupId>,
+    /// The seed of the brokers' limits, buffers and timeouts, and of the options of topics and
+    /// consumers. Zero gives the brokers their shipped defaults.
+    pub tuning: u32,
+    /// The mean time between two random publishes. Zero disables them.
+    pub publish_every_ns: u64,
+    /// Events that are published at fixed times, ascending.
+    pub publishes: Vec<TimedPublish>,
+    /// Recurring schedules, whose topic has one subscriber.
+    pub schedules: Vec<Cron>,
+    /// Subscribers that acknowledge at once.
+    pub fast: u32,
+    /// Subscribers that need time for each event. They have a consumer group of their own.
+    pub slow: u32,
+    /// Subscribers that never read their stream. They share the group of the fast ones.
+    pub stuck: u32,
+    /// Subscribers that disconnect with open deliveries. They share the group of the fast ones.
+    pub vanishing: u32,
+    /// Workers that claim events, and dead-letter some.
+    pub workers: u32,
+    /// True to add a subscriber whose consumer group has a filter.
+    pub filter: bool,
+    /// True to forward all events to a second topic, which has one subscriber.
+    pub forward: bool,
+    /// True to post all events to a webhook.
+    pub webhook: bool,
+    /// The share of posts that fail during the fault phase, in parts per million.
+    pub webhook_fail_ppm: u32,
+    /// The mean time between two random actions of the operator. Zero disables them.
+    pub operator_every_ns: u64,
+    /// True to back up, delete and restore a topic after the fault phase.
+    pub restore: bool,
+}
+
+/// An event that is published at a fixed time, or as soon as its topic exists.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct TimedPublish {
+    /// The time of the first attempt.
+    pub at: WorldTime,
+    /// The time from `at` until the event is due.
+    pub delay_ns: u64,
+}
+
+impl BrokerSetup {
+    /// Gives about a third of all seeds brokers, and adds their groups to `world`.
+    pub(super) fn draw(world: &mut WorldConfig) -> Option<Self> {
+        let mut draw = Randomness::new(world.seed, 0).draw(Purpose::Config, 0, &[BROKERS]);
+        // A broker expects a replica of each of its groups on its node.
+        let has_fixed_members = world.groups.iter().all(|init| !world.changes_members_of(init.group));
+        if draw.coin() || !has_fixed_members || world.beyond_budget {
+            return None;
+        }
+        make_room(world);
+        let groups = add_groups(world, &mut draw);
+        let schedules = (0..draw.below(3)).map(|_| draw_cron(&mut draw)).collect();
+        Some(Self {
+            groups,
+            tuning: if draw.below(5) == 0 { 0 } else { draw.between(1, 999_999) as u32 },
+            publish_every_ns: draw.between(400, 2000) * MILLISECOND,
+            publishes: Vec::new(),
+            schedules,
+            fast: draw.between(1, 2) as u32,
+            slow: draw.below(2) as u32,
+            stuck: *draw.pick(&[0, 0, 1, 3]),
+            vanishing: draw.below(2) as u32,
+            workers: draw.below(3) as u32,
+            filter: draw.coin(),
+            forward: draw.coin(),
+            webhook: draw.below(3) > 0,
+            webhook_fail_ppm: *draw.pick(&[0, 100_000, 500_000]),
+            operator_every_ns: *draw.pick(&[0, SECOND, 4 * SECOND]),
+            restore: draw.coin(),
+        })
+    }
+
+    /// Returns the brokers that remain in a `world` with fewer groups, if they have the groups that
+    /// they need.
+    pub(crate) fn within(&self, world: &WorldConfig) -> Option<Self> {
+        let own = || world.groups.iter().filter(|init| self.groups.contains(&init.group));
+        let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
+        is_whole.then(|| Self { groups: own().map(|init| init.group).collect(), ..self.clone() })
+    }
+}
+
+/// Drops groups beyond the first few, and raises the limits that a broker's commands would exceed.
+fn make_room(world: &mut WorldConfig) {
+    let before = world.groups.len() as u64;
+    let dropped = world.groups.split_off(world.groups.len().min(CLIENT_GROUPS_MAX));
+    dropped.iter().for_each(|init| world.forget_unused(&init.kind));
+    let is_kept = |group: GroupId| dropped.iter().all(|init| init.group != group);
+    world.asking.retain(|asks| is_kept(asks.group));
+    world.changes.retain(|change| is_kept(change.group));
+    world.clients.think_ns = world.clients.think_ns * world.groups.len() as u64 / before;
+    (world.limits.command_bytes_max, world.limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+    let least = flush_bytes_least(&world.limits) as u32;
+    world.engine.flush_bytes_max = world.engine.flush_bytes_max.max(least);
+    world.heal_ns = HEAL_NS;
+}
+
+fn add_groups(world: &mut WorldConfig, draw: &mut Draw) -> Vec<GroupId> {
+    let (first, cluster) = (world.groups.len() as u32 + 1, world.groups[0].cluster);
+    let groups: Vec<GroupId> = (first..=first + draw.between(1, 3) as u32).map(GroupId::new).collect();
+    for group in &groups {
+        let is_catalog = group.get() == first;
+        let archive =
+            Archiving { chunk_bytes: *draw.pick(&[4 << 10, 16 << 10]), chunks_max: *draw.pick(&[8, 1000]) };
+        world.groups.push(GroupInit {
+            cluster,
+            group: *group,
+            kind: if is_catalog { "catalog" } else { "events" }.to_owned(),
+            voters: world.nodes.clone(),
+            sessions_max: *draw.pick(&[16, 256]),
+            archive: (!is_catalog).then_some(archive),
+        });
+    }
+    groups
+}
+
+fn draw_cron(draw: &mut Draw) -> Cron {
+    let rules = ["*/5 * * * * *", "*/2 0 12,13 * * *", "10,30,40 0 11,12,13 * * *", "15,45 * 11,13 * * *"];
+    let zone = *draw.pick(&[SimZone::Forward, SimZone::Back]);
+    let rule = *draw.pick(&rules);
+    Cron::parse(rule, zone).expect("the rules above are valid")
+}
+
+/// Draw key for the brokers.
+const BROKERS: u64 = 0xb0;
+/// The most groups with client sessions in a seed that has brokers.
+const CLIENT_GROUPS_MAX: usize = 3;
+/// Leaves consumers the time to work off the events of the whole fault phase.
+const HEAL_NS: u64 = 150 * SECOND;

@@ -1,0 +1,149 @@
+//! The `[broker]` table of a scenario: reading it, and writing it for a saved run.
+
+use std::fmt;
+
+use chronon_core::types::GroupId;
+use toml::Spanned;
+
+use super::error::Located;
+use super::value::{Ns, Number, Share, Word};
+use crate::config::{BrokerSetup, Cron, SimZone, TimedPublish, WorldConfig};
+use crate::time::WorldTime;
+use crate::units::show_span;
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BrokerShape {
+    groups: Spanned<Vec<u32>>,
+    #[serde(default)]
+    tuning: u32,
+    publish_every: Option<Ns>,
+    #[serde(default)]
+    publish: Vec<PublishShape>,
+    #[serde(default)]
+    schedules: Vec<ScheduleShape>,
+    fast: Option<Users>,
+    slow: Option<Users>,
+    stuck: Option<Users>,
+    vanishing: Option<Users>,
+    workers: Option<Users>,
+    #[serde(default)]
+    filter: bool,
+    #[serde(default)]
+    forward: bool,
+    #[serde(default)]
+    webhook: bool,
+    webhook_fail: Option<Share>,
+    operator_every: Option<Ns>,
+    #[serde(default)]
+    restore: bool,
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PublishShape {
+    at: Spanned<Ns>,
+    delay: Option<Ns>,
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ScheduleShape {
+    cron: Spanned<String>,
+    zone: Option<Word<SimZone>>,
+}
+
+/// The number of users of one kind.
+type Users = Number<0, 100>;
+
+impl BrokerShape {
+    /// Validates the table against the run's groups and length.
+    pub(super) fn read(&self, world: &WorldConfig) -> Result<BrokerSetup, Located> {
+        let count = |users: Option<Users>| users.map_or(0, Users::get);
+        let span = |span: Option<Ns>| span.map_or(0, |span| span.0);
+        let mut publishes = Vec::new();
+        for PublishShape { at, delay } in &self.publish {
+            if at.get_ref().0 > world.faults_ns {
+                let what = format!("a publish must be within the length of {}", show_span(world.faults_ns));
+                return Err(Located::at(at.span(), what));
+            }
+            publishes.push(TimedPublish { at: WorldTime::from_nanos(at.get_ref().0), delay_ns: span(*delay) });
+        }
+        publishes.sort_by_key(|publish| publish.at);
+        let schedule = |ScheduleShape { cron, zone }: &ScheduleShape| {
+            let zone = zone.map_or(SimZone::Utc, |zone| zone.0);
+            Cron::parse(cron.get_ref(), zone).map_err(|what| Located::at(cron.span(), what))
+        };
+        let setup = BrokerSetup {
+            groups: self.groups(world)?,
+            tuning: self.tuning,
+            publish_every_ns: span(self.publish_every),
+            publishes,
+            schedules: self.schedules.iter().map(schedule).collect::<Result<_, _>>()?,
+            fast: count(self.fast),
+            slow: count(self.slow),
+            stuck: count(self.stuck),
+            vanishing: count(self.vanishing),
+            workers: count(self.workers),
+            filter: self.filter,
+            forward: self.forward,
+            webhook: self.webhook,
+            webhook_fail_ppm: self.webhook_fail.map_or(0, Share::ppm),
+            operator_every_ns: span(self.operator_every),
+            restore: self.restore,
+        };
+        if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
+            let what = "stuck and vanishing subscribers join the group of the fast ones; set `fast` to 1 or more";
+            return Err(Located::nowhere(what.to_owned()));
+        }
+        Ok(setup)
+    }
+
+    fn groups(&self, world: &WorldConfig) -> Result<Vec<GroupId>, Located> {
+        let ids = self.groups.get_ref();
+        let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
+        let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
+        let partitions = own.iter().filter(|init| init.kind == "events" && init.archive.is_some()).count();
+        let problem = if catalogs != 1 || partitions == 0 || catalogs + partitions != ids.len() {
+            "list one `catalog` group, and one or more `events` groups that have an archive"
+        } else if own.iter().any(|init| world.nodes != init.voters) {
+            "every node must be a voter of each"
+        } else if own.len() == world.groups.len() {
+            "add a [[group]] for the clients, which do not use those of the brokers"
+        } else {
+            return Ok(own.iter().map(|init| init.group).collect());
+        };
+        Err(Located::at(self.groups.span(), format!("groups {ids:?}: {problem}")))
+    }
+}
+
+/// Writes the table, without the keys that have their defaults.
+pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Result {
+    let groups: Vec<u32> = setup.groups.iter().map(|group| group.get()).collect();
+    writeln!(f, "\n[broker]\ngroups = {groups:?}")?;
+    let BrokerSetup { tuning, fast, slow, stuck, vanishing, workers, filter, forward, webhook, restore, .. } = *setup;
+    let numbers =
+        [("tuning", tuning), ("fast", fast), ("slow", slow), ("stuck", stuck), ("vanishing", vanishing), ("workers", workers)];
+    for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
+        writeln!(f, "{key} = {number}")?;
+    }
+    let flags = [("filter", filter), ("forward", forward), ("webhook", webhook), ("restore", restore)];
+    for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+        writeln!(f, "{key} = true")?;
+    }
+    let spans = [("publish_every", setup.publish_every_ns), ("operator_every", setup.operator_every_ns)];
+    for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
+        writeln!(f, "{key} = \"{}\"", show_span(ns))?;
+    }
+    if setup.webhook_fail_ppm > 0 {
+        writeln!(f, "webhook_fail = {:?}", f64::from(setup.webhook_fail_ppm) / 1e6)?;
+    }
+    for TimedPublish { at, delay_ns } in &setup.publishes {
+        let (at, delay) = (show_span(at.as_nanos()), show_span(*delay_ns));
+        writeln!(f, "\n[[broker.publish]]\nat = \"{at}\"\ndelay = \"{delay}\"")?;
+    }
+    for cron in &setup.schedules {
+        writeln!(f, "\n[[broker.schedules]]\ncron = \"{}\"\nzone = \"{}\"", cron.text(), cron.zone().name())?;
+    }
+    Ok(())
+}
