@@ -299,6 +299,7 @@ impl Ledger {
             }
         }
         self.check_wakeup(entry, now, compared)?;
+        self.model.note_new_ready(|question| ask(&self.executor, question), compared)?;
         self.rests += 1;
         if self.rests.is_multiple_of(AUDITED_EACH) { self.audit(compared) } else { Ok(()) }
     }

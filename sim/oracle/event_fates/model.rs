@@ -113,6 +113,19 @@ impl Model {
         self.executed(index, (command, answer), None, compared)
     }
 
+    /// Learns the positions of new ready events. A broker learns of its deliveries through queries,
+    /// so no answer in the log shows them before they are settled and removed.
+    pub(super) fn note_new_ready(
+        &mut self,
+        ask: impl Fn(EventsQuery) -> EventsView,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        self.topics.iter_mut().try_for_each(|(name, topic)| {
+            let kept = |from| ask(EventsQuery::Kept { topic: name.clone(), group: String::new(), from });
+            topic.note_new_ready(kept, compared)
+        })
+    }
+
     /// Records a command that was rejected because its sender is not a member.
     fn rejected(&mut self, body: &[u8], compared: &mut Compared) {
         let (topic, group, member, settlements) = match (ExtendedCommand::read(body), codec::decode(body)) {

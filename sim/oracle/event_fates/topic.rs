@@ -32,6 +32,8 @@ pub(super) struct Topic {
     /// Offsets by ready sequence position. `seqs` is the inverse.
     pub(super) ready: BTreeMap<u64, u64>,
     pub(super) seqs: BTreeMap<u64, u64>,
+    /// The ready sequence position up to which `note_new_ready` has read.
+    noted_below: u64,
     pub(super) due: BTreeMap<u64, u64>,
     /// Events that were not yet due when they were accepted or last rescheduled.
     pub(super) waited: BTreeSet<u64>,
@@ -123,7 +125,7 @@ impl Topic {
                 let known = Known {
                     offset: *offset,
                     accepted_at: now,
-                    key: event.ordering_key.clone(),
+                    key: order_key(event).to_owned(),
                     state: None,
                     seen: BTreeMap::new(),
                 };
@@ -275,6 +277,17 @@ impl Topic {
             self.check_order(seq, offset, compared)?;
         }
         Ok(())
+    }
+
+    /// Records the positions of the events that have become ready since the last call.
+    pub(super) fn note_new_ready(
+        &mut self,
+        ask: impl Fn(KeptFrom) -> EventsView,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let EventsView::Kept { rows, .. } = ask(KeptFrom::Seq(self.noted_below)) else { return Ok(()) };
+        self.noted_below = rows.last().map_or(self.noted_below, |row| row.seq + 1);
+        rows.iter().try_for_each(|row| self.note_ready(row.seq, row.offset, compared))
     }
 
     /// Checks that scheduled events become ready in order of due time, then of offset.
@@ -667,3 +680,9 @@ pub(super) fn nanos(due_ms: i64) -> u64 {
 }
 
 const NANOS_PER_MS: u64 = 1_000_000;
+
+/// Returns the key that orders an event: its ordering key, or else its partition key or message id.
+fn order_key(event: &NewEvent) -> &str {
+    let keys = [&event.ordering_key, &event.name.partition_key];
+    keys.into_iter().find(|key| !key.is_empty()).unwrap_or(&event.name.message_id)
+}
