@@ -96,7 +96,9 @@ impl Host {
             | Effect::Respond { call, result: Ok(Response::Claim(deliveries)), bytes } => {
                 let payloads: usize = deliveries.iter().map(|of| of.event.payload.as_slice().len()).sum();
                 findings.check("BuffersBounded", payloads <= *bytes, || {
-                    format!("expected {payloads} bytes of payloads to count against the budget, but {bytes} do")
+                    format!(
+                        "expected {payloads} bytes of payloads to count against the budget, but {bytes} do"
+                    )
                 });
                 self.buffer(*call, *bytes, deliveries.len() > 1, findings);
             }
@@ -111,7 +113,10 @@ impl Host {
                 });
                 if let Some(until) = self.rests_until.take() {
                     findings.check("RetryAfterRests", at >= until, || {
-                        format!("expected no post during `Retry-After`, but one was sent {} ns early", until - at)
+                        format!(
+                            "expected no post during `Retry-After`, but one was sent {} ns early",
+                            until - at
+                        )
                     });
                 }
             }

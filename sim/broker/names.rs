@@ -27,7 +27,9 @@ pub(super) const HOOK: &str = "hook";
 pub(super) const COPY: &str = "copy";
 
 /// Returns the topic and name of each consumer group that has a working consumer.
-pub(super) fn served_groups(setup: &BrokerSetup) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+pub(super) fn served_groups(
+    setup: &BrokerSetup,
+) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
     let all = [
         (setup.fast > 0, ORDERS, SHARED),
         (setup.slow > 0, ORDERS, SLOW),

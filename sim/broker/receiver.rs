@@ -23,7 +23,8 @@ pub(crate) fn handle(post: &Post, fail_ppm: u32, draw: &mut Draw) -> Handling {
     if !draw.chance(fail_ppm) {
         return Handling { is_processed: true, outcome: PostOutcome::Accepted, after_ns };
     }
-    let failed = |why: &str, ms| PostOutcome::Failed { why: why.to_owned(), retry_after: Duration::from_millis(ms) };
+    let failed =
+        |why: &str, ms| PostOutcome::Failed { why: why.to_owned(), retry_after: Duration::from_millis(ms) };
     let rejected = |status| PostOutcome::Rejected { status, why: format!("status {status}") };
     let (is_processed, outcome, after_ns) = match draw.below(16) {
         0..=2 => (false, failed("timed out", 0), timeout_ns),

@@ -69,7 +69,8 @@ impl Cron {
         let [second, minute, hour, "*", "*", "*"] = text.split(' ').collect::<Vec<_>>()[..] else {
             return Err(wrong());
         };
-        let [Some(seconds), Some(minutes), Some(hours)] = [field(second, 60), field(minute, 60), field(hour, 24)]
+        let [Some(seconds), Some(minutes), Some(hours)] =
+            [field(second, 60), field(minute, 60), field(hour, 24)]
         else {
             return Err(wrong());
         };

@@ -230,6 +230,32 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("Workload", "replies and final states pass the workload's own checks"),
     ("not deterministic", "the same seed always produces the same run"),
+    // The end-to-end invariants of runs with brokers.
+    (
+        "AcceptedArrives",
+        "every accepted event reaches each consumer group and endpoint whose filter it matches",
+    ),
+    (
+        "AckEndsDelivery",
+        "a consumer gets no further attempt of an event after its acknowledgement was confirmed",
+    ),
+    ("BalanceRests", "the balancer stops transferring leadership once the faults have ended"),
+    ("BuffersBounded", "a broker's unwritten responses and its posts in flight stay within their limits"),
+    ("ConsumersProgress", "a consumer group with a working consumer settles all events, however slow it is"),
+    ("CronOnce", "a schedule publishes each instant of its rule exactly once, and no other"),
+    ("DeadOnRequest", "without an attempt limit, only a consumer's request makes a dead letter"),
+    ("FilterExact", "a consumer group gets no event that its filter does not match"),
+    ("ForwardArrivesOnce", "a forwarded event exists once in its target topic"),
+    ("NotBeforeDue", "no user receives an event before the due time that its publisher gave"),
+    ("OneWebhookKey", "all posts of an event have one idempotency key, which no other event has"),
+    ("PartitionsConverge", "every partition reaches the configuration that the catalog has for its topic"),
+    ("PayloadIntact", "every delivery and post has the payload that was published under its message id"),
+    ("PublishOnce", "an event exists once, however often its publisher repeats the call"),
+    ("RestoreEqualsBackup", "a backup holds exactly the published events, also after it was restored"),
+    ("RetryAfterRests", "a broker posts nothing to an endpoint for the time that `Retry-After` asks"),
+    ("TopicPauseHolds", "an event that was published to a paused topic waits until the topic is resumed"),
+    ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),
+    ("ValidAccepted", "a broker never rejects a valid event or schedule as invalid"),
 ];
 
 #[cfg(test)]

@@ -435,15 +435,34 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 10] = [
+pub(crate) const OF_THE_WORLD: [&str; 29] = [
+    "AcceptedArrives",
+    "AckEndsDelivery",
     "Addressed",
     "ApplyPure",
+    "BalanceRests",
+    "BuffersBounded",
     "Codec",
+    "ConsumersProgress",
+    "CronOnce",
+    "DeadOnRequest",
     "ErrorKeepsState",
+    "FilterExact",
+    "ForwardArrivesOnce",
     "Heals",
     "NeverPanics",
+    "NotBeforeDue",
+    "OneWebhookKey",
     "PanicHalts",
+    "PartitionsConverge",
+    "PayloadIntact",
+    "PublishOnce",
+    "RestoreEqualsBackup",
     "RestoreKeepsState",
+    "RetryAfterRests",
+    "TopicPauseHolds",
+    "UsersServed",
+    "ValidAccepted",
     "WakeupMovesOn",
     "Workload",
 ];

@@ -67,7 +67,8 @@ impl BrokerShape {
                 let what = format!("a publish must be within the length of {}", show_span(world.faults_ns));
                 return Err(Located::at(at.span(), what));
             }
-            publishes.push(TimedPublish { at: WorldTime::from_nanos(at.get_ref().0), delay_ns: span(*delay) });
+            publishes
+                .push(TimedPublish { at: WorldTime::from_nanos(at.get_ref().0), delay_ns: span(*delay) });
         }
         publishes.sort_by_key(|publish| publish.at);
         let schedule = |ScheduleShape { cron, zone }: &ScheduleShape| {
@@ -93,7 +94,8 @@ impl BrokerShape {
             restore: self.restore,
         };
         if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
-            let what = "stuck and vanishing subscribers join the group of the fast ones; set `fast` to 1 or more";
+            let what =
+                "stuck and vanishing subscribers join the group of the fast ones; set `fast` to 1 or more";
             return Err(Located::nowhere(what.to_owned()));
         }
         Ok(setup)
@@ -121,9 +123,17 @@ impl BrokerShape {
 pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Result {
     let groups: Vec<u32> = setup.groups.iter().map(|group| group.get()).collect();
     writeln!(f, "\n[broker]\ngroups = {groups:?}")?;
-    let BrokerSetup { tuning, fast, slow, stuck, vanishing, workers, filter, forward, webhook, restore, .. } = *setup;
-    let numbers =
-        [("tuning", tuning), ("fast", fast), ("slow", slow), ("stuck", stuck), ("vanishing", vanishing), ("workers", workers)];
+    let BrokerSetup {
+        tuning, fast, slow, stuck, vanishing, workers, filter, forward, webhook, restore, ..
+    } = *setup;
+    let numbers = [
+        ("tuning", tuning),
+        ("fast", fast),
+        ("slow", slow),
+        ("stuck", stuck),
+        ("vanishing", vanishing),
+        ("workers", workers),
+    ];
     for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
         writeln!(f, "{key} = {number}")?;
     }

@@ -27,6 +27,9 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("[sinks]", SINKS),
     ("[operator]", OPERATOR),
     ("[events]", EVENTS),
+    ("[broker]", BROKER),
+    ("publish = [{ }]", PUBLISH),
+    ("schedules = [{ }]", SCHEDULE),
     ("[expect]", EXPECT),
     ("[[fork]]", FORK),
     ("[[fault]]", RENAMED_FAULTS),
@@ -93,6 +96,7 @@ const FILE: &[Description] = &[
     ("sinks", "table", "(see its keys)", "receivers of side effects; for groups of kind `post`"),
     ("operator", "table", "(no operator)", "handling of dead-lettered side effects"),
     ("events", "table", "(see its keys)", "client behaviour for groups of kind `events`"),
+    ("broker", "table", "(no brokers)", "a broker on every node, and the users who call it"),
     ("fault", "tables", "(none)", "faults to inject, one kind per table"),
     ("change", "tables", "(none)", "membership changes and leadership transfers"),
     (
@@ -328,6 +332,8 @@ const EVENTS: &[Description] = &[
 
 const EXPECT: &[Description] = &[
     ("committed_min", "count", "1", "minimum acknowledged operations"),
+    ("deliveries_min", "count", "0", "minimum deliveries and webhook posts to the users of brokers"),
+    ("deliveries_max", "count", "(no limit)", "maximum deliveries and webhook posts to the users of brokers"),
     (
         "view_changes_min",
         "count",
@@ -467,4 +473,38 @@ const SHARED_KEYS: &[Description] = &[
     ("copy", "1 to 8", "", "which on-disk copy of the manifest to corrupt"),
     ("by", "number", "(`replace` only)", "the learner that becomes a voter"),
     ("group", "number", "(the first)", "the group id"),
+];
+
+const BROKER: &[Description] = &[
+    ("groups", "[2, 3]", "", "the brokers' `catalog` group and `events` groups, which clients do not use"),
+    ("tuning", "number", "0", "seed of the brokers' limits, buffers and timeouts; 0 is the shipped defaults"),
+    ("publish_every", "span", "\"0s\"", "mean time between random publishes; zero disables them"),
+    ("publish", "[{ at, delay }]", "[]", "events that are published at fixed times"),
+    ("schedules", "[{ cron, zone }]", "[]", "recurring schedules, whose topic has one subscriber"),
+    ("fast", "count", "0", "subscribers that acknowledge at once"),
+    ("slow", "count", "0", "subscribers that need 150 ms for each event, in a group of their own"),
+    ("stuck", "count", "0", "subscribers that never read, in the group of the fast ones"),
+    (
+        "vanishing",
+        "count",
+        "0",
+        "subscribers that disconnect without settling, in the group of the fast ones",
+    ),
+    ("workers", "count", "0", "workers that claim events and dead-letter some"),
+    ("filter", "bool", "false", "adds a subscriber whose consumer group has a filter"),
+    ("forward", "bool", "false", "forwards all events to a second topic, which has one subscriber"),
+    ("webhook", "bool", "false", "posts all events to a webhook"),
+    ("webhook_fail", "share", "0.0", "fraction of posts that time out or get an error status"),
+    ("operator_every", "span", "\"0s\"", "mean time between random changes of topics; zero disables them"),
+    ("restore", "bool", "false", "backs up, deletes and restores a topic after the fault phase"),
+];
+
+const PUBLISH: &[Description] = &[
+    ("at", "span", "", "time of the first attempt to publish the event"),
+    ("delay", "span", "\"0s\"", "time from `at` until the event is due"),
+];
+
+const SCHEDULE: &[Description] = &[
+    ("cron", "text", "", "`SECOND MINUTE HOUR * * *`, with `*`, `*/STEP` or a list in each field"),
+    ("zone", "word", "\"UTC\"", "UTC, or Sim/Forward or Sim/Back, which change by an hour at 12:00:20"),
 ];

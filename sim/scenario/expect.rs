@@ -16,6 +16,9 @@ use crate::run::{Report, Unmet};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Expect {
     committed_min: u64,
+    /// Bounds on the deliveries and posts to the users of brokers.
+    deliveries_min: u64,
+    deliveries_max: u64,
     view_changes_min: u64,
     view_changes_max: u64,
     crashes_min: u64,
@@ -56,6 +59,8 @@ impl Expect {
         }
         Ok(Self {
             committed_min: shape.committed_min.unwrap_or(1),
+            deliveries_min: shape.deliveries_min.unwrap_or(0),
+            deliveries_max: shape.deliveries_max.unwrap_or(u64::MAX),
             view_changes_min: least,
             view_changes_max: shape.view_changes_max.map_or(u64::MAX, Spanned::into_inner),
             crashes_min: shape.crashes_min.unwrap_or(0),
@@ -78,9 +83,13 @@ impl Expect {
     /// `corruptions_min` is reported under its former name.
     pub(super) fn unmet(&self, report: &Report) -> Vec<Unmet> {
         let (tally, mut unmet) = (&report.tally, Vec::new());
+        // That oracle checks each delivery and post once.
+        let checks = report.counts.iter().find(|(invariant, _)| *invariant == "PayloadIntact");
+        let deliveries = checks.map_or(0, |(_, count)| count);
         let mut note = |key: &str, what: String| unmet.push(Unmet { key: key.to_owned(), what });
         for (key, what, found, least) in [
             ("committed_min", "committed operations", tally.committed, self.committed_min),
+            ("deliveries_min", "deliveries", deliveries, self.deliveries_min),
             ("view_changes_min", "view changes", tally.view_changes, self.view_changes_min),
             ("crashes_min", "crashes", tally.crashes, self.crashes_min),
             ("repeated_min", "repeated operations", tally.repeated, self.repeated_min),
@@ -99,6 +108,7 @@ impl Expect {
             }
         }
         for (key, what, found, most) in [
+            ("deliveries_max", "deliveries", deliveries, self.deliveries_max),
             ("view_changes_max", "view changes", tally.view_changes, self.view_changes_max),
             ("disk_bytes_max", "bytes in a data directory", tally.disk_bytes_max, self.disk_bytes_max),
         ] {
@@ -145,6 +155,8 @@ impl fmt::Display for Expect {
         let mut lines = Vec::new();
         for (key, value, usual) in [
             ("committed_min", self.committed_min, 1),
+            ("deliveries_min", self.deliveries_min, 0),
+            ("deliveries_max", self.deliveries_max, u64::MAX),
             ("view_changes_min", self.view_changes_min, 0),
             ("view_changes_max", self.view_changes_max, u64::MAX),
             ("crashes_min", self.crashes_min, 0),

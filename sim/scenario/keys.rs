@@ -6,6 +6,7 @@
 use serde::de::DeserializeOwned;
 
 use super::aliases::current_name;
+use super::brokers::{BrokerShape, PublishShape, ScheduleShape};
 use super::changes::ChangeShape;
 use super::descriptions::description_of;
 use super::fault_shape::FaultShape;
@@ -49,6 +50,9 @@ pub fn keys() -> Vec<Table> {
         table("[sinks]", of::<SinksShape>("")),
         table("[operator]", of::<OperatorShape>("")),
         table("[events]", of::<EventsShape>("")),
+        table("[broker]", of::<BrokerShape>("")),
+        table("publish = [{ }]", of::<PublishShape>("")),
+        table("schedules = [{ }]", of::<ScheduleShape>("")),
         table("[expect]", of::<ExpectShape>("")),
         table("[[fork]]", of::<ForkShape>("")),
     ];
@@ -133,6 +137,10 @@ mod tests {
             let cluster = if table == "[cluster]" { line } else { "" };
             let rest = match table {
                 "the file" | "[cluster]" | "[[group]]" => String::new(),
+                "[broker]" => format!(
+                    "archive = {{ chunk_bytes = 4096, chunks_max = 8 }}\n[[group]]\nkind = \"catalog\"\n\
+                     [broker]\ngroups = [2, 3]\n{line}\n"
+                ),
                 table => format!("{table}\n{line}\n"),
             };
             let group = if table == "[[group]]" { line } else { "" };

@@ -196,6 +196,8 @@ pub(super) struct AsksShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct ExpectShape {
     pub(super) committed_min: Option<u64>,
+    pub(super) deliveries_min: Option<u64>,
+    pub(super) deliveries_max: Option<u64>,
     pub(super) view_changes_min: Option<u64>,
     pub(super) view_changes_max: Option<Spanned<u64>>,
     pub(super) crashes_min: Option<u64>,

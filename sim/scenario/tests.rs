@@ -100,6 +100,20 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
 }
 
 #[test]
+fn a_third_of_the_seeds_have_brokers_and_are_saved_with_them() {
+    let simulation = standard::simulation();
+    let all = (0..200).map(|seed| simulation.setup_of_seed(seed));
+    let with_brokers: Vec<Setup> = all.filter(|drawn| drawn.broker.is_some()).collect();
+    assert!((50..=85).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
+    for drawn in with_brokers {
+        let text = text_of("brokers", &drawn);
+        let read = Scenario::parse(&text, simulation.kinds())
+            .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
+        assert_eq!(read.setup(), drawn, "{text}");
+    }
+}
+
+#[test]
 fn a_scenario_that_is_saved_again_is_the_same_run() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     for file in super::files_of(&dir).unwrap_or_else(|error| panic!("{error}")) {

@@ -114,7 +114,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             BrokerEvent::Status { .. } => {}
             BrokerEvent::Timeout { machine, boot } => {
                 let now = self.now;
-                if self.host(machine, boot).is_some_and(|host| host.timer.take_if(|at| *at == now).is_some()) {
+                if self.host(machine, boot).is_some_and(|host| host.timer.take_if(|at| *at == now).is_some())
+                {
                     self.step_broker(machine, boot, Input::Timeout);
                 }
             }
@@ -232,10 +233,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let is_cut = |from: NodeId, to: NodeId| self.net.is_cut(Endpoint::Node(from), Endpoint::Node(to));
         let peers = self.machines.iter().filter(|peer| peer.node != machine.node).map(|peer| PeerReport {
             node: peer.node.get(),
-            linked: peer.process.is_some() && !is_cut(peer.node, machine.node) && !is_cut(machine.node, peer.node),
+            linked: peer.process.is_some()
+                && !is_cut(peer.node, machine.node)
+                && !is_cut(machine.node, peer.node),
             requests: None,
         });
-        let mut report = StatusReport::of(self.config.groups[0].cluster, machine.node, &process.node, peers.collect());
+        let mut report =
+            StatusReport::of(self.config.groups[0].cluster, machine.node, &process.node, peers.collect());
         report.groups.retain(|of| groups.contains(&GroupId::new(of.group)));
         let pinned = groups.iter().filter_map(|group| Some((*group, process.node.pinned_archive(*group)?)));
         Some(LocalStatus { report, pinned: pinned.collect(), nodes: self.nodes.to_vec() })
@@ -259,8 +263,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let (node, entity) = (machine.node, Entity::Node(machine.node));
         match &input {
-            Input::Status(_) => self.trace.note(self.now, entity, "broker", [0, 0], format_args!("{node} <- Status")),
-            _ => self.trace.note(self.now, entity, "broker", input_words(&input), format_args!("{node} <- {input:?}")),
+            Input::Status(_) => {
+                self.trace.note(self.now, entity, "broker", [0, 0], format_args!("{node} <- Status"))
+            }
+            _ => self.trace.note(
+                self.now,
+                entity,
+                "broker",
+                input_words(&input),
+                format_args!("{node} <- {input:?}"),
+            ),
         }
         let effects = host.step(machine.clock.now(self.now), input, &mut users.history.findings);
         let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
@@ -271,7 +283,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.failure.get_or_insert(Failure::Spins { node });
         }
         for effect in effects {
-            self.trace.note(self.now, entity, "broker", effect_words(&effect), format_args!("{node} -> {effect:?}"));
+            self.trace.note(
+                self.now,
+                entity,
+                "broker",
+                effect_words(&effect),
+                format_args!("{node} -> {effect:?}"),
+            );
             self.carry_out_for_broker(index, effect);
         }
         if let Some(due) = sooner {
@@ -284,16 +302,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (Some(brokers), Some(setup)) = (&mut self.brokers, &config.broker) else { return };
         match effect {
             // The user has cancelled the call.
-            Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. } if !brokers.users.awaits(call) => {
+            Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. }
+                if !brokers.users.awaits(call) =>
+            {
                 if bytes > 0 {
                     self.feed_broker(machine, 0, Input::Consumed { call, bytes });
                 }
             }
             Effect::Item { call, item, bytes } => self.stimulate(Stimulus::Item { call, item, bytes }),
-            Effect::Respond { call, result, bytes } => self.stimulate(Stimulus::Reply { call, result, bytes }),
+            Effect::Respond { call, result, bytes } => {
+                self.stimulate(Stimulus::Reply { call, result, bytes })
+            }
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {
-                let (asker, to) = (Asker { machine, boot: self.machines[machine].boot, id }, self.machine_of(to));
+                let (asker, to) =
+                    (Asker { machine, boot: self.machines[machine].boot, id }, self.machine_of(to));
                 let event = BrokerEvent::Request { asker, to, request };
                 self.carry_for_broker((machine, to), asker.subject(MessageKind::Request), event);
             }
@@ -307,11 +330,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::LoadZone { name } => {
                 let known = SimZone::WORDS.iter().find(|(_, word)| *word == name);
                 let zone = known.ok_or_else(|| format!("unknown time zone {name}"));
-                let zone = zone.and_then(|(zone, _)| TimeZone::posix(zone.posix()).map_err(|error| error.to_string()));
+                let zone = zone
+                    .and_then(|(zone, _)| TimeZone::posix(zone.posix()).map_err(|error| error.to_string()));
                 self.feed_broker(machine, MILLISECOND, Input::Zone { name, zone });
             }
             Effect::HoldArchives(is_held) => {
-                self.machines[machine].process.iter_mut().for_each(|process| process.node.hold_archives(is_held));
+                self.machines[machine]
+                    .process
+                    .iter_mut()
+                    .for_each(|process| process.node.hold_archives(is_held));
             }
             Effect::Report(Report::LeaderMoved { .. }) => brokers.users.history.leader_moved(),
             Effect::Serving(_) | Effect::Drained | Effect::Report(_) => {}
@@ -357,7 +384,9 @@ fn input_words(input: &Input) -> [u64; 2] {
 fn effect_words(effect: &Effect) -> [u64; 2] {
     match effect {
         Effect::Item { call, bytes, .. } => [8 | (*bytes as u64) << 8, call.0],
-        Effect::Respond { call, result, bytes } => [9 | u64::from(result.is_ok()) << 8 | (*bytes as u64) << 9, call.0],
+        Effect::Respond { call, result, bytes } => {
+            [9 | u64::from(result.is_ok()) << 8 | (*bytes as u64) << 9, call.0]
+        }
         Effect::Disconnect { call } => [10, call.0],
         Effect::Send { id, to, .. } => [11 | to.get() << 8, id.0],
         Effect::Post { id, post } => [12 | u64::from(crc32c::crc32c(post.key.as_bytes())) << 8, id.0],

@@ -106,14 +106,18 @@ impl History {
     pub(super) fn asked(&mut self, request: &Request) {
         match request {
             Request::Publish(publish) => self.sending(&publish.topic, &publish.event),
-            Request::PublishBatch(batch) => batch.events.iter().for_each(|(topic, event)| self.sending(topic, event)),
+            Request::PublishBatch(batch) => {
+                batch.events.iter().for_each(|(topic, event)| self.sending(topic, event))
+            }
             Request::PauseTopic(PauseTopic { topic, pauses: false }) if topic == ORDERS => {
                 self.pause.current = None;
                 self.pause.resumes_in_doubt += 1;
             }
             Request::Settle(Settle { membership, settlements }) => {
-                let terms = settlements.iter().filter(|of| matches!(of.disposition, Disposition::Term { .. }));
-                self.terminated.extend(terms.map(|of| (membership.partition, membership.group.clone(), of.seq)));
+                let terms =
+                    settlements.iter().filter(|of| matches!(of.disposition, Disposition::Term { .. }));
+                self.terminated
+                    .extend(terms.map(|of| (membership.partition, membership.group.clone(), of.seq)));
             }
             _ => {}
         }
@@ -135,7 +139,9 @@ impl History {
             }
             (Request::PublishBatch(batch), Response::PublishBatch(receipts)) => {
                 for (index, (topic, event)) in batch.events.iter().enumerate() {
-                    let receipt = receipts.get(index).map_or(Err("no result"), |of| of.as_ref().map_err(String::as_str));
+                    let receipt = receipts
+                        .get(index)
+                        .map_or(Err("no result"), |of| of.as_ref().map_err(String::as_str));
                     self.receipt(topic, event, receipt);
                 }
             }
@@ -184,7 +190,9 @@ impl History {
         let acknowledged = self.acknowledged.get(&(partition.id, group.to_owned(), delivery.grant.seq));
         let is_later = |(attempt, op): &(u32, Op)| delivery.attempt > *attempt && delivery.grant.op > *op;
         self.findings.check("AckEndsDelivery", !acknowledged.is_some_and(is_later), || {
-            format!("expected no further attempt of event {id} after group {group} acknowledged it, but got one")
+            format!(
+                "expected no further attempt of event {id} after group {group} acknowledged it, but got one"
+            )
         });
         if is_read {
             self.received.insert((topic.to_owned(), group.to_owned(), id));
@@ -212,7 +220,9 @@ impl History {
     /// Checks that a complete backup of [`VAULT`] holds exactly the events that were published.
     pub(super) fn backed_up(&mut self, records: &[BackupRecord]) {
         let events = records.iter().filter_map(|record| match record {
-            BackupRecord::Event(of) => Some((of.event.name.message_id.clone(), (of.due_ms, of.event.payload.as_slice().to_vec()))),
+            BackupRecord::Event(of) => {
+                Some((of.event.name.message_id.clone(), (of.due_ms, of.event.payload.as_slice().to_vec())))
+            }
             _ => None,
         });
         let events: BTreeMap<_, _> = events.collect();
@@ -231,7 +241,11 @@ impl History {
         let payload = event.payload.as_slice().to_vec();
         if topic == ORDERS {
             let pause = self.pause.current;
-            self.sent.entry(payload).or_insert_with(|| Sent { event: event.clone(), is_accepted: false, pause });
+            self.sent.entry(payload).or_insert_with(|| Sent {
+                event: event.clone(),
+                is_accepted: false,
+                pause,
+            });
         } else if topic == VAULT {
             self.vault.insert(event.name.message_id.clone(), (due_ms(event), payload));
         }
@@ -240,7 +254,9 @@ impl History {
     fn receipt(&mut self, topic: &str, event: &NewEvent, receipt: Result<&Receipt, &str>) {
         let id = &event.name.message_id;
         let place = receipt.ok().and_then(|receipt| match receipt.published {
-            Published::Accepted { offset, .. } | Published::Duplicate { offset } => Some((receipt.partition_id, offset)),
+            Published::Accepted { offset, .. } | Published::Duplicate { offset } => {
+                Some((receipt.partition_id, offset))
+            }
             Published::Refused(_) => None,
         });
         self.findings.check("ValidAccepted", place.is_some(), || {
@@ -269,15 +285,21 @@ impl History {
     /// its original message id.
     fn arrival(&mut self, payload: &[u8], named: &str, source: Option<GroupId>) -> Option<String> {
         let last_part = named.rsplit(':').next();
-        let sent = self.sent.get(payload).filter(|sent| last_part == Some(&sent.event.name.message_id)).cloned();
+        let sent =
+            self.sent.get(payload).filter(|sent| last_part == Some(&sent.event.name.message_id)).cloned();
         self.findings.check("PayloadIntact", sent.is_some(), || {
-            format!("expected event {named} to have its published payload, but its {} bytes differ", payload.len())
+            format!(
+                "expected event {named} to have its published payload, but its {} bytes differ",
+                payload.len()
+            )
         });
         let Sent { event, pause, .. } = sent?;
         self.check_due(named, due_ms(&event), source);
         if pause.is_some() {
             self.findings.check("TopicPauseHolds", pause != self.pause.current, || {
-                format!("expected event {named} to wait, because its topic was paused before it was published")
+                format!(
+                    "expected event {named} to wait, because its topic was paused before it was published"
+                )
             });
         }
         Some(event.name.message_id)
@@ -303,9 +325,13 @@ impl History {
     }
 
     fn check_due(&mut self, id: &str, due_ms: i64, source: Option<GroupId>) {
-        let now_ms = source.and_then(|group| self.log_ms.get(&group).copied()).unwrap_or(self.latest_log_ms());
+        let now_ms =
+            source.and_then(|group| self.log_ms.get(&group).copied()).unwrap_or(self.latest_log_ms());
         self.findings.check("NotBeforeDue", due_ms <= now_ms, || {
-            format!("expected event {id} no earlier than it is due, but it arrived {} ms before", due_ms - now_ms)
+            format!(
+                "expected event {id} no earlier than it is due, but it arrived {} ms before",
+                due_ms - now_ms
+            )
         });
     }
 
@@ -313,10 +339,15 @@ impl History {
     fn described(&mut self, topics: &[TopicState]) {
         for state in topics.iter().flat_map(|topic| &topic.partitions) {
             for group in state.view.iter().flat_map(|view| &view.groups) {
-                let is_own = |(partition, name, _): &&Slot| *partition == state.partition.id && name == WORKERS;
-                let asked = if group.name == WORKERS { self.terminated.iter().filter(is_own).count() } else { 0 };
+                let is_own =
+                    |(partition, name, _): &&Slot| *partition == state.partition.id && name == WORKERS;
+                let asked =
+                    if group.name == WORKERS { self.terminated.iter().filter(is_own).count() } else { 0 };
                 self.findings.check("DeadOnRequest", group.dead <= asked as u64, || {
-                    format!("expected at most {asked} dead letters in group {}, but it has {}", group.name, group.dead)
+                    format!(
+                        "expected at most {asked} dead letters in group {}, but it has {}",
+                        group.name, group.dead
+                    )
                 });
             }
         }

@@ -15,7 +15,8 @@ impl History {
         self.audit.iter().flatten().for_each(|topic| check_configuration(topic, &mut findings));
         self.check_events(&mut findings);
         self.check_schedules(&mut findings);
-        let consumed = self.audit.iter().flatten().filter(|of| [ORDERS, MIRROR].contains(&of.topic.name.as_str()));
+        let consumed =
+            self.audit.iter().flatten().filter(|of| [ORDERS, MIRROR].contains(&of.topic.name.as_str()));
         consumed.for_each(|topic| check_backlog(topic, &mut findings));
         if self.setup.restore {
             findings.check("UsersServed", self.is_restore_checked, || {
@@ -39,10 +40,14 @@ impl History {
             findings.check("UsersServed", sent.is_accepted, || {
                 format!("expected event {id} to be accepted, but every attempt to publish it fails")
             });
-            for (topic, group) in groups.iter().filter(|(_, group)| *group != FILTERED || is_red(&sent.event)) {
-                let is_received = self.received.contains(&((*topic).to_owned(), (*group).to_owned(), id.clone()));
+            for (topic, group) in groups.iter().filter(|(_, group)| *group != FILTERED || is_red(&sent.event))
+            {
+                let is_received =
+                    self.received.contains(&((*topic).to_owned(), (*group).to_owned(), id.clone()));
                 findings.check("AcceptedArrives", is_received, || {
-                    format!("expected event {id} to reach consumer group {group} of {topic}, but it never did")
+                    format!(
+                        "expected event {id} to reach consumer group {group} of {topic}, but it never did"
+                    )
                 });
             }
         }
@@ -52,10 +57,15 @@ impl History {
     fn check_schedules(&self, findings: &mut Findings) {
         for (index, cron) in self.setup.schedules.iter().enumerate() {
             let name = names::schedule(index);
-            let (Some(from_ms), Some(to_ms)) = (self.declared_ms.get(&name), self.healed_ms) else { continue };
+            let (Some(from_ms), Some(to_ms)) = (self.declared_ms.get(&name), self.healed_ms) else {
+                continue;
+            };
             for second in (from_ms / 1000 + 1..=to_ms / 1000).filter(|second| cron.fires_at(*second)) {
                 findings.check("CronOnce", self.occurred.contains(&(name.clone(), second * 1000)), || {
-                    format!("expected schedule {name} (`{}`) to occur at Unix time {second}, but it never did", cron.text())
+                    format!(
+                        "expected schedule {name} (`{}`) to occur at Unix time {second}, but it never did",
+                        cron.text()
+                    )
                 });
             }
         }
@@ -79,7 +89,10 @@ fn check_backlog(state: &TopicState, findings: &mut Findings) {
         for group in &view.groups {
             let left = view.scheduled + group.lag + group.dead;
             findings.check("ConsumersProgress", left == 0, || {
-                format!("expected group {} of {} to settle all events, but {left} are left", group.name, state.topic.name)
+                format!(
+                    "expected group {} of {} to settle all events, but {left} are left",
+                    group.name, state.topic.name
+                )
             });
         }
     }

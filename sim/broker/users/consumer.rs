@@ -40,7 +40,10 @@ impl Consumer {
             (_, WORKERS) => (topic, group, Habit::Worker, setup.workers),
             _ => (topic, group, Habit::Fast, 1),
         });
-        let broken = [(ORDERS, SHARED, Habit::Stuck, setup.stuck), (ORDERS, SHARED, Habit::Vanishing, setup.vanishing)];
+        let broken = [
+            (ORDERS, SHARED, Habit::Stuck, setup.stuck),
+            (ORDERS, SHARED, Habit::Vanishing, setup.vanishing),
+        ];
         let of_kind = |(topic, group, habit, count): (_, _, _, u32)| {
             let (calls_at, busy_until) = (Some(WorldTime::ZERO), WorldTime::ZERO);
             vec![Self { topic, group, habit, calls_at, inbox: VecDeque::new(), busy_until }; count as usize]
@@ -115,9 +118,16 @@ impl Consumer {
             2 | 3 if self.habit == Habit::Worker => Disposition::Term { why },
             _ => Disposition::Ack,
         };
-        let settlement =
-            Settlement { seq: delivery.grant.seq, attempt: delivery.attempt, granted: delivery.grant.op, disposition };
-        turn.call(Caller::Settler, Settle { membership: (**membership).clone(), settlements: vec![settlement] });
+        let settlement = Settlement {
+            seq: delivery.grant.seq,
+            attempt: delivery.attempt,
+            granted: delivery.grant.op,
+            disposition,
+        };
+        turn.call(
+            Caller::Settler,
+            Settle { membership: (**membership).clone(), settlements: vec![settlement] },
+        );
     }
 }
 

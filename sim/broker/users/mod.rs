@@ -36,8 +36,16 @@ pub(crate) struct Users {
 /// An occasion for users to act.
 pub(crate) enum Stimulus {
     Tick,
-    Item { call: CallId, item: Item, bytes: usize },
-    Reply { call: CallId, result: Result<Response, Refused>, bytes: usize },
+    Item {
+        call: CallId,
+        item: Item,
+        bytes: usize,
+    },
+    Reply {
+        call: CallId,
+        result: Result<Response, Refused>,
+        bytes: usize,
+    },
     /// The broker has closed the call's connection.
     Disconnect(CallId),
     /// The process on this machine is gone.
@@ -68,9 +76,22 @@ impl Users {
     }
 
     /// Lets the users react. Returns their inputs for the brokers, each with its machine's index.
-    pub(crate) fn react(&mut self, now: WorldTime, stimulus: Stimulus, draw: &mut Draw) -> Vec<(usize, Input)> {
+    pub(crate) fn react(
+        &mut self,
+        now: WorldTime,
+        stimulus: Stimulus,
+        draw: &mut Draw,
+    ) -> Vec<(usize, Input)> {
         let Self { history, calls, machines, is_healed, operator, publisher, consumers } = self;
-        let turn = Turn { now, wall_ms: wall_ms(now), is_healed: *is_healed, machines: *machines, draw, calls, history };
+        let turn = Turn {
+            now,
+            wall_ms: wall_ms(now),
+            is_healed: *is_healed,
+            machines: *machines,
+            draw,
+            calls,
+            history,
+        };
         let mut scene = Scene { turn, operator, publisher, consumers };
         match stimulus {
             Stimulus::Tick => scene.tick(),
@@ -122,7 +143,9 @@ impl Scene<'_> {
             self.turn.calls.outbox.push((machine, Input::Consumed { call, bytes }));
         }
         match (caller, item) {
-            (Caller::Consumer(index), Item::Deliveries(all)) => self.consumers[index].receive(all, &mut self.turn),
+            (Caller::Consumer(index), Item::Deliveries(all)) => {
+                self.consumers[index].receive(all, &mut self.turn)
+            }
             (Caller::Operator, Item::Record(record)) => self.operator.receive(*record),
             _ => {}
         }

@@ -73,7 +73,12 @@ impl Operator {
         self.records.push(record);
     }
 
-    pub(super) fn ended(&mut self, request: &Request, result: Result<Response, Refused>, turn: &mut Turn<'_>) {
+    pub(super) fn ended(
+        &mut self,
+        request: &Request,
+        result: Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
         let was_deleted = matches!((request, &result), (Request::DeleteTopic(_), Err(Refused::NotFound(_))));
         let has_succeeded = result.is_ok() || was_deleted;
         if has_succeeded {
@@ -97,7 +102,8 @@ impl Operator {
     fn backed_up(&mut self, turn: &mut Turn<'_>) {
         turn.history.backed_up(&self.records);
         if !std::mem::replace(&mut self.has_restored, true) {
-            let restore = Restore { progress: RestoreProgress::default(), records: std::mem::take(&mut self.records) };
+            let restore =
+                Restore { progress: RestoreProgress::default(), records: std::mem::take(&mut self.records) };
             self.duties.extend([DeleteTopic { topic: VAULT.to_owned() }.into(), restore.into(), backup()]);
         }
     }
@@ -108,15 +114,24 @@ fn backup() -> Request {
 }
 
 fn create(topic: &str, partitions: u32, kept_max: u64) -> Request {
-    CreateTopic { topic: topic.to_owned(), partitions, config: TopicConfig { kept_max, ..TopicConfig::default() } }.into()
+    CreateTopic {
+        topic: topic.to_owned(),
+        partitions,
+        config: TopicConfig { kept_max, ..TopicConfig::default() },
+    }
+    .into()
 }
 
 /// Returns the calls that create the topics, consumer groups, endpoints and schedules.
 fn set_up(setup: &BrokerSetup) -> Vec<Request> {
     let mut draw = tuning::draw(setup, 1);
     let (backoff, backoff_max) = (Some(Nanos::from_millis(100)), Some(Nanos::from_secs(1)));
-    let topics =
-        [(ORDERS, true), (MIRROR, setup.forward), (TICKS, !setup.schedules.is_empty()), (VAULT, setup.restore)];
+    let topics = [
+        (ORDERS, true),
+        (MIRROR, setup.forward),
+        (TICKS, !setup.schedules.is_empty()),
+        (VAULT, setup.restore),
+    ];
     let mut calls = Vec::new();
     for (topic, _) in topics.into_iter().filter(|(_, is_used)| *is_used) {
         calls.push(create(topic, *draw.pick(&[0, 0, 1]), *draw.pick(&[0, 10, 100_000])));
@@ -132,7 +147,10 @@ fn set_up(setup: &BrokerSetup) -> Vec<Request> {
         };
         calls.push(CreateGroup { topic: topic.to_owned(), group: group.to_owned(), options }.into());
     }
-    let endpoints = [(setup.webhook, HOOK, "http://receiver.invalid/".to_owned()), (setup.forward, COPY, format!("topic:{MIRROR}"))];
+    let endpoints = [
+        (setup.webhook, HOOK, "http://receiver.invalid/".to_owned()),
+        (setup.forward, COPY, format!("topic:{MIRROR}")),
+    ];
     for (_, name, target) in endpoints.into_iter().filter(|(is_used, ..)| *is_used) {
         let endpoint = SetEndpoint {
             topic: ORDERS.to_owned(),
@@ -194,7 +212,9 @@ fn repairs(state: &TopicState) -> Vec<Request> {
         if of.is_paused {
             calls.push(PauseGroup { topic, group, pauses: false }.into());
         } else if of.dead > 0 {
-            calls.push(ResolveDead { topic, group, letters: Vec::new(), resolution: Resolution::Redrive }.into());
+            calls.push(
+                ResolveDead { topic, group, letters: Vec::new(), resolution: Resolution::Redrive }.into(),
+            );
         }
     }
     calls

@@ -41,9 +41,13 @@ impl Publisher {
             turn.call(Caller::Publisher, request);
         }
         while let Some(TimedPublish { at, delay_ns }) = self.script.pop_front_if(|next| next.at <= turn.now) {
-            let due_ms = turn.wall_ms - (turn.now.since(at) / MILLISECOND) as i64 + (delay_ns / MILLISECOND) as i64;
+            let due_ms =
+                turn.wall_ms - (turn.now.since(at) / MILLISECOND) as i64 + (delay_ns / MILLISECOND) as i64;
             let event = self.next_event(due_ms, turn);
-            turn.call(Caller::Publisher, Publish { topic: ORDERS.to_owned(), event, when_full: WhenFull::Wait });
+            turn.call(
+                Caller::Publisher,
+                Publish { topic: ORDERS.to_owned(), event, when_full: WhenFull::Wait },
+            );
         }
         if self.every_ns > 0 && !turn.is_healed && turn.now >= self.next_at {
             self.next_at = turn.in_about(self.every_ns);
