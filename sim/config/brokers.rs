@@ -108,6 +108,8 @@ fn make_room(world: &mut WorldConfig) {
     world.changes.retain(|change| is_kept(change.group));
     world.clients.think_ns = world.clients.think_ns * world.groups.len() as u64 / before;
     (world.limits.command_bytes_max, world.limits.batch_bytes_max) = (LONG_COMMAND_BYTES, 16 << 10);
+    // The long polls of consumers wait in this queue, and must leave room for other queries.
+    world.limits.queue_requests_max = world.limits.queue_requests_max.max(64);
     let least = flush_bytes_least(&world.limits) as u32;
     world.engine.flush_bytes_max = world.engine.flush_bytes_max.max(least);
     world.heal_ns = HEAL_NS;
