@@ -156,13 +156,22 @@ impl Endpoints {
         if let Some(until) = served.throttle.suspended_until(now) {
             return Start::NotBefore(until);
         }
-        let Some((accepted, event)) = self.feeds.next_event(shared, lane.feed) else { return Start::Idle };
-        let bytes = event_bytes(&event);
-        if !served.load.admits(bytes, own_max) {
+        let mut fits = |bytes| {
+            let (fits_own, fits_node) = (served.load.admits(bytes, own_max), self.load.admits(bytes, node_max));
+            if fits_own && !fits_node {
+                self.starved.insert(key.clone());
+            }
+            fits_own && fits_node
+        };
+        // An event that is known not to fit is not read again. Two waiting lanes would otherwise evict
+        // each other's entries from a full cache without end.
+        if !fits(self.feeds.get(lane.feed).grants.front().map_or(0, |grant| grant.bytes)) {
             return Start::Idle;
         }
-        if !self.load.admits(bytes, node_max) {
-            self.starved.insert(key.clone());
+        let Some((accepted, event)) = self.feeds.next_event(shared, lane.feed) else { return Start::Idle };
+        let bytes = event_bytes(&event);
+        self.feeds.get(lane.feed).grants.front_mut().into_iter().for_each(|grant| grant.bytes = bytes);
+        if !fits(bytes) {
             return Start::Idle;
         }
         let is_probe = match served.throttle.enter(now, duration(endpoint.timeout) + PROBE_GRACE) {
