@@ -323,7 +323,10 @@ impl Consumers {
             } else {
                 self.ended.insert((*seq, *attempt));
             }
-            if let Some(known) = self.members.get_mut(&member).filter(|_| !is_late) {
+            // Replies list every delivery beyond a member's credits. Any other may have timed out
+            // unseen, and then its acknowledgement frees nothing.
+            let is_listed = self.granted.get(seq).is_some_and(|(grant, ..)| grant.op == settlement.granted);
+            if let Some(known) = self.members.get_mut(&member).filter(|_| is_listed && !is_late) {
                 known.open_max = known.open_max.saturating_sub(1).max(known.credits);
             }
             if *disposition == Disposition::Ack {
