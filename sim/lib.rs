@@ -48,5 +48,6 @@ pub mod time;
 pub mod units;
 pub mod workload;
 pub mod world;
+mod world_config_api;
 
 pub use former_paths::*;

@@ -258,7 +258,7 @@ fn run<A: ChrApplication, W: Workload<A>>(
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
     let mut codes = Vec::new();
     for (file, scenario) in files.iter().zip(&scenarios) {
-        let report = scenario.judge(simulation.run_and_confirm(scenario.setup()));
+        let report = scenario.judge(simulation.run_and_confirm_setup(scenario.setup()));
         print_record(&Record::of_scenario(&report, &scenario.name, &file.display().to_string()), json);
         codes.push(report.exit_code());
     }
@@ -278,15 +278,15 @@ fn replay<A: ChrApplication, W: Workload<A>>(
 ) -> u8 {
     let config = subject.config.clone();
     let report = if check_determinism {
-        simulation.check_determinism(config)
+        simulation.check_determinism_setup(config)
     } else if trace {
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let mut tell = |line: &str| print::line(&mut out, format_args!("{line}"));
-        let report = simulation.run(config.clone(), Some(&mut tell));
+        let report = simulation.run_setup(config.clone(), Some(&mut tell));
         print::exit_on_error(out.flush());
-        simulation.confirm(report, config)
+        simulation.confirm_setup(report, config)
     } else {
-        simulation.run_and_confirm(config)
+        simulation.run_and_confirm_setup(config)
     };
     let report = subject.judge(report);
     let record = subject.record(&report);

@@ -74,12 +74,12 @@ where
     // The name goes into a one-line TOML comment.
     let name = subject.name.replace(char::is_control, " ");
     let config = subject.config.clone();
-    let first = simulation.run_unless(config.clone(), is_stopped);
+    let first = simulation.run_unless_setup(config.clone(), is_stopped);
     if is_stopped() {
         eprintln!("interrupted before {name} failed; no file was written");
         return Ok(interrupt::INTERRUPTED);
     }
-    let first = simulation.confirm(first, config.clone());
+    let first = simulation.confirm_setup(first, config.clone());
     let Some(cause) = first.cause.clone() else {
         return Err(match subject.judge(first).cause {
             // An unmet expectation cannot be shrunk: an empty run would miss it too.
@@ -100,7 +100,7 @@ where
     let mut progress = Progress::new("smaller runs", None);
     let effort = Effort { jobs: super::jobs(args.jobs), time: Some(Duration::from_nanos(args.time)) };
     // Ctrl-C abandons the runs in progress. The smallest run so far is still written.
-    let run = |config| simulation.run_unless(config, is_stopped);
+    let run = |config| simulation.run_unless_setup(config, is_stopped);
     let tell = &mut |standing: Standing| {
         progress.advance(format!("{}, {} runs tried", size_text(standing.size), standing.tried));
     };

@@ -334,26 +334,26 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// [`FormatError`] if the cluster's configuration is invalid.
-    pub fn world(&self, config: impl Into<Setup>, lines: bool) -> Result<World<A, W>, FormatError> {
-        World::new(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
+    pub fn world_setup(&self, config: impl Into<Setup>, lines: bool) -> Result<World<A, W>, FormatError> {
+        World::with_setup(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
     }
 
     /// Runs `config` to its end, and passes each trace line to `tell`, if given.
-    pub fn run(&self, config: impl Into<Setup>, tell: Option<&mut dyn FnMut(&str)>) -> Report {
-        self.run_beside(config, Vec::new(), tell)
+    pub fn run_setup(&self, config: impl Into<Setup>, tell: Option<&mut dyn FnMut(&str)>) -> Report {
+        self.run_beside_setup(config, Vec::new(), tell)
     }
 
     /// Runs without trace lines, and stops as soon as `is_over` returns true. The report covers the
     /// run up to that point.
-    pub fn run_unless(&self, config: impl Into<Setup>, is_over: impl Fn() -> bool) -> Report {
+    pub fn run_unless_setup(&self, config: impl Into<Setup>, is_over: impl Fn() -> bool) -> Report {
         match self.begin(config, Vec::new(), false) {
             Ok(mut world) => world.run_while(Instant::now(), &mut None, |_| !is_over()),
             Err(report) => *report,
         }
     }
 
-    /// Like [`Self::run`], with `watchers` as additional oracles.
-    pub fn run_beside(
+    /// Like [`Self::run_setup`], with `watchers` as additional oracles.
+    pub fn run_beside_setup(
         &self,
         config: impl Into<Setup>,
         watchers: Vec<Box<dyn Oracle>>,
@@ -378,7 +378,8 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         let oracles = (self.oracles)().into_iter().chain(watchers).collect();
         let (application, workload) = (self.application.clone(), self.workload.clone());
         let mut made = None;
-        let panic = panics::catch(|| made = Some(World::new(config, application, workload, oracles, lines)));
+        let panic =
+            panics::catch(|| made = Some(World::with_setup(config, application, workload, oracles, lines)));
         let cause = match (made, panic) {
             (Some(Ok(world)), _) => return Ok(world),
             (Some(Err(error)), _) => Cause::Config(error),
@@ -390,11 +391,11 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Err(Box::new(Report::of_nothing(seed, nodes, groups, cause)))
     }
 
-    /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm`]).
-    pub fn run_and_confirm(&self, config: impl Into<Setup>) -> Report {
+    /// Runs `config`, and repeats a failed run to rule out nondeterminism ([`Self::confirm_setup`]).
+    pub fn run_and_confirm_setup(&self, config: impl Into<Setup>) -> Report {
         let config: Setup = config.into();
-        let report = self.run(config.clone(), None);
-        self.confirm(report, config)
+        let report = self.run_setup(config.clone(), None);
+        self.confirm_setup(report, config)
     }
 
     /// Reruns `config` if nondeterminism could explain the failure in `report`, and reports
@@ -402,7 +403,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// An application that reads a clock makes replicas diverge and assertions fail. That must not
     /// be reported as a bug in replication.
-    pub fn confirm(&self, report: Report, config: impl Into<Setup>) -> Report {
+    pub fn confirm_setup(&self, report: Report, config: impl Into<Setup>) -> Report {
         if report.cause.as_ref().is_some_and(Cause::may_be_nondeterminism) {
             self.compare_with_another(report, config)
         } else {
@@ -411,9 +412,9 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     }
 
     /// Runs `config` twice. If the runs differ, the report has the first differing trace line.
-    pub fn check_determinism(&self, config: impl Into<Setup>) -> Report {
+    pub fn check_determinism_setup(&self, config: impl Into<Setup>) -> Report {
         let config: Setup = config.into();
-        let once = self.run(config.clone(), None);
+        let once = self.run_setup(config.clone(), None);
         self.compare_with_another(once, config)
     }
 
@@ -423,12 +424,13 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         let began = Instant::now();
         let config: Setup = config.into();
         let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
-        let again = self.run(config.clone(), None);
+        let again = self.run_setup(config.clone(), None);
         let same = once.hash == again.hash && once.cause == again.cause;
         if same && once.counts == again.counts && once.marks == again.marks {
             return Report { wall: once.wall + began.elapsed(), ..once };
         }
-        let (Ok(mut one), Ok(mut other)) = (self.world(config.clone(), true), self.world(config, true))
+        let (Ok(mut one), Ok(mut other)) =
+            (self.world_setup(config.clone(), true), self.world_setup(config, true))
         else {
             return Report::of_nothing(seed, nodes, groups, Cause::ComparedNothing);
         };

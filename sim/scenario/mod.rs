@@ -59,7 +59,7 @@ use expect::Expect;
 use fault_scope::FaultScope;
 pub use files::files_of;
 pub use keys::{Key, Table, keys};
-pub use save::text_of;
+pub use save::{text_of, text_of_setup};
 use shape::{ClientsShape, File, ForkShape, GroupShape};
 use value::{Count, NodesShape};
 

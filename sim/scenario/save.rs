@@ -9,15 +9,20 @@ use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::aliases::current_name;
 use super::quiet_config;
-use crate::config::{Asks, EventsModel, Fork, OperatorModel, Setup};
+use crate::config::{Asks, EventsModel, Fork, OperatorModel, Setup, WorldConfig};
 use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::{Fault, FaultKind};
 use crate::units::show_span;
 
+/// Like [`text_of_setup`], for a configuration without later settings.
+pub fn text_of(name: &str, config: &WorldConfig) -> String {
+    text_of_setup(name, config)
+}
+
 /// Returns the text of the scenario file that reproduces `config`.
-pub fn text_of(name: &str, config: impl Into<Setup>) -> String {
+pub fn text_of_setup(name: &str, config: impl Into<Setup>) -> String {
     ScenarioText { name, config: &config.into() }.to_string()
 }
 

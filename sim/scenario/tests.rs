@@ -1,10 +1,10 @@
 //! Tests of parsing, validating, saving and judging scenarios.
 
-use super::{Scenario, text_of};
+use super::{Scenario, text_of, text_of_setup};
 use crate::config::{Ahead, Fork, Setup};
 use crate::env::net::{Endpoint, MessageKind};
 use crate::faults::plan::FaultKind;
-use crate::report::explain::explain;
+use crate::report::explain::explain_setup;
 use crate::run::NOTHING_COMPARED;
 use crate::standard;
 use crate::time::{SECOND, WorldTime};
@@ -119,7 +119,7 @@ fn a_scenario_that_is_saved_again_is_the_same_run() {
     for file in super::files_of(&dir).unwrap_or_else(|error| panic!("{error}")) {
         let first =
             Scenario::load(&file, standard::simulation().kinds()).unwrap_or_else(|error| panic!("{error}"));
-        let text = text_of(&first.name, first.setup()) + &first.expectations();
+        let text = text_of_setup(&first.name, first.setup()) + &first.expectations();
         let again = Scenario::parse(&text, standard::simulation().kinds())
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
         assert_eq!((again.setup(), again.expect), (first.setup(), first.expect), "{text}");
@@ -138,7 +138,7 @@ fn an_unreached_mark_fails_the_run_and_an_unknown_mark_is_refused() {
     let expecting = |mark: &str| format!("[[group]]\nkind = \"register\"\n[expect]\nmarks = [\"{mark}\"]\n");
     let run = |mark| {
         let scenario = parse(&expecting(mark));
-        let report = standard::simulation().run(scenario.setup(), None);
+        let report = standard::simulation().run_setup(scenario.setup(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("engine: idle journal notes its last barrier"), None);
@@ -156,7 +156,7 @@ fn a_missing_event_fate_fails_the_run() {
     };
     let run = |fates| {
         let scenario = parse(&expecting(fates));
-        let report = standard::simulation().run(scenario.setup(), None);
+        let report = standard::simulation().run_setup(scenario.setup(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(run("accepted = 10, duplicate = 3"), None);
@@ -170,7 +170,7 @@ fn a_missing_event_fate_fails_the_run() {
 fn a_mark_that_a_scenario_rules_out_fails_a_run() {
     let ruling_out = |mark: &str| {
         let scenario = parse(&format!("[[group]]\nkind = \"register\"\n[expect]\nnever = [\"{mark}\"]\n"));
-        let report = standard::simulation().run(scenario.setup(), None);
+        let report = standard::simulation().run_setup(scenario.setup(), None);
         scenario.judge(report).cause.map(|cause| cause.to_string())
     };
     assert_eq!(ruling_out("engine: no space is left"), None);
@@ -191,7 +191,7 @@ fn the_longest_entry_is_measured_in_commands() {
             "disk_barrier = \"50ms\"\n[[group]]\nkind = \"register\"\n[clients]\ncount = {count}\n\
              [expect]\nentry_commands_min = 2\n"
         ));
-        let report = standard::simulation().run(scenario.setup(), None);
+        let report = standard::simulation().run_setup(scenario.setup(), None);
         let held = report.tally.entry_commands_max;
         (held, scenario.judge(report).cause.map(|cause| cause.to_string()))
     };
@@ -336,7 +336,7 @@ fn every_saved_seed_documents_its_failure_cause_and_fix() {
 fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
     let run = |faults: &[&str]| {
         let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}\n")).collect();
-        let report = standard::simulation().run(parse(&faults.concat()).setup(), None);
+        let report = standard::simulation().run_setup(parse(&faults.concat()).setup(), None);
         assert_eq!(report.cause, None);
         let deviations: Vec<String> = report.deviations.iter().map(ToString::to_string).collect();
         let count = |counts: &std::collections::BTreeMap<_, u64>| counts.values().sum::<u64>();
@@ -379,7 +379,7 @@ fn a_skipped_fault_is_reported_with_its_reason_and_counted_separately() {
 
 fn run(text: &str) -> crate::run::Report {
     standard::simulation()
-        .run(Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").setup(), None)
+        .run_setup(Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").setup(), None)
 }
 
 #[test]
@@ -456,7 +456,7 @@ fn a_stall_beyond_the_budget_passes_and_names_its_cause() {
     let wipe = |at, node| format!("[[fault]]\nwipe = {{ at = \"{at}s\", node = {node}, down = \"1s\" }}\n");
     let text = format!("beyond_budget = true\ndisks_lost_max = 2\n{HEAD}{}{}", wipe(5, 1), wipe(6, 2));
     let scenario = Scenario::parse(&text, standard::simulation().kinds()).expect("a scenario");
-    let report = scenario.judge(standard::simulation().run(scenario.setup(), None));
+    let report = scenario.judge(standard::simulation().run_setup(scenario.setup(), None));
     assert_eq!(report.cause, None);
     let stall = report.stall.expect("one of three voters is left");
     assert_eq!(stall, "group 1: quorum: too many of the group's nodes have halted or lost their disks");
@@ -470,7 +470,7 @@ fn every_unmet_expectation_is_reported_and_explained_separately() {
     );
     let simulation = standard::simulation();
     let judge = |report| scenario.judge(report);
-    let explanation = explain(&simulation, scenario.setup(), &judge, 2, &|_| ());
+    let explanation = explain_setup(&simulation, scenario.setup(), &judge, 2, &|_| ());
     let cause = explanation.report.cause.expect("neither is met");
     assert_eq!(
         (cause.exit_code(), cause.site().as_str()),

@@ -28,7 +28,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends earlier.
-    pub fn run_to(&self, config: impl Into<Setup>, step: u64) -> Result<World<A, W>, Box<Report>> {
+    pub fn run_to_setup(&self, config: impl Into<Setup>, step: u64) -> Result<World<A, W>, Box<Report>> {
         let began = Instant::now();
         let mut world = self.begin(config, Vec::new(), false)?;
         let is_before = |world: &World<A, W>| world.steps() < step || !world.is_between_moments();
@@ -47,7 +47,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         Future { step, branch }: Future,
         ahead: Ahead,
     ) -> Result<Setup, Box<Report>> {
-        let mut world = self.run_to(setup, step)?;
+        let mut world = self.run_to_setup(setup, step)?;
         world.fork(branch, ahead);
         Ok(world.setup().clone())
     }
@@ -79,7 +79,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     ///
     /// # Errors
     /// The report of the run, if it ends before `step`.
-    pub fn futures(
+    pub fn futures_setup(
         &self,
         config: impl Into<Setup>,
         (step, count): (u64, u64),
@@ -94,7 +94,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         let next = AtomicU64::new(1);
         // An application's state need not be `Send`, so each thread runs to the fork point itself.
         let work = || {
-            let moment = self.run_to(config.clone(), step)?;
+            let moment = self.run_to_setup(config.clone(), step)?;
             let mut reports = Vec::new();
             loop {
                 let branch = next.fetch_add(1, Ordering::Relaxed);
@@ -144,7 +144,7 @@ mod tests {
         let future = all[2].future.expect("the run is a fork");
         let again =
             simulation.setup_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
-        let again = simulation.run(again, None);
+        let again = simulation.run_setup(again, None);
         assert_eq!((again.hash, &again.cause), (all[2].hash, &None));
     }
 

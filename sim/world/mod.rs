@@ -217,12 +217,26 @@ pub enum Progress {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    /// Like [`Self::with_setup`], for a configuration without later settings.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn new(
+        config: WorldConfig,
+        application: A,
+        workload: W,
+        oracles: Vec<Box<dyn Oracle>>,
+        lines: bool,
+    ) -> Result<Self, FormatError> {
+        Self::with_setup(config, application, workload, oracles, lines)
+    }
+
     /// Creates a world with formatted disks and processes that are about to boot. `lines` enables
     /// trace lines.
     ///
     /// # Errors
     /// [`FormatError`] if the configuration describes an invalid cluster.
-    pub fn new(
+    pub fn with_setup(
         config: impl Into<Setup>,
         application: A,
         mut workload: W,

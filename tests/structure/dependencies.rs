@@ -13,7 +13,7 @@ const CRATES: [(&str, &[&str]); 13] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
-    ("sim", &["core", "text", "commit"]),
+    ("sim", &["core", "text", "commit", "status", "broker"]),
     ("status", &["core"]),
     ("broker", &["core", "text", "status"]),
     ("wire", &["core", "text", "status"]),
@@ -110,9 +110,9 @@ fn the_core_is_built_only_with_listed_packages() {
 }
 
 #[test]
-fn the_simulator_needs_neither_the_product_nor_a_runtime() {
+fn the_simulator_needs_neither_the_server_nor_a_runtime() {
     let linked = tree("chronon-sim", "normal,build,dev");
-    assert_eq!(Vec::from_iter(own_crates(&linked)), ["commit", "core", "sim", "text"]);
+    assert_eq!(Vec::from_iter(own_crates(&linked)), ["broker", "commit", "core", "sim", "status", "text"]);
     let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert_eq!(found, Vec::<&str>::new());
 }

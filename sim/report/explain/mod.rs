@@ -14,7 +14,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::GroupId;
 
 use super::fault_text::describe;
-use crate::config::Setup;
+use crate::config::{Setup, WorldConfig};
 use crate::oracle::promise_of;
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
@@ -45,11 +45,27 @@ pub struct Explanation {
     pub parts: Vec<Part>,
 }
 
+/// Like [`explain_setup`], for a configuration without later settings.
+pub fn explain<A, W>(
+    simulation: &Simulation<A, W>,
+    config: &WorldConfig,
+    judge: &(dyn Fn(Report) -> Report + Sync),
+    jobs: usize,
+    tell: &(dyn Fn(&'static str) + Sync),
+) -> Explanation
+where
+    A: ChrApplication,
+    W: Workload<A>,
+    Simulation<A, W>: Sync,
+{
+    explain_setup(simulation, config, judge, jobs, tell)
+}
+
 /// Runs `config` and explains the result.
 ///
 /// `judge` may turn a report into a failure, for example because of a scenario's expectations.
 /// `tell` is called with the purpose of each finished run, for progress output.
-pub fn explain<A, W>(
+pub fn explain_setup<A, W>(
     simulation: &Simulation<A, W>,
     config: impl Into<Setup>,
     judge: &(dyn Fn(Report) -> Report + Sync),
@@ -65,7 +81,7 @@ where
     let (listener, told) = mpsc::channel();
     let narrator = Box::new(story::Narrator::new(listener));
     // Trace lines stay off: formatting them takes several times as long as the run.
-    let report = simulation.run_beside(config.clone(), vec![narrator], None);
+    let report = simulation.run_beside_setup(config.clone(), vec![narrator], None);
     tell("the original run");
     // The analysis is valid only for a deterministic run, so check that for every kind of failure.
     let report = match &report.cause {
@@ -110,9 +126,24 @@ fn last_step<A: ChrApplication, W: Workload<A>>(
 /// Number of final steps for which trace lines are recorded.
 const STEPS_NEAR: u64 = 1_000;
 
+/// Like [`point_of_no_return_setup`], for a configuration without later settings.
+pub fn point_of_no_return<A, W>(
+    simulation: &Simulation<A, W>,
+    config: &WorldConfig,
+    report: &Report,
+    jobs: usize,
+) -> Option<NoReturn>
+where
+    A: ChrApplication,
+    W: Workload<A>,
+    Simulation<A, W>: Sync,
+{
+    point_of_no_return_setup(simulation, config, report, jobs)
+}
+
 /// Finds the point after which the failure in `report` was unavoidable. Returns `None` if the run
 /// passed or its failure cannot be shrunk, such as an unmet expectation.
-pub fn point_of_no_return<A, W>(
+pub fn point_of_no_return_setup<A, W>(
     simulation: &Simulation<A, W>,
     config: impl Into<Setup>,
     report: &Report,

@@ -66,7 +66,7 @@ where
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some((what, smaller)) = tries.get(index) else { return judged };
-            let report = judge(simulation.run(smaller.clone(), None));
+            let report = judge(simulation.run_setup(smaller.clone(), None));
             tell("a run with one part removed");
             judged.push((index, Part { what: what.clone(), need: need(cause, report.cause.as_ref()) }));
         }

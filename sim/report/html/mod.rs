@@ -20,7 +20,7 @@ use std::sync::mpsc;
 
 use chronon_core::kernel::ChrApplication;
 
-use crate::config::Setup;
+use crate::config::{Setup, WorldConfig};
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
 use crate::workload::Workload;
@@ -36,8 +36,17 @@ pub struct Picture {
     left_out: u64,
 }
 
+/// Like [`watch_setup`], for a configuration without later settings.
+pub fn watch<A, W>(simulation: &Simulation<A, W>, config: WorldConfig) -> (Report, Picture)
+where
+    A: ChrApplication,
+    W: Workload<A>,
+{
+    watch_setup(simulation, config)
+}
+
 /// Runs `config` to its end and records it for an HTML report.
-pub fn watch<A, W>(simulation: &Simulation<A, W>, config: impl Into<Setup>) -> (Report, Picture)
+pub fn watch_setup<A, W>(simulation: &Simulation<A, W>, config: impl Into<Setup>) -> (Report, Picture)
 where
     A: ChrApplication,
     W: Workload<A>,
@@ -56,12 +65,12 @@ where
     W: Workload<A>,
 {
     let config: Setup = config.into();
-    let steps = simulation.run(config.clone(), None).steps;
+    let steps = simulation.run_setup(config.clone(), None).steps;
     let left_out = steps.saturating_sub(steps_max);
     let (listener, told) = mpsc::channel();
     let recorder = Recorder::new(&config, left_out);
     let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener)) as _];
-    let report = simulation.run_beside(config.clone(), watchers, None);
+    let report = simulation.run_beside_setup(config.clone(), watchers, None);
     (report, Picture { config, recorder, told, left_out })
 }
 

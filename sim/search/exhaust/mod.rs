@@ -83,8 +83,18 @@ pub fn little_to_do(nodes: u32, requests: u64, kinds: &[&str]) -> WorldConfig {
     config
 }
 
+/// Like [`explore_setup`], for a configuration without later settings.
+pub fn explore<A, W>(simulation: &Simulation<A, W>, scope: &Scope, jobs: usize, stop: &AtomicBool) -> Explored
+where
+    A: ChrApplication,
+    W: Workload<A>,
+    Simulation<A, W>: Sync,
+{
+    explore_setup(simulation, scope, jobs, stop)
+}
+
 /// Tries every crash within `scope`, on `jobs` threads.
-pub fn explore<A, W>(
+pub fn explore_setup<A, W>(
     simulation: &Simulation<A, W>,
     scope: &Scope<impl Into<Setup> + Clone>,
     jobs: usize,
@@ -121,8 +131,18 @@ where
     })
 }
 
-/// Runs with exactly these crashes, and passes each trace line to `tell`, if given.
+/// Like [`run_with_setup`], for a configuration without later settings.
 pub fn run_with<A: ChrApplication, W: Workload<A>>(
+    simulation: &Simulation<A, W>,
+    scope: &Scope,
+    crashes: &Crashes,
+    tell: Option<&mut dyn FnMut(&str)>,
+) -> Report {
+    run_with_setup(simulation, scope, crashes, tell)
+}
+
+/// Runs with exactly these crashes, and passes each trace line to `tell`, if given.
+pub fn run_with_setup<A: ChrApplication, W: Workload<A>>(
     simulation: &Simulation<A, W>,
     scope: &Scope<impl Into<Setup> + Clone>,
     crashes: &Crashes,

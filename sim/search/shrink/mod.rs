@@ -61,8 +61,13 @@ pub struct Size {
 }
 
 impl Size {
+    /// Like [`Self::of_setup`], for a configuration without later settings.
+    pub fn of(config: &WorldConfig) -> Self {
+        Self::of_setup(config)
+    }
+
     /// Returns the size of `config`.
-    pub fn of(config: impl Into<Setup>) -> Self {
+    pub fn of_setup(config: impl Into<Setup>) -> Self {
         let config: Setup = config.into();
         Self {
             faults: config.plan.len(),

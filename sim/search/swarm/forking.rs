@@ -137,7 +137,7 @@ mod tests {
         let future = report.future.expect("the run is a fork");
         let config =
             simulation.setup_of_future(config, future, Ahead::Drawn).expect("the run reaches the fork step");
-        let again = simulation.run(config, None);
+        let again = simulation.run_setup(config, None);
         assert_eq!((again.hash, again.cause), (report.hash, report.cause));
     }
 }

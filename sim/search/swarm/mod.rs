@@ -112,9 +112,9 @@ where
     }
     let config = simulation.setup_of_seed(seed);
     if plan.check_determinism {
-        simulation.check_determinism(config)
+        simulation.check_determinism_setup(config)
     } else {
-        simulation.run_and_confirm(config)
+        simulation.run_and_confirm_setup(config)
     }
 }
 

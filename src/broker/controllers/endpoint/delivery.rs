@@ -157,7 +157,8 @@ impl Endpoints {
             return Start::NotBefore(until);
         }
         let mut fits = |bytes| {
-            let (fits_own, fits_node) = (served.load.admits(bytes, own_max), self.load.admits(bytes, node_max));
+            let (fits_own, fits_node) =
+                (served.load.admits(bytes, own_max), self.load.admits(bytes, node_max));
             if fits_own && !fits_node {
                 self.starved.insert(key.clone());
             }
