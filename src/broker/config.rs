@@ -181,7 +181,7 @@ impl Default for Limits {
             batch_items: 1024,
             batch_bytes: 256 << 10,
             settlements: 250_000,
-            // Each holds a long poll at the node, which has room for more than these together.
+            // Each holds a long poll. The node queues 16,384 queries per group, and refuses more as busy.
             members: 10_000,
             long_polls: 10_000,
             event_watchers: 1000,
