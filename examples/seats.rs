@@ -293,7 +293,7 @@ mod tests {
         let simulation = Simulation::new(Seats, Rush::default());
         let mut took_effect = 0;
         for seed in 1..=20 {
-            let report = simulation.run(simulation.setup_of_seed(seed), None);
+            let report = simulation.run(simulation.config_of_seed(seed), None);
             assert_eq!(report.cause, None, "replay: cargo run --release --example seats -- replay {seed}");
             took_effect += report.tally.attempts.get("took_effect").copied().unwrap_or_default();
         }
