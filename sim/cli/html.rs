@@ -8,7 +8,7 @@ use chronon_core::kernel::ChrApplication;
 
 use super::print_record;
 use super::subject::Subject;
-use crate::report::explain::point_of_no_return;
+use crate::report::explain::point_of_no_return_setup;
 use crate::report::html::watch_setup;
 use crate::run::Simulation;
 use crate::workload::Workload;
@@ -32,7 +32,7 @@ where
     let (report, picture) = watch_setup(simulation, subject.config.clone());
     let report = subject.judge(report);
     let record = subject.record(&report);
-    let no_return = point_of_no_return(simulation, &subject.config, &report, super::jobs(None));
+    let no_return = point_of_no_return_setup(simulation, &subject.config, &report, super::jobs(None));
     let page = picture.page(&subject.name, &record.replay, &report, no_return.as_ref());
     file.write_all(page.as_bytes()).map_err(unwritable)?;
     print_record(&record, json);

@@ -300,7 +300,7 @@ fn replay<A: ChrApplication, W: Workload<A>>(
 /// Writes `subject` as a scenario file, if `save` names one.
 fn save_scenario(subject: &Subject, save: Option<&Path>) -> Result<(), String> {
     let Some(path) = save else { return Ok(()) };
-    let text = scenario::text_of(&subject.name, &subject.config) + &subject.expectations();
+    let text = scenario::text_of_setup(&subject.name, &subject.config) + &subject.expectations();
     std::fs::write(path, text).map_err(|error| format!("--save {}: {error}", path.display()))
 }
 

@@ -96,7 +96,7 @@ where
     let unwritable = |error: std::io::Error| format!("{}: {error}", out.display());
     // Open the file first, so that a bad path fails before the search.
     OpenOptions::new().create(true).append(true).open(out).map_err(unwritable)?;
-    let (before, began) = (Size::of(&config), Instant::now());
+    let (before, began) = (Size::of_setup(&config), Instant::now());
     let mut progress = Progress::new("smaller runs", None);
     let effort = Effort { jobs: super::jobs(args.jobs), time: Some(Duration::from_nanos(args.time)) };
     // Ctrl-C abandons the runs in progress. The smallest run so far is still written.
@@ -114,7 +114,7 @@ where
 
 fn print_shrunk(out: &Path, name: &str, before: Size, shrunk: &Shrunk<Setup>, took: Duration, json: bool) {
     let Shrunk { config, cause, at, tried, finished } = shrunk;
-    let (after, file) = (Size::of(config), out.display());
+    let (after, file) = (Size::of_setup(config), out.display());
     if json {
         println!(
             "{}",
@@ -166,6 +166,6 @@ fn text_of(name: &str, before: Size, shrunk: &Shrunk<Setup>) -> String {
     format!(
         "# Failed at {at}: {cause}{promise}\n#\n# Shrunk from {name}, which has {}.\n{}",
         size_text(before),
-        scenario::text_of(&title, config)
+        scenario::text_of_setup(&title, config)
     )
 }

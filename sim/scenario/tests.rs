@@ -106,7 +106,7 @@ fn a_third_of_the_seeds_have_brokers_and_are_saved_with_them() {
     let with_brokers: Vec<Setup> = all.filter(|drawn| drawn.broker.is_some()).collect();
     assert!((50..=85).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
     for drawn in with_brokers {
-        let text = text_of("brokers", &drawn);
+        let text = text_of_setup("brokers", &drawn);
         let read = Scenario::parse(&text, simulation.kinds())
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
         assert_eq!(read.setup(), drawn, "{text}");

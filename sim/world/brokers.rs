@@ -15,7 +15,7 @@ use chronon_status::{PeerReport, StatusReport};
 use jiff::tz::TimeZone;
 
 use super::settle::Stage;
-use super::{Failure, Item, World};
+use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
 use crate::broker::host::Host;
 use crate::broker::users::{Stimulus, Users, wall_ms};
 use crate::broker::{receiver, tuning};
@@ -279,7 +279,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let sooner = due.filter(|due| host.timer.is_none_or(|at| *due < at));
         host.timer = sooner.or(host.timer);
         self.steps_now += 1;
-        if self.steps_now > super::nodes::STEPS_AT_ONE_MOMENT_MAX {
+        if self.steps_now > STEPS_AT_ONE_MOMENT_MAX {
             self.failure.get_or_insert(Failure::Spins { node });
         }
         for effect in effects {

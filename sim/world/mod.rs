@@ -68,6 +68,9 @@ use crate::time::{MILLISECOND, WorldTime};
 use crate::workload::Workload;
 use crate::workload::client::{Note, Session};
 
+/// A node or broker that takes more steps than this at one instant is considered to be in a loop.
+const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;
+
 /// The complete state of a simulated run.
 #[derive(Clone)]
 pub struct World<A: ChrApplication, W> {

@@ -14,7 +14,7 @@ use super::brokers::Asker;
 use super::faults::skipped::Injection;
 use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
-use super::{Failure, Item, World};
+use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
 use crate::oracle::decode::journal;
 use crate::oracle::{Observed, Violation};
 use crate::random::Purpose;
@@ -358,5 +358,3 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 /// The route of admin requests, distinct from those of clients and readers.
 pub(super) const OPERATOR: Route = Route(1 << 62);
-/// A node that takes more steps than this at one instant is considered to be in a loop.
-pub(super) const STEPS_AT_ONE_MOMENT_MAX: u32 = 100_000;

@@ -101,7 +101,7 @@ where
         Some(Cause::NotDeterministic { .. }) | None => Vec::new(),
         Some(cause) => needs::parts(simulation, config, (judge, cause), jobs, tell),
     };
-    let no_return = point_of_no_return(simulation, config, &report, jobs);
+    let no_return = point_of_no_return_setup(simulation, config, &report, jobs);
     tell("the point of no return");
     Explanation { setup: setup(config), story, report, promise, last_step, no_return, parts }
 }

@@ -73,7 +73,7 @@ where
     let until = Instant::now() + time;
     let escapes = |step: u64| {
         let has_escaped = |report: &Report| report.cause.is_none();
-        let futures = simulation.futures(config, (step, FUTURES), Ahead::Nothing, jobs, &has_escaped);
+        let futures = simulation.futures_setup(config, (step, FUTURES), Ahead::Nothing, jobs, &has_escaped);
         futures.is_ok_and(|reports| reports.iter().any(has_escaped))
     };
     if !escapes(0) {

@@ -85,7 +85,7 @@ impl Trial<'_> {
         let (file, out) = (self.tree.work().join("without.toml"), self.tree.work().join("replay.log"));
         let failed = |error| Ended::Failed(format!("{}: {error}", self.tree.work().display()));
         let name = format!("seed {} without {fault}", config.seed);
-        fs::write(&file, scenario::text_of(&name, &less)).map_err(failed)?;
+        fs::write(&file, scenario::text_of_setup(&name, &less)).map_err(failed)?;
         let mut command = program.command();
         command.args(["--json", "replay"]).arg(&file).stdin(Stdio::null()).stderr(Stdio::null());
         command.stdout(File::create(&out).map_err(failed)?);

@@ -221,7 +221,7 @@ impl Search<'_> {
         let Some(cause) = report.cause else { return false };
         self.config = candidates[index].clone();
         (self.cause, self.at) = (cause, report.simulated);
-        (self.tell)(Standing { size: Size::of(&self.config), tried: self.tried });
+        (self.tell)(Standing { size: Size::of_setup(&self.config), tried: self.tried });
         true
     }
 }

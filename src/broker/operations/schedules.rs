@@ -18,9 +18,7 @@ use crate::{recurrence, topics};
 pub(crate) fn set(cx: &mut Context<'_>, request: &SetSchedule) -> Step<Schedule> {
     let SetSchedule { topic, name, .. } = request;
     let rule = rule_of(request)?;
-    // An interval needs no zone, but an unknown one is still a mistake.
-    let named = if let Rule::Cron { zone, .. } = &rule { zone.as_str() } else { request.zone.trim() };
-    let zone = cx.zone(if named.is_empty() { "UTC" } else { named })?;
+    let zone = cx.zone(recurrence::declared_zone_name(&rule, &request.zone))?;
     if let Err(why) = cx.once(|shared| recurrence::check(&rule, &zone, shared.scheduler.wall_ms()))? {
         // A program may keep declaring a rule that an earlier release accepted, or that has ended.
         match existing(cx, topic, name).catch()? {

@@ -112,6 +112,16 @@ pub fn instants(rule: &Rule, zone: &Zone, after_ms: i64, count: usize) -> Result
     }
 }
 
+/// Returns the name of the zone to look up for [`check`], given the zone of the request.
+pub fn declared_zone_name<'a>(rule: &'a Rule, requested: &'a str) -> &'a str {
+    match (rule, requested.trim()) {
+        (Rule::Cron { zone, .. }, _) => zone,
+        (Rule::Every { .. }, "") => "UTC",
+        // An interval needs no zone, but an unknown one is still a mistake.
+        (Rule::Every { .. }, requested) => requested,
+    }
+}
+
 /// Returns the name of the zone in which a stored rule is evaluated.
 pub fn zone_name(rule: &Rule) -> &str {
     match rule {

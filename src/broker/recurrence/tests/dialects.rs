@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::super::calendar::Calendar;
-use super::super::{check, dialect, is_same, rule, zone_name};
+use super::super::{check, declared_zone_name, dialect, is_same, rule};
 use super::{Dice, cron, instants, labels, ms};
 
 /// A Friday.
@@ -13,7 +13,7 @@ const NOW: &str = "2027-01-01T00:00:00Z";
 
 fn declared(expression: &str, zone: &str) -> Result<Rule, String> {
     let rule = rule(expression, zone, 0)?;
-    check(&rule, &super::zone(zone_name(&rule)), ms(NOW)).map(|()| rule)
+    check(&rule, &super::zone(declared_zone_name(&rule, zone)), ms(NOW)).map(|()| rule)
 }
 
 #[test]

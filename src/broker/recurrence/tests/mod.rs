@@ -13,7 +13,8 @@ use super::{label, zone_name};
 use crate::io::Zone;
 
 fn zone(name: &str) -> Zone {
-    TimeZoneDatabase::bundled().get(name.trim()).map_err(|_| format!("unknown time zone {name:?}"))
+    let found = TimeZoneDatabase::bundled().get(name.trim()).ok().filter(|zone| !zone.is_unknown());
+    found.ok_or_else(|| format!("no such time zone: {name:?}"))
 }
 
 fn instants(rule: &Rule, after_ms: i64, count: usize) -> Result<Vec<i64>, String> {
