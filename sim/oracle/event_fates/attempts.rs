@@ -121,6 +121,13 @@ impl Attempts {
         Ok(())
     }
 
+    /// Returns true if one of the event's recorded attempts was granted at this op.
+    pub(super) fn has_seen(&self, seq: u64, granted: Op) -> bool {
+        self.events.get(&seq).is_some_and(|Recent { latest, previous }| {
+            latest.granted == granted || previous.is_some_and(|previous| previous.granted == granted)
+        })
+    }
+
     /// Returns true if the settlement is a late acknowledgement that the group may accept.
     pub(super) fn allows_late(&self, member: MemberId, settlement: &Settlement, times: Times) -> bool {
         let Some(Recent { latest, previous }) = self.recent(settlement.seq, times) else { return false };

@@ -308,7 +308,8 @@ impl Consumers {
             }
             let Settlement { seq, attempt, disposition, .. } = settlement;
             self.check_not_void(settlement, compared)?;
-            let is_late = self.attempts.allows_late(member, settlement, times);
+            let is_late = self.attempts.allows_late(member, settlement, times)
+                || self.precedes_release(settlement, times);
             if !is_late {
                 self.check_open(member, settlement, compared)?;
             }
@@ -335,6 +336,20 @@ impl Consumers {
             }
         }
         Ok(())
+    }
+
+    /// Returns true for the acknowledgement of an attempt that no reply has listed, if the attempt
+    /// after it was released and not granted again. Such a late acknowledgement is valid.
+    fn precedes_release(&self, settlement: &Settlement, times: Times) -> bool {
+        let Settlement { seq, attempt, granted, .. } = *settlement;
+        let Some((released_at, next)) = self.released.get(&seq).copied() else { return false };
+        times.tracks_fates
+            && settlement.disposition == Disposition::Ack
+            && released_at > granted
+            && attempt.checked_add(1) == Some(next)
+            && !self.attempts.has_seen(seq, granted)
+            && self.granted.get(&seq).is_none_or(|(grant, ..)| grant.op < released_at)
+            && [attempt, next].iter().all(|number| !self.ended.contains(&(seq, *number)))
     }
 
     /// Records settlements that were rejected because their sender is not a member.
