@@ -9,6 +9,10 @@
 //!
 //! An expiry alone proves nothing, because a consumer may drop a delivery to have it retried. The
 //! proof is a late settlement, or the expiry of a delivery that a working consumer has not reached.
+//!
+//! There is no such proof while a consumer works through what an earlier stream has sent it, or once
+//! its expired deliveries are forgotten. So the limit also halves for each lease in which it settles
+//! nothing that is known here, while its consumer group sends settlements that are too late.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +42,9 @@ pub(super) struct Pace {
     shortest: Option<Duration>,
     /// The timely settlements since the limit last grew.
     streak: usize,
+    /// The time of the last settlement of any member of the group that a partition refused.
+    stale_at: Option<Duration>,
+    halved_at: Option<Duration>,
 }
 
 impl Pace {
@@ -104,6 +111,22 @@ impl Pace {
         let is_working = self.last_settled_at.is_some_and(|at| now <= at + lease / 2);
         if is_working && number > self.newest_settled {
             self.slow_down(now, lease);
+        }
+    }
+
+    pub(super) fn on_stale_settlement(&mut self, now: Duration) {
+        self.stale_at = Some(now);
+    }
+
+    /// Halves the limit if the consumer seems to be busy with old deliveries. Call it after an expiry.
+    pub(super) fn back_off(&mut self, now: Duration, lease: Duration, credits: usize) {
+        let is_within = |at: Option<Duration>, span| at.is_some_and(|at| now < at + span);
+        if is_within(self.stale_at, lease * IDLE_LEASES)
+            && !is_within(self.last_settled_at, lease)
+            && !is_within(self.halved_at, lease / 2)
+        {
+            self.limit = Some((self.limit.unwrap_or(credits) / 2).max(1));
+            self.halved_at = Some(now);
         }
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, Settled};
+use chronon_core::events::{CREDITS_MAX, Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 
@@ -183,7 +183,9 @@ impl Subscriptions {
                     }
                 }
                 // Back off if nothing was freed: the consumer is probably just slow.
-                let longer = (subscription.recount_pause * 2).min(RECOUNT_PAUSE_MAX);
+                // A recount must come well within the lease, or a settled delivery looks expired.
+                let longest = RECOUNT_PAUSE_MAX.min(subscription.window.lease / 4);
+                let longer = (subscription.recount_pause * 2).min(longest);
                 subscription.recount_pause = if has_freed { RECOUNT_PAUSE_MIN } else { longer };
                 subscription.recount = None;
             }
@@ -249,6 +251,9 @@ impl Subscriptions {
     fn on_settled(&mut self, shared: &mut Shared, subscription: Option<CallId>, ended: Ended<CallId>) {
         let Ended { ticket: call, membership, settlements, result } = ended;
         self.settling -= settlements.len().max(1);
+        if result.as_ref().is_ok_and(|applied| applied.results.iter().any(|of| *of != Settled::Done)) {
+            self.note_stale_settlement(shared.now(), &membership);
+        }
         let subscription = subscription.and_then(|subscription| self.open.get_mut(&subscription));
         if let (Ok(applied), Some(Subscription { window, .. })) = (&result, subscription) {
             for (settlement, settled) in settlements.iter().zip(&applied.results) {
@@ -264,6 +269,15 @@ impl Subscriptions {
         let result = result
             .map(|applied| Response::Settle(Settlements { results: applied.results, floor: applied.floor }));
         shared.scheduler.effects.push(Effect::Respond { call, result, bytes: 0 });
+    }
+
+    /// Tells all subscriptions of a consumer group, because a consumer that has subscribed again may be
+    /// a new member.
+    fn note_stale_settlement(&mut self, now: Duration, of: &Membership) {
+        let member = |id| Membership { member: MemberId(id), ..of.clone() };
+        for (_, call) in self.members.range(member(0)..=member(u128::MAX)) {
+            self.open.get_mut(call).into_iter().for_each(|open| open.window.note_stale_settlement(now));
+        }
     }
 
     /// Sends what the subscription may have now, and arranges for the next occasion.

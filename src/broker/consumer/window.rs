@@ -84,7 +84,11 @@ impl Window {
             self.pace.on_expired(now, lease, key, open.number);
         }
         self.soonest = self.open.values().map(|open| open.since + lease).min();
-        self.open.len() < before
+        let has_freed = self.open.len() < before;
+        if has_freed {
+            self.pace.back_off(now, lease, self.credits);
+        }
+        has_freed
     }
 
     /// Frees the slot of a delivery that the consumer has worked on.
@@ -95,6 +99,11 @@ impl Window {
             }
             None => self.pace.on_settled_late(now, self.lease, key),
         }
+    }
+
+    /// Records that a member of the consumer's group has settled a delivery too late.
+    pub(super) fn note_stale_settlement(&mut self, now: Duration) {
+        self.pace.on_stale_settlement(now);
     }
 
     /// Frees the slot of a delivery that the consumer has given back unstarted.
@@ -190,6 +199,34 @@ mod tests {
         window.settle(LEASE * 3 / 4, key(2));
         assert!(window.expire(LEASE));
         assert_eq!((window.size(), window.paced_limit()), (2, None));
+    }
+
+    /// Returns the number of deliveries that a consumer gets in each lease if it settles none of them.
+    fn sent_without_settlements(is_group_late: bool) -> Vec<u64> {
+        let (mut window, mut seq) = (Window::new(8, LEASE, u64::MAX), 0);
+        let lease = |now| {
+            let before = seq;
+            window.expire(now);
+            while window.has_slot() {
+                seq += 1;
+                window.enter(key(seq), now);
+            }
+            if is_group_late {
+                window.note_stale_settlement(now);
+            }
+            seq - before
+        };
+        (0..8).map(|count| LEASE * count).map(lease).collect()
+    }
+
+    #[test]
+    fn a_consumer_that_drops_all_deliveries_keeps_its_window() {
+        assert_eq!(sent_without_settlements(false), [8; 8]);
+    }
+
+    #[test]
+    fn a_consumer_that_is_busy_with_deliveries_of_an_earlier_stream_gets_fewer() {
+        assert_eq!(sent_without_settlements(true), [8, 0, 0, 4, 0, 0, 2, 0]);
     }
 
     #[test]
