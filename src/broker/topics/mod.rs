@@ -13,7 +13,9 @@ pub(crate) use catalog::{
     change, create, existing, find, finish_deletion, get, list, list_stale, named_or_all,
 };
 pub(crate) use endpoint_groups::{alter_endpoint_group, endpoint_group_differs, reconcile_endpoint_group};
-pub(crate) use partition::{command, execute, group_view, long_poll, open, partition_view, read, view};
+pub(crate) use partition::{
+    command, execute, group_view, log_time_ms, long_poll, open, partition_view, read, view,
+};
 pub(crate) use publish::{PublishCommand, publish, publish_all};
 pub(crate) use schema::{extended, extended_or, fates};
 pub(crate) use selection::{

@@ -16,7 +16,7 @@ use super::catalog::existing;
 use crate::api::{KnownTopic, Partition, Refused};
 use crate::scheduler::Failure;
 use crate::task::{Context, Step, Value, encoded, refused};
-use crate::units::nanos;
+use crate::units::{millis, nanos};
 
 /// Executes a command in a partition.
 pub(crate) fn command(
@@ -49,14 +49,25 @@ pub(crate) fn execute<A: Decode<()> + Value>(
 
 /// Opens the topic's partition in a group, or updates its configuration there.
 pub(crate) fn open(cx: &mut Context<'_>, known: &KnownTopic, group: GroupId) -> Step<()> {
-    let KnownTopic { name, topic } = known;
-    let open = || {
-        encoded(&EventsCommand::Open { topic: name.clone(), config: topic.config.clone(), id: topic.number })
-    };
-    cx.execute::<EventsAnswer>(group, open)?.map_err(|failure| refused(&failure))?;
+    execute_open(cx, known, group)?;
     // In a new cluster, this tracks fates from the first event on.
     cx.attempt("activate the schema that tracks the fates of events", |cx| activate_schema(cx, group))?;
     Ok(())
+}
+
+/// Returns the current time of a partition's log. Only a new entry shows it, so this commits a
+/// command that changes nothing.
+pub(crate) fn log_time_ms(cx: &mut Context<'_>, partition: &Partition) -> Step<i64> {
+    let op = execute_open(cx, &partition.topic, partition.group)?;
+    let at = cx.entries(partition.group, op)?.first().map(|entry| millis(entry.header().timestamp()));
+    Ok(at.ok_or_else(|| Refused::Unavailable(format!("group {} has no entry at op {op}", partition.group)))?)
+}
+
+fn execute_open(cx: &mut Context<'_>, KnownTopic { name, topic }: &KnownTopic, group: GroupId) -> Step<Op> {
+    let open = || {
+        encoded(&EventsCommand::Open { topic: name.clone(), config: topic.config.clone(), id: topic.number })
+    };
+    Ok(cx.execute::<EventsAnswer>(group, open)?.map_err(|failure| refused(&failure))?.0)
 }
 
 /// Queries the local replica of a group. Also returns the op that the answer reflects.

@@ -20,7 +20,11 @@ pub(super) fn extend(cx: &mut Context<'_>, group: GroupId, schedule: &RecurringV
     // A refused occurrence is never planned again. One that is due needs no room.
     if let Some(view) = topics::partition_view(cx, &partition)? {
         let room = view.config.pending_max.saturating_sub(view.scheduled);
-        let now_ms = cx.wall_ms()?;
+        let mut now_ms = cx.wall_ms()?;
+        // The partition decides by the log's time, which may be behind this node's clock.
+        if usize_of(room) < instants.len() && instants[0] <= now_ms {
+            now_ms = topics::log_time_ms(cx, &partition)?;
+        }
         let fitting = instants.partition_point(|at| *at <= now_ms).saturating_add(usize_of(room));
         if fitting == 0 {
             return Ok(());
