@@ -94,7 +94,8 @@ pub(crate) fn replace(cx: &mut Context<'_>, ReplaceEvent { topic, event }: &Repl
     for other in with_scheduled.iter().filter(|other| is_accepted && other.id != partition.id) {
         let cancelled = cancel_in(cx, other, name).catch()?.map_err(|error| {
             Refused::Unavailable(format!(
-                "the new event is stored, but the event that it replaces may still be scheduled; retry: {error}"
+                "the new event is stored, but the event that it replaces may still be scheduled; retry, and cancel \
+                 the id if the answer is a duplicate: {error}"
             ))
         })?;
         count += cancelled.len();
