@@ -129,6 +129,12 @@ impl Draw {
         self.below(MILLION) < u64::from(ppm)
     }
 
+    /// Like [`Self::chance`], but draws nothing if `ppm` is zero. A setting that is off then leaves
+    /// all later draws unchanged.
+    pub(crate) fn sometimes(&mut self, ppm: u32) -> bool {
+        ppm > 0 && self.chance(ppm)
+    }
+
     /// Returns true with probability one half.
     pub fn coin(&mut self) -> bool {
         self.word() >> 63 == 1

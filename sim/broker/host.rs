@@ -1,16 +1,18 @@
 //! One broker process. It tracks the broker's calls and posts as a driver does, and checks the
 //! promises that concern a single process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use chronon_broker::api::{CallId, Item, Response};
+use chronon_broker::api::{CallId, Item, Publish, Request, Response, WhenFull, event_bytes};
 use chronon_broker::config::Config;
-use chronon_broker::io::{Effect, Input, PostOutcome};
+use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
 use chronon_broker::{Broker, NoEventGroups};
 use chronon_core::types::{Monotonic, Now};
 
 use super::history::Findings;
-use crate::time::{SECOND, WorldTime};
+use super::tuning;
+use crate::config::BrokerSetup;
+use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// A running broker.
 #[derive(Clone)]
@@ -23,26 +25,47 @@ pub(crate) struct Host {
     /// The bytes of each call that the driver has not returned.
     unwritten: BTreeMap<CallId, usize>,
     responses_max: usize,
-    posts: usize,
+    window: usize,
+    /// The bytes of each publish that the broker has neither refused nor answered.
+    publishes: BTreeMap<CallId, usize>,
+    publish_bytes_max: usize,
+    /// The group of each post in flight, and a lower bound on its size.
+    posts: BTreeMap<PostId, (String, usize)>,
     posts_max: usize,
+    /// One endpoint's part of the budget for posts.
+    post_bytes_max: usize,
+    /// The webhook's concurrency and rate limit.
+    hook: (u32, u32),
+    /// The times of the last second's posts, on the monotonic clock.
+    posted_at: VecDeque<u64>,
+    /// True once the process has been told to shut down.
+    pub is_draining: bool,
     /// The groups that the node leads.
     led: Vec<u32>,
     /// The last time at which `led` or the serving state changed. Either may restart an endpoint.
     changed_at: u64,
-    /// The end of the rest that the receiver has asked for, on the monotonic clock.
-    rests_until: Option<u64>,
+    /// The end of the rest that the receiver has asked for, on the monotonic clock, and the
+    /// invariant that requires it.
+    rests_until: Option<(u64, &'static str)>,
 }
 
 impl Host {
-    pub(crate) fn new(config: Config, entropy: [u8; 32]) -> Result<Self, NoEventGroups> {
+    pub(crate) fn new(setup: &BrokerSetup, config: Config, entropy: [u8; 32]) -> Result<Self, NoEventGroups> {
         Ok(Self {
             responses_max: config.buffers.responses,
+            window: config.limits.stream_window_bytes,
             posts_max: config.limits.posts,
+            post_bytes_max: config.buffers.posts / 8,
+            publish_bytes_max: config.buffers.publishes,
+            publishes: BTreeMap::new(),
             broker: Broker::new(config, entropy)?,
             held: Vec::new(),
             timer: None,
             unwritten: BTreeMap::new(),
-            posts: 0,
+            posts: BTreeMap::new(),
+            hook: tuning::hook(setup),
+            posted_at: VecDeque::new(),
+            is_draining: false,
             led: Vec::new(),
             changed_at: 0,
             rests_until: None,
@@ -60,6 +83,12 @@ impl Host {
         let mut effects = Vec::new();
         self.broker.step(now, input, &mut effects);
         effects.iter().for_each(|effect| self.see_effect(at, effect, findings));
+        if self.publishes.len() > 1 {
+            let (bytes, max) = (self.publishes.values().sum::<usize>(), self.publish_bytes_max);
+            findings.check("BuffersBounded", bytes <= max, || {
+                format!("expected at most {max} bytes of unanswered publishes, but there are {bytes}")
+            });
+        }
         effects
     }
 
@@ -69,16 +98,28 @@ impl Host {
                 self.unwritten.entry(*call).and_modify(|unwritten| *unwritten -= bytes);
                 self.unwritten.retain(|_, unwritten| *unwritten > 0);
             }
-            Input::Posted { outcome, .. } => {
-                self.posts -= 1;
-                if let PostOutcome::Failed { retry_after, .. } = outcome
-                    && !retry_after.is_zero()
-                    && !self.led.is_empty()
-                    && at > self.changed_at + RESTART_NS
-                {
-                    self.rests_until = self.rests_until.max(Some(at + retry_after.as_nanos() as u64));
+            Input::Posted { id, outcome } => {
+                self.posts.remove(id);
+                let rest = match outcome {
+                    PostOutcome::Failed { retry_after, .. } if !retry_after.is_zero() => {
+                        Some((at + retry_after.as_nanos() as u64, "RetryAfterRests"))
+                    }
+                    PostOutcome::Rejected { status: 410, .. } => Some((at + GONE_NS, "GonePauses")),
+                    _ => None,
+                };
+                if !self.led.is_empty() && at > self.changed_at + RESTART_NS {
+                    self.rests_until = self.rests_until.max(rest);
                 }
             }
+            // A publish that may wait for the budget is not known to be within it.
+            Input::Call {
+                call,
+                request: Request::Publish(Publish { event, when_full: WhenFull::Refuse, .. }),
+            } => {
+                self.publishes.insert(*call, event_bytes(event));
+            }
+            Input::Cancel { call } => drop(self.publishes.remove(call)),
+            Input::Drain => self.is_draining = true,
             Input::Status(status) => {
                 let led = status.report.groups.iter().filter(|group| group.role == "primary");
                 let led: Vec<u32> = led.map(|group| group.group).collect();
@@ -91,6 +132,22 @@ impl Host {
     }
 
     fn see_effect(&mut self, at: u64, effect: &Effect, findings: &mut Findings) {
+        if let Effect::Respond { call, .. } = effect {
+            self.publishes.remove(call);
+        }
+        if self.is_draining {
+            let is_work =
+                matches!(effect, Effect::Post { .. } | Effect::Item { item: Item::Deliveries(_), .. });
+            findings.check("DrainEnds", !is_work, || {
+                "expected a draining broker to start no delivery or post, but it did".to_owned()
+            });
+        }
+        if let Effect::Item { call, item: Item::Deliveries(_), .. } = effect {
+            let (unwritten, window) = (self.unwritten.get(call).copied().unwrap_or_default(), self.window);
+            findings.check("BuffersBounded", unwritten < window, || {
+                format!("expected no delivery to a stream whose {window} bytes are full, but {unwritten} are unwritten")
+            });
+        }
         match effect {
             Effect::Item { call, item: Item::Deliveries(deliveries), bytes }
             | Effect::Respond { call, result: Ok(Response::Claim(deliveries)), bytes } => {
@@ -105,23 +162,41 @@ impl Host {
             Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. } => {
                 self.buffer(*call, *bytes, false, findings);
             }
-            Effect::Post { .. } => {
-                self.posts += 1;
-                let (posts, max) = (self.posts, self.posts_max);
-                findings.check("BuffersBounded", posts <= max, || {
-                    format!("expected at most {max} posts in flight, but there are {posts}")
-                });
-                if let Some(until) = self.rests_until.take() {
-                    findings.check("RetryAfterRests", at >= until, || {
-                        format!(
-                            "expected no post during `Retry-After`, but one was sent {} ns early",
-                            until - at
-                        )
-                    });
-                }
-            }
+            Effect::Post { id, post } => self.see_post(at, *id, post, findings),
             Effect::Serving(_) => (self.changed_at, self.rests_until) = (at, None),
             _ => {}
+        }
+    }
+
+    fn see_post(&mut self, at: u64, id: PostId, post: &Post, findings: &mut Findings) {
+        let group = post.token.split(':').next().unwrap_or_default();
+        self.posts.insert(id, (group.to_owned(), post.body.len() + EVENT_BYTES_MIN));
+        let (posts, max) = (self.posts.len(), self.posts_max);
+        findings.check("BuffersBounded", posts <= max, || {
+            format!("expected at most {max} posts in flight, but there are {posts}")
+        });
+        if let Some((until, invariant)) = self.rests_until.take() {
+            findings.check(invariant, at >= until, || {
+                format!("expected no post while the receiver rests, but one was sent {} ns early", until - at)
+            });
+        }
+        while self.posted_at.pop_front_if(|earlier| *earlier + SECOND <= at).is_some() {}
+        self.posted_at.push_back(at);
+        if at > self.changed_at + RESTART_NS + SECOND {
+            let ((concurrency, rate), count) = (self.hook, self.posted_at.len() as u32);
+            let open = self.posts.values().filter(|(of, _)| of == group).count() as u32;
+            let (bytes, max) =
+                (self.posts.values().map(|(_, bytes)| bytes).sum::<usize>(), self.post_bytes_max);
+            findings.check("BuffersBounded", posts == 1 || bytes <= max, || {
+                format!("expected at most {max} bytes in the posts of an endpoint, but there are {bytes}")
+            });
+            findings.check("EndpointLimits", open <= concurrency, || {
+                format!("expected at most {concurrency} posts of a partition at once, but there are {open}")
+            });
+            // The token bucket holds a tenth of a second.
+            findings.check("EndpointLimits", rate == 0 || count <= rate + rate / 10 + 1, || {
+                format!("expected at most {rate} posts a second, but there were {count}")
+            });
         }
     }
 
@@ -138,5 +213,9 @@ impl Host {
     }
 }
 
+/// The size of an event without its texts.
+const EVENT_BYTES_MIN: usize = 54;
 /// An upper bound on the time that a broker takes to restart its endpoints after a change.
 const RESTART_NS: u64 = 2 * SECOND;
+/// A lower bound on the time for which a broker posts nothing after a 410.
+const GONE_NS: u64 = 250 * MILLISECOND;

@@ -1,5 +1,5 @@
 //! The shipped [`chronon_broker::Broker`] under simulation: its process, its users, the webhook
-//! receiver, and the end-to-end oracles. `world/brokers.rs` connects them to the nodes.
+//! receiver, and the end-to-end oracles. `world/brokers/` connects them to the nodes.
 //!
 //! ```text
 //! users --calls--> host (one Broker per node) --requests--> nodes
@@ -10,7 +10,7 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | `host` | One broker process, and the checks on its memory and its calls |
-//! | `users` | Publishers, consumers and the operator, who call only [`chronon_broker::api`] |
+//! | `users` | Publishers, consumers and operators, who call only [`chronon_broker::api`] |
 //! | `receiver` | The webhook receiver |
 //! | `history` | The oracles, which see only calls, replies, posts and the log's timestamps |
 //! | `tuning` | The limits, buffers and timeouts of a run |

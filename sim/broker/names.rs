@@ -8,7 +8,7 @@ pub(super) const ORDERS: &str = "orders";
 pub(super) const MIRROR: &str = "mirror";
 /// The topic of the recurring schedules.
 pub(super) const TICKS: &str = "ticks";
-/// The topic that is backed up and restored. Its events are never due.
+/// The topic that is read, backed up and restored. Nobody finishes its events.
 pub(super) const VAULT: &str = "vault";
 /// The topic that the operator creates and deletes at random.
 pub(super) const SCRATCH: &str = "scratch";
@@ -25,6 +25,14 @@ pub(super) const RED: (&str, &str) = ("color", "red");
 pub(super) const HOOK: &str = "hook";
 /// The forwarding endpoint.
 pub(super) const COPY: &str = "copy";
+/// The consumer groups of the two endpoints.
+pub(super) const HOOK_GROUP: &str = "endpoint:hook";
+pub(super) const COPY_GROUP: &str = "endpoint:copy";
+
+/// The start of every run, in milliseconds since the Unix epoch.
+pub(super) const START_MS: i64 = 1_767_225_600_000;
+/// A due time in 2030, which no run reaches.
+pub(super) const NEVER_MS: i64 = 1_900_000_000_000;
 
 /// Returns the topic and name of each consumer group that has a working consumer.
 pub(super) fn served_groups(
@@ -44,4 +52,12 @@ pub(super) fn served_groups(
 /// Returns the name of the schedule with this index.
 pub(super) fn schedule(index: usize) -> String {
     format!("cron-{index}")
+}
+
+/// Describes a due time in the time of the run.
+pub(super) fn due_text(due_ms: i64) -> String {
+    match due_ms {
+        NEVER_MS.. => "due long after the run".to_owned(),
+        _ => format!("due at {:.3} s", (due_ms - START_MS) as f64 / 1000.0),
+    }
 }

@@ -20,6 +20,7 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
         config.buffers = Buffers::of(*draw.pick(&[16 << 10, 64 << 10, 1 << 20]));
         (config.limits, config.timeouts) = (limits(draw), timeouts(draw));
     }
+    config.timeouts.balance = balance(setup).unwrap_or(config.timeouts.balance);
     // A simulated node takes much shorter commands than a real one.
     let fitting = world.limits.command_bytes_max as usize / 2;
     config.limits.batch_bytes = config.limits.batch_bytes.min(fitting);
@@ -29,6 +30,17 @@ pub(crate) fn config(setup: &BrokerSetup, world: &WorldConfig, node: NodeId) -> 
 /// Returns the draw for one part of the tuning. It is the same in every branch of a run.
 pub(super) fn draw(setup: &BrokerSetup, part: u64) -> Draw {
     Randomness::new(u64::from(setup.tuning), 0).draw(Purpose::Config, part, &[])
+}
+
+/// Returns the balancer's interval, unless it is the shipped one.
+pub(super) fn balance(setup: &BrokerSetup) -> Option<Duration> {
+    (setup.tuning != 0).then(|| Duration::from_millis(draw(setup, 2).between(500, 2000)))
+}
+
+/// Returns the webhook's concurrency, and its rate limit or 0.
+pub(super) fn hook(setup: &BrokerSetup) -> (u32, u32) {
+    let mut draw = draw(setup, 3);
+    (*draw.pick(&[1, 2, 8]), *draw.pick(&[0, 0, 8, 20]))
 }
 
 fn limits(draw: &mut Draw) -> Limits {
@@ -60,7 +72,7 @@ fn timeouts(draw: &mut Draw) -> Timeouts {
         stalled_stream: millis(300, 3000),
         reconcile: millis(300, 1000),
         survey: millis(2000, 6000),
-        balance: millis(2000, 10_000),
         review: millis(3000, 30_000),
+        ..Timeouts::default()
     }
 }

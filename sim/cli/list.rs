@@ -5,7 +5,7 @@ use std::path::Path;
 use chronon_core::types::Mark;
 
 use crate::env::net::MessageKind;
-use crate::faults::plan::FaultKind;
+use crate::faults;
 use crate::oracle;
 use crate::run::ALL_HELD;
 use crate::scenario::{self, Key, Scenario, Table};
@@ -51,7 +51,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
                 "type": "list",
                 "protocols": ["vsr"],
                 "workloads": kinds,
-                "faults": FaultKind::WORDS.map(|(word, _)| word),
+                "faults": faults::words().map(|(word, _)| word).collect::<Vec<_>>(),
                 "messages": MessageKind::WORDS.map(|(_, word)| word),
                 "oracles": oracles.iter().chain(&world_oracles).collect::<Vec<_>>(),
                 "marks": marks,
@@ -63,7 +63,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
     println!("protocols: vsr");
     println!("workloads: {}", kinds.join(", "));
     println!("faults:");
-    for (word, meaning) in FaultKind::WORDS {
+    for (word, meaning) in faults::words() {
         let key = scenario::aliases::current_name(word);
         let alias = if key == word { String::new() } else { format!(" (`{word}` in results)") };
         println!("  {key:<21}{meaning}{alias}");

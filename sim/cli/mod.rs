@@ -33,6 +33,7 @@ use std::process::ExitCode;
 use chronon_core::kernel::ChrApplication;
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::faults::staged::Staged;
 use crate::run::{ALL_HELD, Cause, Simulation, WRONG_USAGE, gravest};
 use crate::scenario::{self, Scenario};
 use crate::search::swarm::record::{self, Record};
@@ -344,6 +345,14 @@ fn print_record(record: &Record, json: bool) {
     let more = record.deviations.len().saturating_sub(DEVIATIONS_SHOWN);
     if more > 0 {
         println!("  and {} that did not run as planned; --json lists all", plural(more, "more fault"));
+    }
+    for (word, _) in Staged::WORDS {
+        if let Some(count) = tally.spared.get(*word) {
+            println!(
+                "  {word}: spared {}, whose moment did not come or whose target was down",
+                plural(count, "fault")
+            );
+        }
     }
     record.idle_changes.iter().for_each(|idle| println!("  {idle}"));
 }

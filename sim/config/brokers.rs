@@ -5,6 +5,7 @@ use chronon_core::types::{Archiving, GroupId, GroupInit};
 
 use super::cron::{Cron, SimZone};
 use super::{LONG_COMMAND_BYTES, WorldConfig};
+use crate::faults::plan::FaultKind;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -43,8 +44,17 @@ pub struct BrokerSetup {
     pub webhook_fail_ppm: u32,
     /// The mean time between two random actions of the operator. Zero disables them.
     pub operator_every_ns: u64,
-    /// True to back up, delete and restore a topic after the fault phase.
+    /// True to write, read and back up a further topic, and to restore it after the fault phase.
     pub restore: bool,
+    /// True to cancel, reschedule, replace and describe events, and to pause and backfill schedules.
+    pub edits: bool,
+    /// The mean time between two graceful restarts of a broker. Zero disables them.
+    pub drain_every_ns: u64,
+    /// The mean time between two periods in which the brokers' commands to one group, or the replies to
+    /// them, are lost. Zero disables them.
+    pub outage_every_ns: u64,
+    /// True to remove a node from the brokers' groups after the fault phase, if there are three.
+    pub remove_node: bool,
 }
 
 /// An event that is published at a fixed time, or as soon as its topic exists.
@@ -68,6 +78,11 @@ impl BrokerSetup {
         }
         make_room(world);
         let groups = add_groups(world, &mut draw);
+        let remove_node = world.nodes.len() >= 3 && draw.below(5) == 0;
+        if remove_node {
+            // The fault budget could leave the only intact copy of an entry on that node.
+            world.plan.retain(|fault| keeps_data(&fault.what));
+        }
         let schedules = (0..draw.below(3)).map(|_| draw_cron(&mut draw)).collect();
         Some(Self {
             groups,
@@ -86,7 +101,16 @@ impl BrokerSetup {
             webhook_fail_ppm: *draw.pick(&[0, 100_000, 500_000]),
             operator_every_ns: *draw.pick(&[0, SECOND, 4 * SECOND]),
             restore: draw.coin(),
+            edits: draw.below(4) > 0,
+            drain_every_ns: *draw.pick(&[0, 0, 10 * SECOND]),
+            outage_every_ns: *draw.pick(&[0, 5 * SECOND, 20 * SECOND]),
+            remove_node,
         })
+    }
+
+    /// Returns true if the operator removes a node from a cluster of this size.
+    pub(crate) fn removes_one_of(&self, nodes: usize) -> bool {
+        self.remove_node && nodes >= 3
     }
 
     /// Returns the brokers that remain in a `world` with fewer groups, if they have the groups that
@@ -94,7 +118,9 @@ impl BrokerSetup {
     pub(crate) fn within(&self, world: &WorldConfig) -> Option<Self> {
         let own = || world.groups.iter().filter(|init| self.groups.contains(&init.group));
         let is_whole = ["catalog", "events"].iter().all(|kind| own().any(|init| init.kind == *kind));
-        is_whole.then(|| Self { groups: own().map(|init| init.group).collect(), ..self.clone() })
+        let (groups, remove_node) =
+            (own().map(|init| init.group).collect(), self.removes_one_of(world.nodes.len()));
+        is_whole.then(|| Self { groups, remove_node, ..self.clone() })
     }
 }
 
@@ -134,8 +160,19 @@ fn add_groups(world: &mut WorldConfig, draw: &mut Draw) -> Vec<GroupId> {
     groups
 }
 
+fn keeps_data(fault: &FaultKind) -> bool {
+    use FaultKind::{PutBack, Rot, RotArchive, RotSnapshot, Wipe};
+    !matches!(fault, Rot { .. } | RotArchive { .. } | RotSnapshot { .. } | Wipe { .. } | PutBack { .. })
+}
+
 fn draw_cron(draw: &mut Draw) -> Cron {
-    let rules = ["*/5 * * * * *", "*/2 0 12,13 * * *", "10,30,40 0 11,12,13 * * *", "15,45 * 11,13 * * *"];
+    let rules = [
+        "* * * * * *",
+        "*/5 * * * * *",
+        "*/2 0 12,13 * * *",
+        "10,30,40 0 11,12,13 * * *",
+        "15,45 * 11,13 * * *",
+    ];
     let zone = *draw.pick(&[SimZone::Forward, SimZone::Back]);
     let rule = *draw.pick(&rules);
     Cron::parse(rule, zone).expect("the rules above are valid")

@@ -1,6 +1,7 @@
 //! Forks in a configuration: points after which a run follows another branch of its seed.
 
-use super::{Fork, WorldConfig};
+use super::staged::draw_staged;
+use super::{Fork, Setup, WorldConfig};
 use crate::faults::plan::{Fault, PlanShape, draw_plan};
 use crate::random::Randomness;
 
@@ -13,6 +14,20 @@ pub enum Ahead {
     Planned,
     /// No new faults start. Active ones run their course.
     Nothing,
+}
+
+impl Setup {
+    /// Like [`WorldConfig::fork`], and also chooses the later staged faults.
+    pub fn fork(&mut self, fork: Fork, ahead: Ahead) {
+        self.world.fork(fork, ahead);
+        let later = match ahead {
+            Ahead::Drawn => draw_staged(&Randomness::new(self.seed, fork.branch), &self.world),
+            Ahead::Planned => return,
+            Ahead::Nothing => Vec::new(),
+        };
+        self.staged.retain(|fault| fault.at <= fork.at);
+        self.staged.extend(later.into_iter().filter(|fault| fault.at > fork.at));
+    }
 }
 
 impl WorldConfig {

@@ -6,7 +6,9 @@ mod brokers;
 mod changes;
 mod cron;
 mod forks;
+mod habits;
 mod setup;
+mod staged;
 
 use std::ops::Range;
 
@@ -25,6 +27,7 @@ use crate::time::{MICROSECOND, MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
 pub use cron::{Cron, SimZone};
 pub use forks::Ahead;
+pub use habits::{Habits, TopicModel};
 pub use setup::Setup;
 
 /// Maximum number of nodes in a run.
@@ -496,7 +499,7 @@ fn draw_limits(draw: &mut Draw) -> Limits {
     Limits {
         pipeline_entries_max: *draw.pick(&[1, 2, 4, 8, 16, 32]),
         batch_commands_max: *draw.pick(&[1, 2, 8, 64, 4096]),
-        batch_bytes_max: *draw.pick(&[2 << 10, 8 << 10, 16 << 10]),
+        batch_bytes_max: *draw.pick(&[1200, 2 << 10, 8 << 10, 16 << 10]),
         command_bytes_max: 1 << 10,
         queue_requests_max: *draw.pick(&[1, 4, 64, 1024]),
         repair_entries_max: *draw.pick(&[1, 4, 32, 256]),

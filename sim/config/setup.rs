@@ -13,7 +13,11 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::{BrokerSetup, WorldConfig};
+use super::staged::draw_staged;
+use super::{BrokerSetup, Habits, TopicModel, WorldConfig};
+use crate::faults::staged::StagedFault;
+use crate::random::{Purpose, Randomness};
+use crate::time::SECOND;
 
 /// The complete description of one run. Dereferences to its [`WorldConfig`].
 ///
@@ -25,6 +29,12 @@ pub struct Setup {
     pub world: WorldConfig,
     /// The brokers and their users. Only the built-in applications can have them.
     pub broker: Option<BrokerSetup>,
+    /// The faults that unfold in several steps, ordered by start time.
+    pub staged: Vec<StagedFault>,
+    /// The inconvenient behaviour of clients, workers and sinks.
+    pub habits: Habits,
+    /// The configuration of topics and consumer groups.
+    pub topics: TopicModel,
 }
 
 impl Setup {
@@ -38,7 +48,32 @@ impl Setup {
 
     /// Completes the configuration of a seed by drawing the other fields.
     pub(crate) fn drawn(world: WorldConfig) -> Self {
-        Self::from(world)
+        let randomness = Randomness::new(world.seed, 0);
+        let draw = |key| randomness.draw(Purpose::Config, 0, &[key]);
+        let mut setup = Self::from(world);
+        setup.staged = draw_staged(&randomness, &setup.world);
+        setup.habits = Habits::draw(&mut draw(HABITS));
+        if setup.has_kind("events") {
+            setup.topics = TopicModel::draw(&mut draw(TOPICS));
+            let mut draw = draw(EVENTS);
+            setup.events.together_ns = *draw.pick(&[0, 0, 0, 2 * SECOND]);
+            setup.events.credits_after = *draw.pick(&[0, 0, 0, 20]);
+            if draw.coin() {
+                // Lower shares may select none of a few clients.
+                setup.events.forward_ppm = 700_000;
+            }
+        }
+        setup
+    }
+
+    /// Returns true if some group is of `kind`.
+    pub(crate) fn has_kind(&self, kind: &str) -> bool {
+        self.groups.iter().any(|init| init.kind == kind)
+    }
+
+    /// Returns the number of faults. Those of `plan` are numbered first, then those of `staged`.
+    pub fn fault_count(&self) -> usize {
+        self.plan.len() + self.staged.len()
     }
 
     /// Gives the run brokers if its seed draws them.
@@ -57,7 +92,13 @@ impl Setup {
 
 impl From<WorldConfig> for Setup {
     fn from(world: WorldConfig) -> Self {
-        Self { world, broker: None }
+        Self {
+            world,
+            broker: None,
+            staged: Vec::new(),
+            habits: Habits::default(),
+            topics: TopicModel::default(),
+        }
     }
 }
 
@@ -86,3 +127,10 @@ impl DerefMut for Setup {
         &mut self.world
     }
 }
+
+/// Draw key for the habits. Keys below 100 belong to [`WorldConfig::of_seed`].
+const HABITS: u64 = 100;
+/// Draw key for the configuration of topics.
+const TOPICS: u64 = 101;
+/// Draw key for the further settings of the event workload.
+const EVENTS: u64 = 102;

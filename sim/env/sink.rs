@@ -93,20 +93,23 @@ pub(crate) struct Fate {
     fails: bool,
     /// True if the sink reports a failure even after a success.
     lies: bool,
+    /// True if the reply is too long for the log.
+    is_long: bool,
 }
 
 /// All sinks.
 #[derive(Clone, Debug)]
 pub(crate) struct Sinks {
     model: SinkModel,
+    long_reply_ppm: u32,
     randomness: Randomness,
     done: BTreeSet<SideEffectId>,
     tokens: BTreeMap<GroupId, FencingToken>,
 }
 
 impl Sinks {
-    pub(crate) fn new(model: SinkModel, randomness: Randomness) -> Self {
-        Self { model, randomness, done: BTreeSet::new(), tokens: BTreeMap::new() }
+    pub(crate) fn new(model: SinkModel, long_reply_ppm: u32, randomness: Randomness) -> Self {
+        Self { model, long_reply_ppm, randomness, done: BTreeSet::new(), tokens: BTreeMap::new() }
     }
 
     /// Takes all further draws from `randomness`.
@@ -125,7 +128,8 @@ impl Sinks {
         let SinkModel { delay_ns, fail_ppm, silent_ppm, lie_ppm, .. } = self.model;
         let (arrives_ns, returns_ns) = (draw.tailed(delay_ns), draw.tailed(delay_ns));
         let (fails, silent, lies) = (draw.chance(fail_ppm), draw.chance(silent_ppm), draw.chance(lie_ppm));
-        Fate { arrives_ns, returns_ns: (!silent).then_some(returns_ns), fails, lies }
+        let is_long = draw.sometimes(self.long_reply_ppm);
+        Fate { arrives_ns, returns_ns: (!silent).then_some(returns_ns), fails, lies, is_long }
     }
 
     /// Executes an attempt at its sink. Returns what happened and what the sink replies.
@@ -139,7 +143,7 @@ impl Sinks {
         let verdict = self.judge(now, group, attempt, fate);
         let failed =
             |why: &str, rest| AttemptResult::Failed { why: Blob::from(why.as_bytes().to_vec()), rest };
-        let result = match verdict {
+        let mut result = match verdict {
             Verdict::TookEffect | Verdict::Repeated if fate.lies => {
                 failed("lost its way back", Nanos::default())
             }
@@ -150,6 +154,14 @@ impl Sinks {
             Verdict::Refused => AttemptResult::Refused(Blob::from(b"never".to_vec())),
             Verdict::Failed => failed("down", Nanos::from_nanos(self.draw(attempt).below(SECOND))),
         };
+        if fate.is_long {
+            let (AttemptResult::Done(text)
+            | AttemptResult::Refused(text)
+            | AttemptResult::Failed { why: text, .. }) = &mut result;
+            *text = Blob::from(
+                text.as_slice().iter().copied().cycle().take(LONG_REPLY_BYTES).collect::<Vec<_>>(),
+            );
+        }
         (verdict, result)
     }
 
@@ -191,6 +203,8 @@ impl Sinks {
 
 /// The target of a sink that refuses every attempt.
 pub const REFUSES: &str = "sink-that-refuses";
+/// The length of a reply that the kernel must truncate.
+const LONG_REPLY_BYTES: usize = 5000;
 /// A sink's failure mode lasts for a multiple of this.
 const FAILURE_PERIOD_NS: u64 = 3 * SECOND;
 /// Distinguishes the draw for refusals from the draw for outages.

@@ -3,3 +3,9 @@
 pub mod changes;
 pub mod message_replay;
 pub mod plan;
+pub mod staged;
+
+/// Returns the name and description of every kind of fault, timed or staged.
+pub(crate) fn words() -> impl Iterator<Item = (&'static str, &'static str)> {
+    plan::FaultKind::WORDS.into_iter().chain(staged::Staged::WORDS.iter().copied())
+}

@@ -169,7 +169,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          the next batch of occurrences is requested in time",
     ),
     ("ReadAsOf", "every query, stale or not, returns the state as of the op that it reports"),
-    ("ReadFresh", "a linearizable query reflects everything that was acknowledged before it began"),
+    ("ReadFresh", "a linearizable query reflects everything that was committed before it began"),
     ("ReplyOnlyCommitted", "a reply reports only the outcome of a committed entry"),
     ("RestoreKeepsState", "a state restored from a snapshot behaves like the state that wrote the snapshot"),
     (
@@ -229,6 +229,44 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "a timer wake-up either changes the application's state or is followed by a later wake-up time",
     ),
     ("Workload", "replies and final states pass the workload's own checks"),
+    (
+        "BackoffHolds",
+        "a failed side effect or delivery is retried when its backoff ends, neither earlier nor later",
+    ),
+    (
+        "LeaseHolds",
+        "an attempt or a delivery stays with its holder until its timeout or lease ends, and no longer",
+    ),
+    (
+        "ResultIsTrue",
+        "the log holds the result that an attempt's executor gave in time, and otherwise a failure",
+    ),
+    (
+        "QueueMoves",
+        "a primary that is able to prepare a queued command does so, unless it briefly waits for a leadership transfer",
+    ),
+    ("RefusalJustified", "a command or an event is refused exactly when it exceeds a limit"),
+    (
+        "QueryTimely",
+        "a waiting query is answered when it has a result or times out, neither earlier nor later",
+    ),
+    ("ReadConfirmed", "a majority of the voters confirms the primary after each linearizable query begins"),
+    (
+        "SuspicionTimely",
+        "a replica suspects its primary, steps down or gives up a view change only after its timeout, a backup suspects soon after it, and only recent requests start a view change",
+    ),
+    (
+        "RetentionHolds",
+        "events, dead letters and message ids are removed when they exceed a limit, oldest first, and not before",
+    ),
+    (
+        "CreditUsed",
+        "no event waits while a consumer has a free credit, unless a pause or its ordering key holds it back",
+    ),
+    (
+        "SettingsHold",
+        "a topic or consumer group has the settings and the position that its commands asked for",
+    ),
     ("not deterministic", "the same seed always produces the same run"),
     // The end-to-end invariants of runs with brokers.
     (
@@ -239,23 +277,45 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "AckEndsDelivery",
         "a consumer gets no further attempt of an event after its acknowledgement was confirmed",
     ),
-    ("BalanceRests", "the balancer stops transferring leadership once the faults have ended"),
-    ("BuffersBounded", "a broker's unwritten responses and its posts in flight stay within their limits"),
+    ("BalanceRests", "the balancer spreads the primaries evenly and then stops, once the faults have ended"),
+    ("BuffersBounded", "a broker's responses, publishes and posts stay within their limits"),
+    ("CompactionKeeps", "an event keeps its payload, keys, meta and due time when compaction has moved it"),
     ("ConsumersProgress", "a consumer group with a working consumer settles all events, however slow it is"),
     ("CronOnce", "a schedule publishes each instant of its rule exactly once, and no other"),
     ("DeadOnRequest", "without an attempt limit, only a consumer's request makes a dead letter"),
+    ("DrainEnds", "a draining broker starts no delivery or post, and finishes draining"),
+    ("EndpointLimits", "a broker keeps to the concurrency and the rate limit of an endpoint"),
+    ("FateTrue", "every accepted event has a fate that a query tells, and that agrees with its history"),
     ("FilterExact", "a consumer group gets no event that its filter does not match"),
     ("ForwardArrivesOnce", "a forwarded event exists once in its target topic"),
+    ("GonePauses", "a 410 stops the posts of an endpoint until an operator resumes it"),
+    ("KeyPlacement", "the events of a key go to one partition, and a batch keeps its order there"),
+    ("NodeLeaves", "a confirmed removal takes one node out of every group"),
     ("NotBeforeDue", "no user receives an event before the due time that its publisher gave"),
     ("OneWebhookKey", "all posts of an event have one idempotency key, which no other event has"),
-    ("PartitionsConverge", "every partition reaches the configuration that the catalog has for its topic"),
-    ("PayloadIntact", "every delivery and post has the payload that was published under its message id"),
+    (
+        "PartitionsConverge",
+        "every partition reaches the catalog's configuration of its topic, or is deleted with it",
+    ),
+    (
+        "PayloadIntact",
+        "every delivery and post has the payload, key and meta that were published under its id",
+    ),
     ("PublishOnce", "an event exists once, however often its publisher repeats the call"),
-    ("RestoreEqualsBackup", "a backup holds exactly the published events, also after it was restored"),
+    ("ReadsComplete", "a replay or a paged listing shows each event that was there throughout, once"),
+    (
+        "RestoreEqualsBackup",
+        "a backup holds a topic's events and settings, and a restored topic equals its backup",
+    ),
     ("RetryAfterRests", "a broker posts nothing to an endpoint for the time that `Retry-After` asks"),
     ("TopicPauseHolds", "an event that was published to a paused topic waits until the topic is resumed"),
     ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),
     ("ValidAccepted", "a broker never rejects a valid event or schedule as invalid"),
+    ("WindowHolds", "a claim or a subscription gets no more deliveries than it asked for"),
+    (
+        "WithdrawnStays",
+        "a cancelled or refused event never arrives, nor does an instant of a paused schedule",
+    ),
 ];
 
 #[cfg(test)]

@@ -435,7 +435,7 @@ impl Counts {
 }
 
 /// The invariants that the world checks itself, outside the oracles.
-pub(crate) const OF_THE_WORLD: [&str; 29] = [
+pub(crate) const OF_THE_WORLD: [&str; 39] = [
     "AcceptedArrives",
     "AckEndsDelivery",
     "Addressed",
@@ -443,20 +443,28 @@ pub(crate) const OF_THE_WORLD: [&str; 29] = [
     "BalanceRests",
     "BuffersBounded",
     "Codec",
+    "CompactionKeeps",
     "ConsumersProgress",
     "CronOnce",
     "DeadOnRequest",
+    "DrainEnds",
+    "EndpointLimits",
     "ErrorKeepsState",
+    "FateTrue",
     "FilterExact",
     "ForwardArrivesOnce",
+    "GonePauses",
     "Heals",
+    "KeyPlacement",
     "NeverPanics",
+    "NodeLeaves",
     "NotBeforeDue",
     "OneWebhookKey",
     "PanicHalts",
     "PartitionsConverge",
     "PayloadIntact",
     "PublishOnce",
+    "ReadsComplete",
     "RestoreEqualsBackup",
     "RestoreKeepsState",
     "RetryAfterRests",
@@ -464,6 +472,8 @@ pub(crate) const OF_THE_WORLD: [&str; 29] = [
     "UsersServed",
     "ValidAccepted",
     "WakeupMovesOn",
+    "WindowHolds",
+    "WithdrawnStays",
     "Workload",
 ];
 
@@ -482,6 +492,12 @@ pub trait Oracle: Send {
     /// `needed`. Called only for applications that keep no history.
     fn observe_references(&mut self, group: GroupId, op: Op, needed: Op) {
         let _ = (group, op, needed);
+    }
+
+    /// Records that the next [`Observed::Crash`] of `node` ends only its process. The disk that it
+    /// shows is then readable, but becomes durable only with the next barrier.
+    fn observe_kill(&mut self, node: NodeId) {
+        let _ = node;
     }
 
     /// Returns true if the oracle receives observations of this kind. The default is all but
@@ -525,6 +541,10 @@ pub fn all() -> Vec<Box<dyn Oracle>> {
         Box::<SideEffects>::default(),
         Box::<EventFates>::default(),
         Box::<Replication>::default(),
+        Box::<consensus::read_quorum::ReadConfirmed>::default(),
+        Box::<consensus::suspicion::Suspicion>::default(),
+        Box::<kernel::admission::Admission>::default(),
+        Box::<kernel::attempts::Attempts>::default(),
     ]
 }
 
@@ -564,6 +584,10 @@ impl OracleSet {
 
     pub(crate) fn see_references(&mut self, group: GroupId, op: Op, needed: Op) {
         self.oracles.iter_mut().for_each(|oracle| oracle.observe_references(group, op, needed));
+    }
+
+    pub(crate) fn see_kill(&mut self, node: NodeId) {
+        self.oracles.iter_mut().for_each(|oracle| oracle.observe_kill(node));
     }
 
     /// Records a violation that the world itself found.

@@ -37,6 +37,12 @@ pub(super) struct BrokerShape {
     operator_every: Option<Ns>,
     #[serde(default)]
     restore: bool,
+    #[serde(default)]
+    edits: bool,
+    drain_every: Option<Ns>,
+    outage_every: Option<Ns>,
+    #[serde(default)]
+    remove_node: bool,
 }
 
 #[derive(Debug, serde::Deserialize)]
@@ -92,7 +98,14 @@ impl BrokerShape {
             webhook_fail_ppm: self.webhook_fail.map_or(0, Share::ppm),
             operator_every_ns: span(self.operator_every),
             restore: self.restore,
+            edits: self.edits,
+            drain_every_ns: span(self.drain_every),
+            outage_every_ns: span(self.outage_every),
+            remove_node: self.remove_node,
         };
+        if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
+            return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
+        }
         if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
             let what =
                 "stuck and vanishing subscribers join the group of the fast ones; set `fast` to 1 or more";
@@ -137,11 +150,23 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
         writeln!(f, "{key} = {number}")?;
     }
-    let flags = [("filter", filter), ("forward", forward), ("webhook", webhook), ("restore", restore)];
+    let flags = [
+        ("filter", filter),
+        ("forward", forward),
+        ("webhook", webhook),
+        ("restore", restore),
+        ("edits", setup.edits),
+        ("remove_node", setup.remove_node),
+    ];
     for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
         writeln!(f, "{key} = true")?;
     }
-    let spans = [("publish_every", setup.publish_every_ns), ("operator_every", setup.operator_every_ns)];
+    let spans = [
+        ("publish_every", setup.publish_every_ns),
+        ("operator_every", setup.operator_every_ns),
+        ("drain_every", setup.drain_every_ns),
+        ("outage_every", setup.outage_every_ns),
+    ];
     for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
         writeln!(f, "{key} = \"{}\"", show_span(ns))?;
     }

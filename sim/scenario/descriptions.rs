@@ -30,11 +30,19 @@ pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("[broker]", BROKER),
     ("publish = [{ }]", PUBLISH),
     ("schedules = [{ }]", SCHEDULE),
+    ("[topics]", TOPICS),
+    ("[habits]", HABITS),
     ("[expect]", EXPECT),
     ("[[fork]]", FORK),
     ("[[fault]]", RENAMED_FAULTS),
     ("[[change]]", CHANGE),
     (SHARED, SHARED_KEYS),
+    (
+        "kill = { }",
+        &[("nth", "count", "", "the power fails at this disk operation of the restart, not counting reads")],
+    ),
+    ("message_rerun = { }", RERUN),
+    ("aimed = { }", AIMED),
     (
         "snapshot_corruption = { }",
         &[(
@@ -97,6 +105,8 @@ const FILE: &[Description] = &[
     ("operator", "table", "(no operator)", "handling of dead-lettered side effects"),
     ("events", "table", "(see its keys)", "client behaviour for groups of kind `events`"),
     ("broker", "table", "(no brokers)", "a broker on every node, and the users who call it"),
+    ("topics", "table", "(see its keys)", "topic and consumer group settings for groups of kind `events`"),
+    ("habits", "table", "(none)", "inconvenient behaviour of clients, workers and sinks"),
     ("fault", "tables", "(none)", "faults to inject, one kind per table"),
     ("change", "tables", "(none)", "membership changes and leadership transfers"),
     (
@@ -330,6 +340,47 @@ const EVENTS: &[Description] = &[
     ("ack_timeout", "span", "\"900ms\"", "a delivery fails if it is not acknowledged in this time"),
 ];
 
+const TOPICS: &[Description] = &[
+    ("payload_bytes", "bytes", "600", "maximum size of a payload, 8 to 600"),
+    ("pending_max", "count", "20000000", "maximum scheduled events"),
+    ("dedup_window", "span", "\"5s\"", "time for which a message id is remembered"),
+    ("dedup_ids_max", "count", "20000000", "maximum message ids that are remembered"),
+    ("strict", "bool", "false", "refuses events at `dedup_ids_max`, instead of evicting ids"),
+    ("kept_max", "count", "10", "maximum finished events that are retained"),
+    (
+        "dead_max",
+        "count",
+        "20",
+        "maximum dead letters per consumer group; at 20, runs under schema 2 may use fewer",
+    ),
+    ("retain_age", "span", "\"20s\"", "retention age of the second of the two topics"),
+    ("retain_bytes", "bytes", "20000", "retention size of the second of the two topics"),
+    ("expire_unsettled", "bool", "true", "the second topic's retention also removes unacknowledged events"),
+    ("attempts_max", "count", "4", "delivery attempts before an event is dead-lettered; 0 is unlimited"),
+    ("backoff", "span", "\"100ms\"", "wait after the first failed delivery; it doubles with each failure"),
+    ("backoff_max", "span", "\"1s\"", "longest wait after a failed delivery"),
+    ("credits", "count", "3", "maximum unacknowledged deliveries per consumer, 1 to 1000"),
+];
+
+const HABITS: &[Description] = &[
+    (
+        "restart",
+        "share",
+        "0.0",
+        "fraction of requests before which a client restarts and abandons its session",
+    ),
+    (
+        "stray",
+        "share",
+        "0.0",
+        "fraction of requests that come with one that is too long, out of order or without a session",
+    ),
+    ("pooled_ids", "bool", "false", "client ids share their high or low half, as in the Rust client's pools"),
+    ("roam", "share", "0.0", "fraction of leases whose worker follows the primary and renews repeatedly"),
+    ("long_reply", "share", "0.0", "fraction of a sink's replies that are too long for the log"),
+    ("unusual", "share", "0.0", "fraction of commands and queries with a rare option or a value at a limit"),
+];
+
 const EXPECT: &[Description] = &[
     ("committed_min", "count", "1", "minimum acknowledged operations"),
     ("deliveries_min", "count", "0", "minimum deliveries and webhook posts to the users of brokers"),
@@ -385,6 +436,27 @@ const FORK: &[Description] = &[
 ];
 
 /// Descriptions of the other fault kinds come from `FaultKind::WORDS`.
+const RERUN: &[Description] = &[
+    ("node", "number", "(every node)", "the receiver of the messages"),
+    ("after", "span", "", "delay until each message is delivered again"),
+];
+
+const AIMED: &[Description] = &[
+    (
+        "moment",
+        "word",
+        "",
+        "read, commit, promotion, reconfiguration, view_change, view_start, snapshot, transfer or side_effect",
+    ),
+    (
+        "target",
+        "word",
+        "\"actor\"",
+        "the node that acts at that moment (actor), or the one that it addresses (peer)",
+    ),
+    ("strike", "word", "", "crash, power_loss, pause, isolate, clog or disk_stall"),
+];
+
 const RENAMED_FAULTS: &[Description] = &[
     (
         "message_replay",
@@ -496,7 +568,21 @@ const BROKER: &[Description] = &[
     ("webhook", "bool", "false", "posts all events to a webhook"),
     ("webhook_fail", "share", "0.0", "fraction of posts that time out or get an error status"),
     ("operator_every", "span", "\"0s\"", "mean time between random changes of topics; zero disables them"),
-    ("restore", "bool", "false", "backs up, deletes and restores a topic after the fault phase"),
+    ("restore", "bool", "false", "writes, reads and backs up a topic, and restores it after the faults"),
+    (
+        "edits",
+        "bool",
+        "false",
+        "cancels, moves, replaces and describes events; pauses and backfills schedules",
+    ),
+    ("drain_every", "span", "\"0s\"", "mean time between graceful restarts of a broker; zero disables them"),
+    (
+        "outage_every",
+        "span",
+        "\"0s\"",
+        "mean time between losses of all commands to a group; zero disables them",
+    ),
+    ("remove_node", "bool", "false", "removes a node from the brokers' groups after the faults"),
 ];
 
 const PUBLISH: &[Description] = &[

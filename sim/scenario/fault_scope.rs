@@ -10,8 +10,10 @@ use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
 use super::value::{EndpointShape, Ns};
 use super::within;
+use crate::config::Setup;
 use crate::env::net::{DropRule, Endpoint};
 use crate::faults::plan::{Aim, Fault, FaultKind};
+use crate::faults::staged::{Staged, StagedFault, Target};
 use crate::time::WorldTime;
 
 /// The nodes, clients and time range that a scenario's faults may refer to.
@@ -22,21 +24,36 @@ pub(super) struct FaultScope {
     pub(super) length_ns: u64,
 }
 
+enum AnyFault {
+    Timed(FaultKind),
+    Staged(Staged),
+}
+
 impl FaultScope {
-    /// Expands one `[[fault]]` table into its occurrences: one, or several if it has `every`.
-    pub(super) fn faults(&self, shape: &Spanned<FaultShape>) -> Result<Vec<Fault>, Located> {
-        let first = self.fault(shape)?;
-        let Some(every) = shape.get_ref().every() else { return Ok(vec![first]) };
-        let (from, apart) = (first.at.as_nanos(), every.get_ref().0);
-        if apart == 0 || (self.length_ns - from) / apart >= REPETITIONS_MAX {
-            let what = format!("the fault would repeat more than {REPETITIONS_MAX} times; increase `every`");
-            return Err(Located::at(every.span(), what));
+    /// Adds the occurrences of one `[[fault]]` table to `setup`: one, or several if it has `every`.
+    pub(super) fn add_faults(&self, shape: &Spanned<FaultShape>, setup: &mut Setup) -> Result<(), Located> {
+        let (first, what) = self.fault(shape)?;
+        let (from, mut apart) = (first.as_nanos(), u64::MAX);
+        if let Some(every) = shape.get_ref().every() {
+            apart = every.get_ref().0;
+            if apart == 0 || (self.length_ns - from) / apart >= REPETITIONS_MAX {
+                let what =
+                    format!("the fault would repeat more than {REPETITIONS_MAX} times; increase `every`");
+                return Err(Located::at(every.span(), what));
+            }
         }
         let moments = (from..self.length_ns).step_by(usize::try_from(apart).unwrap_or(usize::MAX));
-        Ok(moments.map(|at| Fault { at: WorldTime::from_nanos(at), what: first.what.clone() }).collect())
+        for at in moments.map(WorldTime::from_nanos) {
+            match &what {
+                AnyFault::Timed(what) => setup.plan.push(Fault { at, what: what.clone() }),
+                AnyFault::Staged(what) => setup.staged.push(StagedFault { at, what: *what }),
+            }
+        }
+        Ok(())
     }
 
-    fn fault(&self, shape: &Spanned<FaultShape>) -> Result<Fault, Located> {
+    fn fault(&self, shape: &Spanned<FaultShape>) -> Result<(WorldTime, AnyFault), Located> {
+        let staged = |at, what| Ok((self.moment(at)?, AnyFault::Staged(what)));
         let (at, what) = match shape.get_ref() {
             FaultShape::Crash(crash) => {
                 (&crash.at, FaultKind::Crash { node: self.node(&crash.node)?, down_ns: crash.down.0 })
@@ -130,8 +147,25 @@ impl FaultScope {
             FaultShape::ClockJump(jump) => {
                 (&jump.at, FaultKind::ClockJump { node: self.node(&jump.node)?, by_ns: jump.by()? })
             }
+            FaultShape::Kill(kill) => {
+                let (node, nth) = (self.node(&kill.node)?, u64::from(kill.nth.get()));
+                return staged(&kill.at, Staged::Kill { node, down_ns: kill.down.0, nth });
+            }
+            FaultShape::MessageRerun(rerun) => {
+                rerun.check(self.length_ns)?;
+                let node = rerun.node.as_ref().map(|node| self.node(node)).transpose()?;
+                return staged(
+                    &rerun.at,
+                    Staged::Rerun { node, for_ns: rerun.span.0, after_ns: rerun.after.0 },
+                );
+            }
+            FaultShape::Aimed(aimed) => {
+                let (moment, strike, for_ns) = (aimed.moment.0, aimed.strike.0, aimed.span.0);
+                let target = aimed.target.map_or(Target::Actor, |target| target.0);
+                return staged(&aimed.at, Staged::Aimed { moment, target, strike, for_ns });
+            }
         };
-        Ok(Fault { at: self.moment(at)?, what })
+        Ok((self.moment(at)?, AnyFault::Timed(what)))
     }
 
     /// Returns the node, the operation's ordinal, the file filter and the downtime.

@@ -3,6 +3,7 @@
 use toml::Spanned;
 
 use super::error::Located;
+use super::staged::{AimedShape, KillShape, RerunShape};
 use super::value::{EndpointShape, Lasting, LinkShape, Ns, Protocol, Share, SpanText, Word};
 use crate::env::net::MessageKind;
 use crate::faults::plan::{Aim, Damage, Misread};
@@ -40,6 +41,9 @@ pub(super) enum FaultShape {
     DiskRollback(DiskRollbackShape),
     ClockJump(ClockJumpShape),
     ClockFreeze(SpanOfNode),
+    Kill(KillShape),
+    MessageRerun(RerunShape),
+    Aimed(AimedShape),
 }
 
 impl FaultShape {
@@ -52,6 +56,9 @@ impl FaultShape {
             Self::Cut(cut) | Self::Clog(cut) | Self::MessageReplay(cut) => cut.every.as_ref(),
             Self::Lossy(lossy) => lossy.every.as_ref(),
             Self::ClockJump(jump) => jump.every.as_ref(),
+            Self::Kill(KillShape { every, .. })
+            | Self::MessageRerun(RerunShape { every, .. })
+            | Self::Aimed(AimedShape { every, .. }) => every.as_ref(),
             Self::CrashAtDiskOp(_)
             | Self::Drop(_)
             | Self::DiskError(_)

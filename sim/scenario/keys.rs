@@ -12,9 +12,9 @@ use super::descriptions::description_of;
 use super::fault_shape::FaultShape;
 use super::shape::{
     ArchiveShape, AsksShape, ClientsShape, ClusterShape, EventsShape, ExpectShape, File, ForkShape,
-    GroupShape, OperatorShape, SinksShape,
+    GroupShape, HabitsShape, OperatorShape, SinksShape, TopicsShape,
 };
-use crate::faults::plan::FaultKind;
+use crate::faults::words;
 
 /// A table of a scenario file.
 #[derive(Clone, Debug, serde::Serialize)]
@@ -53,6 +53,8 @@ pub fn keys() -> Vec<Table> {
         table("[broker]", of::<BrokerShape>("")),
         table("publish = [{ }]", of::<PublishShape>("")),
         table("schedules = [{ }]", of::<ScheduleShape>("")),
+        table("[topics]", of::<TopicsShape>("")),
+        table("[habits]", of::<HabitsShape>("")),
         table("[expect]", of::<ExpectShape>("")),
         table("[[fork]]", of::<ForkShape>("")),
     ];
@@ -70,8 +72,8 @@ fn inner<T: DeserializeOwned>(word: &str) -> Table {
 /// Builds a table by attaching a description to each key.
 fn table(name: &str, keys: Vec<String>) -> Table {
     let describe = |key: String| {
-        let fault = FaultKind::WORDS.iter().find(|(word, _)| name == "[[fault]]" && *word == key);
-        let fault = fault.map(|(word, meaning)| (*word, "{ at, ... }", "(one of these)", *meaning));
+        let fault = words().find(|(word, _)| name == "[[fault]]" && *word == key);
+        let fault = fault.map(|(word, meaning)| (word, "{ at, ... }", "(one of these)", meaning));
         let (_, value, usual, meaning) = description_of(name, &key).or(fault).unwrap_or_default();
         Key { key, value, usual, meaning }
     };
@@ -93,7 +95,7 @@ mod tests {
 
     use super::super::descriptions::TABLES;
     use super::{Table, current_name, keys};
-    use crate::faults::plan::FaultKind;
+    use crate::faults::words;
     use crate::scenario::Scenario;
 
     #[test]
@@ -106,7 +108,7 @@ mod tests {
         assert!(of("the file").starts_with(&["name", "seed", "length"]));
         assert!(of("[cluster]").contains(&"heartbeat"));
         assert_eq!(of("crash = { }"), ["at", "node", "down", "every"]);
-        assert_eq!(of("[[fault]]"), FaultKind::WORDS.map(|(word, _)| current_name(word)));
+        assert_eq!(of("[[fault]]"), words().map(|(word, _)| current_name(word)).collect::<Vec<_>>());
         assert!(keys.iter().all(|table| !table.keys.is_empty()), "{keys:?}");
     }
 

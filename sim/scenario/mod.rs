@@ -41,6 +41,7 @@ pub(crate) mod files;
 mod keys;
 mod save;
 mod shape;
+mod staged;
 mod value;
 
 use std::ops::Range;
@@ -90,7 +91,7 @@ impl Scenario {
         Self::parse(&text, kinds).map_err(|error| error.show(&path.display().to_string(), &text))
     }
 
-    fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
+    pub(crate) fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
         let file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let nodes = nodes(&file.cluster.nodes)?;
         let mut config = Setup::from(quiet_config(&nodes, &[]));
@@ -114,15 +115,20 @@ impl Scenario {
             check_table_applies((events.span(), "events"), "events", kinds, &config.groups)?;
             events.get_ref().apply(&mut config.events);
         }
+        if let Some(topics) = &file.topics {
+            check_table_applies((topics.span(), "topics"), "events", kinds, &config.groups)?;
+            topics.get_ref().apply(&mut config.topics);
+        }
+        file.habits.apply(&mut config.habits);
         config.broker = file.broker.as_ref().map(|broker| broker.read(&config)).transpose()?;
         let mut of_clients = config.groups.clone();
         of_clients.retain(|init| config.broker.iter().all(|broker| !broker.groups.contains(&init.group)));
         config.asking = asking(&file.clients, &of_clients)?;
         check_requests_suffice(&config)?;
         let scope = FaultScope { nodes, clients: config.client_ids(), length_ns: config.faults_ns };
-        let faults = file.fault.iter().map(|fault| scope.faults(fault));
-        config.plan = faults.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
+        file.fault.iter().try_for_each(|fault| scope.add_faults(fault, &mut config))?;
         config.plan.sort_by_key(|fault| fault.at);
+        config.staged.sort_by_key(|fault| fault.at);
         config.changes = changes(&file.change, &scope, &config.groups)?;
         config.forks = forks(&file.fork)?;
         let checked = config.check_changes();

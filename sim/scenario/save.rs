@@ -9,7 +9,9 @@ use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::aliases::current_name;
 use super::quiet_config;
-use crate::config::{Asks, EventsModel, Fork, OperatorModel, Setup, WorldConfig};
+use super::staged::write_staged;
+use super::value::span;
+use crate::config::{Asks, EventsModel, Fork, Habits, OperatorModel, Setup, TopicModel, WorldConfig};
 use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
@@ -48,8 +50,11 @@ impl fmt::Display for ScenarioText<'_> {
         write_sinks(f, config.sinks, usual.sinks)?;
         write_operator(f, config.operator, usual.operator)?;
         write_events(f, config.events, usual.events)?;
+        write_topics(f, config.topics, usual.topics)?;
+        write_habits(f, config.habits, usual.habits)?;
         config.broker.iter().try_for_each(|broker| super::brokers::write(f, broker))?;
         config.plan.iter().try_for_each(|fault| write_fault(f, fault))?;
+        config.staged.iter().try_for_each(|fault| write_staged(f, fault))?;
         config.changes.iter().try_for_each(|change| write_change(f, change, config))?;
         config.forks.iter().try_for_each(|Fork { at, branch }| {
             writeln!(f, "\n[[fork]]\nat = {}\nbranch = {branch}", span(at.as_nanos()))
@@ -235,6 +240,40 @@ fn write_events(f: &mut fmt::Formatter<'_>, events: EventsModel, u: EventsModel)
     put(f, "ack_timeout", events.ack_timeout_ns, u.ack_timeout_ns, span)
 }
 
+fn write_topics(f: &mut fmt::Formatter<'_>, topics: TopicModel, u: TopicModel) -> fmt::Result {
+    if topics == u {
+        return Ok(());
+    }
+    writeln!(f, "\n[topics]")?;
+    put(f, "payload_bytes", topics.payload_bytes_max, u.payload_bytes_max, plain)?;
+    put(f, "pending_max", topics.pending_max, u.pending_max, plain)?;
+    put(f, "dedup_window", topics.dedup_window_ns, u.dedup_window_ns, span)?;
+    put(f, "dedup_ids_max", topics.dedup_ids_max, u.dedup_ids_max, plain)?;
+    put(f, "strict", topics.strict, u.strict, plain)?;
+    put(f, "kept_max", topics.kept_max, u.kept_max, plain)?;
+    put(f, "dead_max", topics.dead_max, u.dead_max, plain)?;
+    put(f, "retain_age", topics.retain_age_ns, u.retain_age_ns, span)?;
+    put(f, "retain_bytes", topics.retain_bytes, u.retain_bytes, plain)?;
+    put(f, "expire_unsettled", topics.expires_unsettled, u.expires_unsettled, plain)?;
+    put(f, "attempts_max", topics.attempts_max, u.attempts_max, plain)?;
+    put(f, "backoff", topics.backoff_ns, u.backoff_ns, span)?;
+    put(f, "backoff_max", topics.backoff_max_ns, u.backoff_max_ns, span)?;
+    put(f, "credits", topics.credits, u.credits, plain)
+}
+
+fn write_habits(f: &mut fmt::Formatter<'_>, habits: Habits, u: Habits) -> fmt::Result {
+    if habits == u {
+        return Ok(());
+    }
+    writeln!(f, "\n[habits]")?;
+    put(f, "restart", habits.restart_ppm, u.restart_ppm, share)?;
+    put(f, "stray", habits.stray_ppm, u.stray_ppm, share)?;
+    put(f, "pooled_ids", habits.pooled_ids, u.pooled_ids, plain)?;
+    put(f, "roam", habits.roam_ppm, u.roam_ppm, share)?;
+    put(f, "long_reply", habits.long_reply_ppm, u.long_reply_ppm, share)?;
+    put(f, "unusual", habits.unusual_ppm, u.unusual_ppm, share)
+}
+
 fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &Setup) -> fmt::Result {
     let (word, node, by) = match &change.what {
         Wanted::Members(MembershipChange::AddLearner { node, .. }) => ("add", node, None),
@@ -362,10 +401,6 @@ fn drop_of(rule: &DropRule) -> String {
     put("bytes_min", (rule.bytes_min != 0).then(|| rule.bytes_min.to_string()));
     put("count", (rule.count != u32::MAX).then(|| rule.count.to_string()));
     text
-}
-
-fn span(ns: u64) -> String {
-    format!("\"{}\"", show_span(ns))
 }
 
 fn plain(value: impl fmt::Display) -> String {

@@ -10,10 +10,11 @@ use super::changes::ChangeShape;
 use super::error::Located;
 use super::fault_shape::FaultShape;
 use super::value::{
-    CommandBytes, Count, Drift, EventsAtOnce, NodesShape, Ns, Protocol, Share, Timer, Word, seed,
+    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Protocol, Share, Timer,
+    Word, seed,
 };
 use super::within;
-use crate::config::{ClientModel, EventsModel, OperatorModel, WorldConfig};
+use crate::config::{ClientModel, EventsModel, Habits, OperatorModel, TopicModel, WorldConfig};
 use crate::env::sink::{SinkModel, Verdict};
 use crate::oracle::EventFate;
 
@@ -40,6 +41,9 @@ pub(super) struct File {
     pub(super) operator: OperatorShape,
     pub(super) events: Option<Spanned<EventsShape>>,
     pub(super) broker: Option<BrokerShape>,
+    pub(super) topics: Option<Spanned<TopicsShape>>,
+    #[serde(default)]
+    pub(super) habits: HabitsShape,
     #[serde(default)]
     pub(super) fault: Vec<Spanned<FaultShape>>,
     #[serde(default)]
@@ -184,6 +188,38 @@ pub(super) struct EventsShape {
     ack_timeout: Option<Ns>,
 }
 
+/// Configuration of the topics and consumer groups of event partitions.
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TopicsShape {
+    payload_bytes: Option<PayloadBytes>,
+    pending_max: Option<u64>,
+    dedup_window: Option<Ns>,
+    dedup_ids_max: Option<u64>,
+    strict: Option<bool>,
+    kept_max: Option<u64>,
+    dead_max: Option<u32>,
+    retain_age: Option<Ns>,
+    retain_bytes: Option<u64>,
+    expire_unsettled: Option<bool>,
+    attempts_max: Option<u32>,
+    backoff: Option<Ns>,
+    backoff_max: Option<Ns>,
+    credits: Option<Credits>,
+}
+
+/// Inconvenient behaviour of clients, workers and sinks.
+#[derive(Debug, Default, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HabitsShape {
+    restart: Option<Share>,
+    stray: Option<Share>,
+    pooled_ids: Option<bool>,
+    roam: Option<Share>,
+    long_reply: Option<Share>,
+    unusual: Option<Share>,
+}
+
 /// A client and the groups that it uses. Defaults to all groups.
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -321,6 +357,38 @@ impl EventsShape {
         put(&mut events.credits_after, self.credits_after);
         put(&mut events.together_ns, self.together.map(|ns| ns.0));
         put(&mut events.ack_timeout_ns, self.ack_timeout.map(|ns| ns.0));
+    }
+}
+
+impl TopicsShape {
+    /// Overrides the defaults with the values in the file.
+    pub(super) fn apply(&self, topics: &mut TopicModel) {
+        put(&mut topics.payload_bytes_max, self.payload_bytes.map(PayloadBytes::get));
+        put(&mut topics.pending_max, self.pending_max);
+        put(&mut topics.dedup_window_ns, self.dedup_window.map(|ns| ns.0));
+        put(&mut topics.dedup_ids_max, self.dedup_ids_max);
+        put(&mut topics.strict, self.strict);
+        put(&mut topics.kept_max, self.kept_max);
+        put(&mut topics.dead_max, self.dead_max);
+        put(&mut topics.retain_age_ns, self.retain_age.map(|ns| ns.0));
+        put(&mut topics.retain_bytes, self.retain_bytes);
+        put(&mut topics.expires_unsettled, self.expire_unsettled);
+        put(&mut topics.attempts_max, self.attempts_max);
+        put(&mut topics.backoff_ns, self.backoff.map(|ns| ns.0));
+        put(&mut topics.backoff_max_ns, self.backoff_max.map(|ns| ns.0));
+        put(&mut topics.credits, self.credits.map(Credits::get));
+    }
+}
+
+impl HabitsShape {
+    /// Overrides the defaults with the values in the file.
+    pub(super) fn apply(&self, habits: &mut Habits) {
+        put(&mut habits.restart_ppm, self.restart.map(Share::ppm));
+        put(&mut habits.stray_ppm, self.stray.map(Share::ppm));
+        put(&mut habits.pooled_ids, self.pooled_ids);
+        put(&mut habits.roam_ppm, self.roam.map(Share::ppm));
+        put(&mut habits.long_reply_ppm, self.long_reply.map(Share::ppm));
+        put(&mut habits.unusual_ppm, self.unusual.map(Share::ppm));
     }
 }
 

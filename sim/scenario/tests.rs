@@ -1,6 +1,6 @@
 //! Tests of parsing, validating, saving and judging scenarios.
 
-use super::{Scenario, text_of, text_of_setup};
+use super::{Scenario, text_of_setup};
 use crate::config::{Ahead, Fork, Setup};
 use crate::env::net::{Endpoint, MessageKind};
 use crate::faults::plan::FaultKind;
@@ -91,7 +91,7 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
         if seed % 2 == 1 {
             drawn.fork(Fork { at: WorldTime::from_nanos(30 * SECOND), branch: seed }, Ahead::Drawn);
         }
-        let text = text_of("a \"saved\" seed", &drawn);
+        let text = text_of_setup("a \"saved\" seed", &drawn);
         let read = Scenario::parse(&text, &["bank", "register"])
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));
         assert_eq!(read.setup(), drawn, "seed {seed} as\n{text}");

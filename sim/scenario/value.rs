@@ -10,6 +10,7 @@ use crate::config::SimZone;
 use crate::env::net::MessageKind;
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
+use crate::faults::staged::{Moment, Strike, Target};
 use crate::oracle::EventFate;
 use crate::time::{MILLISECOND, SECOND};
 use crate::units::{parse_span, show_span};
@@ -41,6 +42,11 @@ impl<'de, const LEAST_NS: u64> Deserialize<'de> for Span<LEAST_NS> {
         let least = show_span(LEAST_NS);
         Err(de::Error::custom(format!("{text}: {least} to 8760h are allowed")))
     }
+}
+
+/// Formats a duration as a TOML string.
+pub(super) fn span(ns: u64) -> String {
+    format!("\"{}\"", show_span(ns))
 }
 
 /// An unparsed duration. It must be a string, because a bare number has no unit.
@@ -78,6 +84,10 @@ pub(super) type Count = Number<1, { u32::MAX }>;
 pub(super) type Drift = Number<0, 100_000>;
 /// Size limit of a command. The built-in workloads' commands must fit.
 pub(super) type CommandBytes = Number<512, { u32::MAX }>;
+/// Payload limit of a simulated topic. A publish of such a payload must fit the smallest command.
+pub(super) type PayloadBytes = Number<8, 600>;
+/// Credits of a simulated consumer. One reply lists that many deliveries.
+pub(super) type Credits = Number<1, 1000>;
 /// Events per publish. Bounded because a client builds them all at once.
 pub(super) type EventsAtOnce = Number<1, 65_536>;
 
@@ -163,6 +173,18 @@ impl Words for Damage {
 
 impl Words for Aim {
     const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
+}
+
+impl Words for Moment {
+    const WORDS: &'static [(Self, &'static str)] = Self::WORDS;
+}
+
+impl Words for Target {
+    const WORDS: &'static [(Self, &'static str)] = Self::WORDS;
+}
+
+impl Words for Strike {
+    const WORDS: &'static [(Self, &'static str)] = Self::WORDS;
 }
 
 impl Words for Misread {

@@ -4,15 +4,18 @@
 
 use chronon_core::types::{GroupId, NodeId};
 
-use crate::config::{Asks, Setup, WorldConfig};
+use crate::config::{Asks, Setup, TopicModel, WorldConfig};
 use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
 
 impl Setup {
-    /// Returns the run with only the faults whose index in the plan `keeps` accepts.
+    /// Returns the run with only the faults whose number `keeps` accepts: see [`Self::fault_count`].
     #[must_use]
     pub fn with_faults(&self, keeps: impl Fn(usize) -> bool) -> Self {
-        self.with_world(self.world.with_faults(keeps))
+        let mut smaller = self.with_world(self.world.with_faults(&keeps));
+        let mut places = self.plan.len()..;
+        smaller.staged.retain(|_| places.next().is_some_and(&keeps));
+        smaller
     }
 
     /// Like [`WorldConfig::without_client`].
@@ -38,7 +41,14 @@ impl Setup {
     /// Returns this run in a `world` that has fewer nodes, groups or clients.
     fn within(&self, world: WorldConfig) -> Self {
         let broker = self.broker.as_ref().and_then(|broker| broker.within(&world));
-        Self { broker, ..self.with_world(world) }
+        let mut smaller = Self { broker, ..self.with_world(world) };
+        smaller
+            .staged
+            .retain(|fault| fault.what.node().is_none_or(|node| smaller.world.nodes.contains(&node)));
+        if !smaller.has_kind("events") {
+            smaller.topics = TopicModel::default();
+        }
+        smaller
     }
 }
 

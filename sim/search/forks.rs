@@ -136,7 +136,7 @@ mod tests {
         let simulation = standard::simulation();
         let config = simulation.setup_of_seed(5);
         let all = simulation
-            .futures(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)
+            .futures_setup(config.clone(), (3_000, 4), Ahead::Drawn, 2, &|_| false)
             .expect("the run reaches the fork step");
         let branches: Vec<_> =
             all.iter().filter_map(|report| report.future).map(|future| future.branch).collect();

@@ -9,7 +9,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
-use crate::config::WorldConfig;
+use crate::config::Setup;
 use crate::env::sink::REFUSES;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
@@ -43,15 +43,18 @@ enum Command {
     Offer,
     /// Emits many side effects that the sink refuses.
     Flood,
+    /// Emits a side effect, and is then rejected.
+    Retract,
 }
 
 impl Fragile {
-    /// Counts the event. Returns the encoded count, weight and schema.
+    /// Counts the event. Returns the encoded count, weight and schema, or `None` to reject it.
     ///
     /// # Panics
     /// On some events of every kind, after counting them. A replica that kept that state would
     /// differ from one that skipped the event.
-    pub(super) fn apply(&mut self, event: Event<'_>, ctx: &mut ApplyContext<'_>) -> Bytes {
+    pub(super) fn apply(&mut self, event: Event<'_>, ctx: &mut ApplyContext<'_>) -> Option<Bytes> {
+        let before = self.count;
         self.count += self.weight.unwrap_or(1);
         let is_unlucky = ctx.op().get().is_multiple_of(UNLUCKY_OPS);
         match event {
@@ -62,6 +65,11 @@ impl Fragile {
                 Command::Send => emit("sink-2", ctx),
                 Command::Offer => emit(&format!("{WORKER_PREFIX}{QUEUE}"), ctx),
                 Command::Flood => (0..FLOOD).for_each(|_| emit(REFUSES, ctx)),
+                Command::Retract => {
+                    emit(RETRACTED, ctx);
+                    self.count = before;
+                    return None;
+                }
             },
             Event::Wakeup => {
                 assert!(!is_unlucky, "it is woken at an unlucky op");
@@ -72,7 +80,7 @@ impl Fragile {
             }
             Event::SideEffect { outcome: SideEffectOutcome::GivenUp { .. }, .. } => {}
         }
-        Bytes::from(codec::encode(&(self.count, self.weight, ctx.schema())))
+        Some(Bytes::from(codec::encode(&(self.count, self.weight, ctx.schema()))))
     }
 
     pub(super) fn migrate(&mut self) {
@@ -99,18 +107,27 @@ pub(super) fn judge(answer: &[u8]) -> Result<(), String> {
     ))
 }
 
+/// Checks that a side effect does not come from a rejected command.
+pub(super) fn judge_side_effect(side_effect: &SideEffect) -> Result<(), String> {
+    if side_effect.target() != RETRACTED {
+        return Ok(());
+    }
+    Err("expected the side effects of a rejected command to be discarded, but one took effect".to_owned())
+}
+
 /// The behaviour of the clients and the operator of a `fragile` group in one run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handling {
     pub(super) skips_after_ns: u64,
     pub(super) activates_at_ns: u64,
     panic_ppm: u32,
+    unusual_ppm: u32,
     /// Number of flood commands still to send.
     floods: u32,
 }
 
 impl Handling {
-    pub(super) fn of(config: &WorldConfig) -> Self {
+    pub(super) fn of(config: &Setup) -> Self {
         let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[]);
         // With other settings, a flood would not drain before the convergence deadline.
         let drains = config.limits.side_effects_max >= 64 && config.sinks.delay_ns <= MILLISECOND;
@@ -118,6 +135,7 @@ impl Handling {
             skips_after_ns: draw.between(50 * MILLISECOND, 1500 * MILLISECOND),
             activates_at_ns: draw.between(2 * SECOND, 20 * SECOND),
             panic_ppm: *draw.pick(&[5_000, 30_000]),
+            unusual_ppm: config.habits.unusual_ppm,
             floods: if draw.coin() && drains && config.operator.every_ns == 0 { FLOODS } else { 0 },
         }
     }
@@ -128,6 +146,8 @@ impl Handling {
         } else if self.floods > 0 {
             self.floods -= 1;
             Command::Flood
+        } else if draw.sometimes(self.unusual_ppm) {
+            Command::Retract
         } else {
             *draw.pick(&[Command::Count, Command::SetAlarm, Command::Send, Command::Offer])
         };
@@ -135,6 +155,8 @@ impl Handling {
     }
 }
 
+/// The target of the side effects that rejected commands emit.
+const RETRACTED: &str = "sink-retracted";
 const UNLUCKY_OPS: u64 = 47;
 const WEIGHT: u64 = 10;
 /// Number of side effects per flood. All floods of a run together exceed

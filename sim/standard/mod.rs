@@ -2,16 +2,19 @@
 //! `fragile` test application in some seeds.
 
 mod fragile;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::kernel::{
-    ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema,
+    ApplyContext, ChrApplication, Chunk, Cursor, Event, Outcome, QueryContext, Schema, SideEffect,
+    SideEffectId,
 };
 use chronon_core::types::{Blob, GroupInit, Op, Timestamp};
 
-use crate::config::WorldConfig;
+use crate::config::{Setup, WorldConfig};
 use crate::random::Draw;
 use crate::run::Simulation;
 use crate::workload::{Asking, BuiltinWorkload, Workload};
@@ -57,7 +60,7 @@ impl ChrApplication for Standard {
     ) -> Result<Bytes, BuiltinError> {
         match state {
             StandardState::Builtin(state) => Builtin.apply(state, event, ctx),
-            StandardState::Fragile(state) => Ok(state.apply(event, ctx)),
+            StandardState::Fragile(state) => state.apply(event, ctx).ok_or(BuiltinError::UnknownKind),
         }
     }
 
@@ -162,7 +165,11 @@ impl Workload<Standard> for StandardWorkload {
     }
 
     fn begin(&mut self, config: &WorldConfig) {
-        self.builtin.begin(config);
+        self.begin_setup(&config.into());
+    }
+
+    fn begin_setup(&mut self, config: &Setup) {
+        self.builtin.begin_setup(config);
         self.fragile = Handling::of(config);
     }
 
@@ -186,6 +193,15 @@ impl Workload<Standard> for StandardWorkload {
             Outcome::Done(answer) => fragile::judge(answer.as_slice()),
             _ => Ok(()),
         }
+    }
+
+    fn took_effect(
+        &mut self,
+        _: &GroupInit,
+        _: SideEffectId,
+        side_effect: &SideEffect,
+    ) -> Result<(), String> {
+        fragile::judge_side_effect(side_effect)
     }
 
     fn skips_after(&self, group: &GroupInit) -> Option<u64> {

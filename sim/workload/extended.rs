@@ -27,7 +27,7 @@ pub(super) fn extend(command: &EventsCommand, offsets: &[u64], draw: &mut Draw) 
             let (offset, ttl_ms) = (*draw.pick(offsets), draw.coin().then(|| draw.between(1, TTL_MS_MAX)));
             ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms }
         }
-        EventsCommand::Publish { topic, mut events } if draw.below(3) == 0 => {
+        EventsCommand::Publish { topic, mut events } if !events.is_empty() && draw.below(3) == 0 => {
             ExtendedCommand::Replace { topic, event: events.swap_remove(0) }
         }
         EventsCommand::Recur { topic, schedule, rule, event } => {

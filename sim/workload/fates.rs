@@ -13,7 +13,7 @@ use chronon_core::types::GroupId;
 use super::Asking;
 use super::events::EventClients;
 use super::extended::{as_base, base_command, extend};
-use crate::config::WorldConfig;
+use crate::config::{Setup, TopicModel};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 
@@ -32,8 +32,8 @@ pub(super) struct FateClients {
 }
 
 impl FateClients {
-    pub(super) fn begin(&mut self, config: &WorldConfig) {
-        self.base.begin(config.events);
+    pub(super) fn begin(&mut self, config: &Setup) {
+        self.base.begin(config);
         let mut draw = Randomness::new(config.seed, 0).draw(Purpose::Operator, 0, &[SCHEMA_DRAW]);
         self.activates_at_ns = match draw.below(4) {
             0 => None,
@@ -41,6 +41,7 @@ impl FateClients {
             _ => Some(draw.between(100 * MILLISECOND, 500 * MILLISECOND)),
         };
         self.dead_max = self.activates_at_ns.and(*draw.pick(&[None, Some(0), Some(2)]));
+        self.dead_max.take_if(|_| config.topics.dead_max != TopicModel::default().dead_max);
     }
 
     pub(super) fn activates_at(&self) -> Option<u64> {
@@ -115,7 +116,7 @@ impl FateClients {
             EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. } => {
                 (topic, event)
             }
-            EventsCommand::Publish { topic, events } if draw.below(4) == 0 => {
+            EventsCommand::Publish { topic, events } if !events.is_empty() && draw.below(4) == 0 => {
                 events[0].allow_duplicate = draw.coin();
                 (topic, &mut events[0].name)
             }

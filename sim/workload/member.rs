@@ -32,7 +32,7 @@ impl Known {
                 disposition: Disposition::Ack,
             })
             .collect();
-        for (grant, (offset, attempt)) in &self.open {
+        for (grant, (offset, attempt)) in self.open.iter().take(BATCH_MAX) {
             let disposition = match draw.below(13) {
                 _ if is_chosen(*offset, poison_ppm) => {
                     Disposition::Nack { rest: None, why: "poison".to_owned() }
@@ -89,3 +89,5 @@ pub(super) fn is_chosen(number: u64, ppm: u32) -> bool {
 
 /// Number of finished deliveries that a member remembers.
 const OVER_MAX: usize = 16;
+/// The most open deliveries that one command settles, so that it fits the smallest size limit.
+pub(super) const BATCH_MAX: usize = 12;

@@ -36,6 +36,8 @@ mod events;
 pub(crate) mod extended;
 mod fates;
 mod member;
+#[cfg(test)]
+pub(crate) mod scripted;
 
 use std::collections::BTreeMap;
 
@@ -52,7 +54,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
 
-use crate::config::{LONG_COMMAND_BYTES, WorldConfig};
+use crate::config::{LONG_COMMAND_BYTES, Setup, WorldConfig};
 use crate::env::sink::REFUSES;
 use crate::random::Draw;
 use fates::FateClients;
@@ -77,6 +79,12 @@ pub trait Workload<A: ChrApplication>: Clone {
     /// Receives the run's configuration before the run begins.
     fn begin(&mut self, config: &WorldConfig) {
         let _ = config;
+    }
+
+    /// Receives the run's complete description before the run begins. The default calls
+    /// [`Self::begin`].
+    fn begin_setup(&mut self, setup: &Setup) {
+        self.begin(setup);
     }
 
     /// Returns the body of a session's next command to `group`.
@@ -176,6 +184,7 @@ pub struct BuiltinWorkload {
     events: FateClients,
     /// True if commands may be so long that the journal writes them without copying.
     has_long_values: bool,
+    unusual_ppm: u32,
 }
 
 impl Workload<Builtin> for BuiltinWorkload {
@@ -184,7 +193,12 @@ impl Workload<Builtin> for BuiltinWorkload {
     }
 
     fn begin(&mut self, config: &WorldConfig) {
+        self.begin_setup(&config.into());
+    }
+
+    fn begin_setup(&mut self, config: &Setup) {
         self.events.begin(config);
+        self.unusual_ppm = config.habits.unusual_ppm;
         self.has_long_values = config.limits.command_bytes_max >= LONG_COMMAND_BYTES;
     }
 
@@ -193,7 +207,7 @@ impl Workload<Builtin> for BuiltinWorkload {
             "bank" => codec::encode(&bank_command(asking, draw)),
             "catalog" => codec::encode(&catalog_command(draw)),
             "events" => self.events.command(group.group, asking, draw),
-            "post" => codec::encode(&letter(asking, draw)),
+            "post" => codec::encode(&letter(asking, self.unusual_ppm, draw)),
             _ => codec::encode(&self.register_command(group.group, asking, draw)),
         };
         Bytes::from(body)
@@ -329,18 +343,22 @@ impl BuiltinWorkload {
 
 /// Draws a letter to one of a few sinks or worker queues. One sink refuses everything, and some
 /// letters have few attempts.
-fn letter(asking: Asking, draw: &mut Draw) -> PostCommand {
+fn letter(asking: Asking, unusual_ppm: u32, draw: &mut Draw) -> PostCommand {
     let target = match draw.below(SINKS) {
         0 => REFUSES.to_owned(),
         1 => format!("{WORKER_PREFIX}{}", draw.pick(&QUEUES)),
         sink => format!("sink-{sink}"),
     };
     let attempts_max = *draw.pick(&[1, 3, 1000, 1000]);
-    let retry = Retry {
+    let mut retry = Retry {
         attempts_max,
         first: Nanos::from_millis(draw.between(1, 500)),
         most: Nanos::from_millis(draw.between(500, 4000)),
     };
+    if draw.sometimes(unusual_ppm) {
+        // The cap may lie below the first backoff, or below the kernel's minimum.
+        (retry.attempts_max, retry.most) = (draw.between(2, 6) as u32, Nanos::from_millis(draw.below(300)));
+    }
     // Each body is unique, so the oracle can tell which letter took effect.
     PostCommand::Send { target, body: Blob::from(asking.unique().to_le_bytes().to_vec()), retry }
 }

@@ -43,11 +43,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let client = Endpoint::Client(session.asks.client);
         self.report_notes(index);
         let Some((node, request)) = outgoing else { return };
-        self.tally.requests += 1;
-        let to = self.machine_of(node);
-        let subject = Subject::of_request(&request);
-        let request = || Item::Request { session: index, to, route, request: Box::new(request) };
-        self.carry((client, Endpoint::Node(node)), subject, request);
+        let (to, group) = (self.machine_of(node), request.group);
+        let stray = self.sessions[index].stray(self.config.limits.command_bytes_max);
+        for request in stray.map(|command| Request { group, command }).into_iter().chain([request]) {
+            self.tally.requests += 1;
+            let subject = Subject::of_request(&request);
+            let request = || Item::Request { session: index, to, route, request: Box::new(request) };
+            self.carry((client, Endpoint::Node(node)), subject, request);
+        }
     }
 
     pub(super) fn request_arrives(&mut self, session: usize, to: usize, route: Route, request: Request) {

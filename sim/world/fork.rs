@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use chronon_core::kernel::ChrApplication;
 
+use super::faults::staged::StagedStep;
 use super::{Item, World};
 use crate::config::{Ahead, Fork};
-use crate::faults::plan::Fault;
 use crate::random::Randomness;
 use crate::record::trace::Entity;
 use crate::workload::Workload;
@@ -38,7 +38,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.forked += 1;
             self.trace.note(self.now, Entity::World, "fork", [branch, 0], format_args!("branch {branch}"));
             self.draw_from(Randomness::new(self.config.seed, branch));
-            self.agenda.retain(0, |item| !matches!(item, Item::Fault(_)));
+            self.agenda.retain(0, |item| !matches!(item, Item::Fault(_) | Item::Staged(StagedStep::Arm(_))));
             self.expect_faults();
         }
     }
@@ -57,33 +57,34 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let config = Arc::clone(&self.config);
         let (before, from) = config.forks.split_at(self.forked);
         let (after, until) = (before.last().map(|fork| fork.at), from.first().map(|fork| fork.at));
-        let is_ahead = |(_, fault): &(usize, &Fault)| {
-            after.is_none_or(|after| fault.at > after) && until.is_none_or(|until| fault.at <= until)
-        };
-        let ahead = || config.plan.iter().enumerate().filter(is_ahead);
+        let is_ahead = |at| after.is_none_or(|after| at > after) && until.is_none_or(|until| at <= until);
+        let ahead = || config.plan.iter().enumerate().filter(|(_, fault)| is_ahead(fault.at));
         self.echoes.expect(ahead().map(|(_, fault)| fault), self.randomness);
         ahead().for_each(|(index, fault)| self.agenda.put(fault.at, Item::Fault(index)));
+        for (index, fault) in config.staged.iter().enumerate().filter(|(_, fault)| is_ahead(fault.at)) {
+            self.agenda.put(fault.at, Item::Staged(StagedStep::Arm(index)));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
 
-    use crate::config::{Ahead, WorldConfig};
+    use crate::config::{Ahead, Setup};
     use crate::oracle;
     use crate::random::Randomness;
     use crate::standard::{Standard, StandardWorkload};
     use crate::time::{SECOND, WorldTime};
     use crate::world::World;
 
-    fn world(config: WorldConfig) -> World<Standard, StandardWorkload> {
-        World::new(config, Standard, StandardWorkload::default(), oracle::all(), false)
+    fn world(config: Setup) -> World<Standard, StandardWorkload> {
+        World::with_setup(config, Standard, StandardWorkload::default(), oracle::all(), false)
             .expect("the cluster configuration is valid")
     }
 
     /// Returns the world of a seed after 20 seconds.
     fn moment(seed: u64) -> World<Standard, StandardWorkload> {
-        let mut world = world(WorldConfig::of_seed(seed, &["bank", "register"]));
+        let mut world = world(Setup::of_seed(seed, &["bank", "register"]));
         world.run_until(WorldTime::from_nanos(20 * SECOND));
         world
     }
@@ -101,7 +102,7 @@ mod tests {
                     // Fork the fork too.
                     fork.run_until(WorldTime::from_nanos(30 * SECOND));
                     fork.fork(branch + 2, ahead);
-                    let mut whole = world(fork.config().clone());
+                    let mut whole = world(fork.setup().clone());
                     fork.run();
                     whole.run();
                     assert_eq!(

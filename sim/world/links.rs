@@ -53,10 +53,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         item: impl FnOnce() -> Item,
     ) {
         let Fate { arrivals: [first, second], sending } = self.net.fate(self.now, from, to, subject);
-        if first.is_none() && !self.echoes.remembers(from, to) {
+        if first.is_none() && !self.echoes.remembers(from, to) && !self.is_recording() {
             return;
         }
         let item = item();
+        self.record_for_reruns(to, &item);
         let older = self.echoes.sent(from, to, subject.kind, sending, &item);
         let Some(first) = first else { return };
         if let Some(older) = older {

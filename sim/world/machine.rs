@@ -180,8 +180,8 @@ impl<A: ChrApplication> Machine<A> {
         }
     }
 
-    /// Kills the process. Writes that are not durable may be lost.
-    pub(super) fn die(&mut self) {
+    /// Ends the process, and leaves the disk as it is.
+    pub(super) fn stop(&mut self) {
         if let Some(process) = self.process.take() {
             self.marks.merge(process.node.marks());
         }
@@ -191,6 +191,11 @@ impl<A: ChrApplication> Machine<A> {
         self.due = None;
         self.dies_in = None;
         self.failed = None;
+    }
+
+    /// Ends the process by a power loss. Writes that are not durable may be lost.
+    pub(super) fn die(&mut self) {
+        self.stop();
         match self.leaves.take() {
             Some(disk) => self.disk.put_back(disk),
             None => self.disk.crash(),

@@ -46,6 +46,7 @@ pub use faults::corruption_points::RotPoint;
 pub use faults::crash_points::Before;
 use faults::disk_loss::Losses;
 pub use faults::skipped::Deviation;
+use faults::staged::{StagedStep, Staging};
 use machine::Machine;
 pub use members::IdleChange;
 use members::Memberships;
@@ -108,6 +109,7 @@ pub struct World<A: ChrApplication, W> {
     views: Vec<View>,
     stage: Stage,
     losses: Losses,
+    staging: Staging,
     /// The plan indexes of the faults that are armed and wait for their trigger.
     awaited: BTreeSet<usize>,
     deviations: Vec<Deviation>,
@@ -148,6 +150,8 @@ enum Item {
     Fault(usize),
     /// A fault of the plan ends.
     FaultEnd(usize),
+    /// A staged fault takes its next step.
+    Staged(StagedStep),
     /// A process that is being upgraded is told again to drain, or is stopped.
     Install { fault: usize, ends_by: WorldTime },
     /// An attempt at a side effect reaches its sink.
@@ -247,19 +251,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         lines: bool,
     ) -> Result<Self, FormatError> {
         let config: Setup = config.into();
-        workload.begin(&config);
+        workload.begin_setup(&config);
         let randomness = Randomness::new(config.seed, 0);
         let nodes = config.nodes.last().map_or(0, |node| node.get() as usize);
         let clients = config.asking.last().map_or(0, |asks| asks.client as usize);
         let net = SimNet::new(nodes, clients, config.net, randomness);
-        let sinks = Sinks::new(config.sinks, randomness);
+        let sinks = Sinks::new(config.sinks, config.habits.long_reply_ppm, randomness);
         let groups = config.groups.len();
         let trace = Trace::new(&config.nodes, &config.client_ids(), lines);
         let tally = Tally { beyond_budget: u64::from(config.beyond_budget), ..Tally::default() };
         let execution = |init| Execution::new(application.clone(), init);
         let executions = config.groups.iter().map(execution).collect();
         let memberships = config.groups.iter().map(Memberships::new).collect();
-        let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, config.nodes.len()));
+        let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.nodes));
         let mut world = Self {
             nodes: config.nodes.iter().copied().collect(),
             config: Arc::new(config),
@@ -287,6 +291,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             tally,
             views: vec![View::new(0); groups],
             losses: Losses::default(),
+            staging: Staging::default(),
             awaited: BTreeSet::new(),
             deviations: Vec::new(),
             idle_changes: Vec::new(),
@@ -460,7 +465,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             };
             let init = &config.groups[group];
             let hosts = config.hosts(init);
-            self.sessions.push(Session::new(client, (group, init), hosts, &config.clients, self.randomness));
+            let session = Session::new(client, (group, init), hosts, &config.clients, self.randomness);
+            self.sessions.push(session.with_habits(config.habits));
             self.session_timers.push(None);
             self.schedule_session(self.sessions.len() - 1);
         }
@@ -503,6 +509,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Item::Start { machine } => self.start(machine),
             Item::Fault(index) => self.fault_begins(index),
             Item::FaultEnd(index) => self.fault_ends(index),
+            Item::Staged(step) => self.staged_step(step),
             Item::Install { fault, ends_by } => self.install(fault, ends_by),
             Item::Attempt(going) => self.attempt_arrives(*going),
             Item::AttemptEnded(coming) => self.attempt_ended(*coming),

@@ -12,6 +12,7 @@ use chronon_core::types::{EntryKind, NodeId};
 
 use super::brokers::Asker;
 use super::faults::skipped::Injection;
+use super::faults::staged::DiskOpKind;
 use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
 use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
@@ -130,6 +131,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         found.into_iter().for_each(|violation| self.oracles.report(violation));
         self.check_schemas(index);
         self.note_views();
+        self.watch_for_moments(index, &effects);
         for effect in effects.drain(..) {
             if self.machines[index].process.is_none() {
                 // The process crashed right after submitting a disk operation.
@@ -157,7 +159,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let (node, boot, id) = (machine.node, machine.boot, op.id());
                 self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
                 machine.note_overwritten(&op);
-                let dies = machine.dies_at_this_disk_op(&op);
+                let (dies, kind) = (machine.dies_at_this_disk_op(&op), DiskOpKind::of(&op));
                 let due = machine.disk.submit(self.now, op);
                 self.agenda.put(due, Item::Disk { machine: index, boot, id });
                 self.tally.disk_ops += 1;
@@ -167,6 +169,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                         self.note_fault(fault, Injection::Done);
                     }
                 }
+                self.stage_disk_op(index, kind);
             }
             Effect::Reply { route, reply } if let Some(asker) = Asker::on(route) => {
                 self.answer_broker(index, asker, Ok(NodeReply::Answer(reply.answer)));

@@ -44,6 +44,7 @@ pub(super) enum Stage {
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn heal(&mut self) {
         self.trace.note(self.now, Entity::World, "heal", [0, 0], "");
+        self.disarm_staged();
         self.net.heal();
         self.echoes.heal();
         self.sinks.heal();

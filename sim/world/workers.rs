@@ -1,7 +1,8 @@
 //! Simulates workers, which claim side effects from a node, execute them at the sinks and report
 //! the results.
 //!
-//! Some workers crash while they hold a claim, some outlast their lease, and some renew it.
+//! Some workers crash while they hold a claim, some outlast their lease, and some renew it. A
+//! roaming worker is slow, renews repeatedly, and addresses whichever node leads at the time.
 //!
 //! ```text
 //! poll -> a node grants -> the sink executes -> the worker reports -> recorded, or a stale lease
@@ -47,6 +48,7 @@ pub(super) struct Working {
     attempt: Attempt,
     fate: Fate,
     lease: Nanos,
+    roams: bool,
 }
 
 /// A step of a worker.
@@ -140,7 +142,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let fate = self.sinks.fate(&attempt);
         let mut draw = self.draw_of_work(&attempt);
         let (renews, lease) = (draw.coin(), lease_of(&mut draw));
-        let working = Working { machine, group, attempt, fate, lease };
+        let roams = self.is_before_healing() && draw.sometimes(self.config.habits.roam_ppm);
+        let mut working = Working { machine, group, attempt, fate, lease, roams };
+        if roams {
+            let mut busy_ns = 0;
+            for _ in 0..draw.below(RENEWALS_MAX + 1) {
+                busy_ns += draw.below(SHORT_LEASE_NS);
+                // Some of these leases are shorter than the kernel's minimum.
+                let renewal =
+                    Working { lease: Nanos::from_nanos(draw.below(2 * SHORT_LEASE_NS)), ..working.clone() };
+                self.agenda.put(self.now.after(busy_ns), Item::Worker(Box::new(WorkerStep::Renews(renewal))));
+            }
+            working.fate.arrives_ns += busy_ns + draw.below(SHORT_LEASE_NS);
+        }
         if renews {
             let soon = self.now.after(draw.below(LEASES_NS.1));
             self.agenda.put(soon, Item::Worker(Box::new(WorkerStep::Renews(working.clone()))));
@@ -149,7 +163,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.agenda.put(at, Item::Worker(Box::new(WorkerStep::Executes(working))));
     }
 
-    pub(super) fn worker_steps(&mut self, step: WorkerStep) {
+    pub(super) fn worker_steps(&mut self, mut step: WorkerStep) {
+        if let WorkerStep::Renews(working) | WorkerStep::Ends(working, _) = &mut step
+            && working.roams
+        {
+            let led = (0..self.machines.len()).rfind(|index| self.leads(*index, working.group));
+            working.machine = led.unwrap_or(working.machine);
+        }
         match step {
             WorkerStep::Executes(working) => self.worker_executes(working),
             WorkerStep::Renews(Working { machine, group, attempt, lease, .. }) => {
@@ -201,5 +221,8 @@ const WORKERS: u64 = 1 << 61;
 const GROUP_BITS: u32 = 40;
 /// The longest interval between two claims in a group.
 const LOOK_NS: u64 = 200 * MILLISECOND;
+/// The most renewals of a roaming worker, and the longest time between two of them.
+const RENEWALS_MAX: u64 = 4;
+const SHORT_LEASE_NS: u64 = 200 * MILLISECOND;
 /// The shortest and the longest lease.
 const LEASES_NS: (u64, u64) = (150 * MILLISECOND, 3 * SECOND);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_broker::api::{CallId, Request};
+use chronon_broker::api::{CallId, Item, Request};
 use chronon_broker::io::Input;
 
 use super::super::history::History;
@@ -14,10 +14,14 @@ use crate::time::{SECOND, WorldTime};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Caller {
     Publisher,
+    Editor,
     Operator,
+    /// The two users of the topic that is backed up.
+    VaultWriter,
+    VaultReader,
     Consumer(usize),
-    /// A consumer that settles deliveries and does not wait for the result.
-    Settler,
+    /// A user who does not wait for the result.
+    Nobody,
 }
 
 /// A call that has not ended.
@@ -28,8 +32,10 @@ pub(super) struct OpenCall {
     pub request: Request,
     /// The time at which the user cancels the call.
     pub until: WorldTime,
-    /// The bytes that a user who never reads has been sent.
+    /// The bytes that the user has been sent and has not read.
     pub unread: usize,
+    /// The items of a backup or a replay.
+    pub items: Vec<Item>,
 }
 
 /// All open calls.
@@ -38,6 +44,8 @@ pub(super) struct Calls {
     pub open: BTreeMap<CallId, OpenCall>,
     /// The inputs for the brokers, each with the index of its machine.
     pub outbox: Vec<(usize, Input)>,
+    /// The machines whose nodes are outside the cluster.
+    pub avoided: Vec<usize>,
     count: u64,
 }
 
@@ -61,12 +69,26 @@ impl Turn<'_> {
 
     /// Calls a random node, and cancels the call after `patience_ns`.
     pub(super) fn call_for(&mut self, caller: Caller, request: Request, patience_ns: u64) {
-        self.history.asked(&request);
+        let first = self.some_machine();
+        self.call_at(first, caller, request, patience_ns);
+    }
+
+    pub(super) fn some_machine(&mut self) -> usize {
+        self.draw.below(self.machines as u64) as usize
+    }
+
+    /// Calls the node on the machine `first`, or the next one that is not avoided.
+    pub(super) fn call_at(&mut self, first: usize, caller: Caller, request: Request, patience_ns: u64) {
         self.calls.count += 1;
-        let (call, machine) = (CallId(self.calls.count), self.draw.below(self.machines as u64) as usize);
+        let call = CallId(self.calls.count);
+        let mut in_turn = (first..self.machines).chain(0..first);
+        let machine = in_turn.find(|machine| !self.calls.avoided.contains(machine)).unwrap_or(first);
+        self.history.asked(self.now, call, &request);
         self.calls.outbox.push((machine, Input::Call { call, request: request.clone() }));
         let until = self.now.after(patience_ns);
-        self.calls.open.insert(call, OpenCall { caller, machine, request, until, unread: 0 });
+        self.calls
+            .open
+            .insert(call, OpenCall { caller, machine, request, until, unread: 0, items: Vec::new() });
     }
 
     /// Returns a time that is on average `mean_ns` from now.
@@ -76,4 +98,4 @@ impl Turn<'_> {
 }
 
 /// Longer than a broker retries a request.
-const TIMEOUT_NS: u64 = 10 * SECOND;
+pub(super) const TIMEOUT_NS: u64 = 10 * SECOND;

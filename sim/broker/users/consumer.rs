@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronon_broker::api::{Claim, Delivered, GroupRequest, Refused, Response, Settle, Subscribe};
+use chronon_broker::api::{Claim, Delivered, GroupRequest, Refused, Response, Settle, Subscribe, WatchEvent};
 use chronon_core::events::{Disposition, Settlement};
 
-use super::super::names::{self, ORDERS, SHARED, SLOW, WORKERS};
-use super::calls::{Caller, Turn};
+use super::super::names::{self, FILTERED, ORDERS, SHARED, SLOW, WORKERS};
+use super::calls::{Caller, TIMEOUT_NS, Turn};
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -20,6 +20,11 @@ pub(super) struct Consumer {
     calls_at: Option<WorldTime>,
     inbox: VecDeque<Delivered>,
     busy_until: WorldTime,
+    /// The most deliveries that its stream may get at once, and in all.
+    credits: u32,
+    remaining: u64,
+    /// The machine of its stream, if it settles there and not through a load balancer.
+    home: Option<usize>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -30,6 +35,8 @@ enum Habit {
     Stuck,
     Vanishing,
     Worker,
+    /// Claims at some times, and subscribes for a while at others.
+    Mixed,
 }
 
 impl Consumer {
@@ -38,6 +45,7 @@ impl Consumer {
             (ORDERS, SHARED) => (topic, group, Habit::Fast, setup.fast),
             (_, SLOW) => (topic, group, Habit::Slow, setup.slow),
             (_, WORKERS) => (topic, group, Habit::Worker, setup.workers),
+            (_, FILTERED) if setup.tuning.is_multiple_of(2) => (topic, group, Habit::Mixed, 1),
             _ => (topic, group, Habit::Fast, 1),
         });
         let broken = [
@@ -46,7 +54,21 @@ impl Consumer {
         ];
         let of_kind = |(topic, group, habit, count): (_, _, _, u32)| {
             let (calls_at, busy_until) = (Some(WorldTime::ZERO), WorldTime::ZERO);
-            vec![Self { topic, group, habit, calls_at, inbox: VecDeque::new(), busy_until }; count as usize]
+            let inbox = VecDeque::new();
+            vec![
+                Self {
+                    topic,
+                    group,
+                    habit,
+                    calls_at,
+                    inbox,
+                    busy_until,
+                    credits: 0,
+                    remaining: 0,
+                    home: None
+                };
+                count as usize
+            ]
         };
         served.chain(broken).flat_map(of_kind).collect()
     }
@@ -69,9 +91,19 @@ impl Consumer {
         }
     }
 
+    /// Takes an item of its stream.
     pub(super) fn receive(&mut self, deliveries: Vec<Delivered>, turn: &mut Turn<'_>) {
+        let (count, most) = (deliveries.len() as u64, self.remaining.min(self.credits.into()));
+        turn.history.findings.check("WindowHolds", count <= most, || {
+            format!("expected at most {most} further deliveries for a subscription, but got {count}")
+        });
+        self.remaining = self.remaining.saturating_sub(count);
+        self.take(deliveries, turn);
+    }
+
+    fn take(&mut self, deliveries: Vec<Delivered>, turn: &mut Turn<'_>) {
         let works = !matches!(self.habit, Habit::Stuck | Habit::Vanishing);
-        deliveries.iter().for_each(|delivered| turn.history.delivered(delivered, works));
+        deliveries.iter().for_each(|delivered| turn.history.delivered(turn.now, delivered, works));
         if works {
             self.inbox.extend(deliveries);
         }
@@ -85,49 +117,73 @@ impl Consumer {
         };
         self.calls_at = Some(turn.in_about(pause_ns));
         if let Ok(Response::Claim(deliveries)) = result {
-            self.receive(deliveries, turn);
+            self.take(deliveries, turn);
         }
     }
 
-    fn call(&self, caller: Caller, turn: &mut Turn<'_>) {
+    fn call(&mut self, caller: Caller, turn: &mut Turn<'_>) {
         let (topic, group, options) = (self.topic.to_owned(), self.group.to_owned(), GroupRequest::default());
         let name = format!("{caller:?}");
-        if self.habit == Habit::Worker {
+        if self.habit == Habit::Worker || self.habit == Habit::Mixed && turn.draw.below(4) > 0 {
             let (count, wait) = (*turn.draw.pick(&[1, 4, 16]), Duration::from_millis(turn.draw.below(3000)));
-            return turn.call(caller, Claim { topic, group, options, worker: name, count, wait });
+            let claim = Claim { topic, group, options, worker: name, count, wait };
+            if !turn.is_healed && turn.draw.below(8) == 0 {
+                let patience_ns = turn.draw.below(200 * MILLISECOND);
+                return turn.call_for(caller, claim.into(), patience_ns);
+            }
+            return turn.call(caller, claim);
         }
+        let is_brief = matches!(self.habit, Habit::Vanishing | Habit::Mixed);
+        self.credits = *turn.draw.pick(&[1, 4, 16, 100, 100]);
+        self.remaining = if is_brief { *turn.draw.pick(&[2, u64::MAX]) } else { u64::MAX };
         let subscribe = Subscribe {
             topic,
             group,
             partition_id: -1,
             options,
             subscription_id: if turn.draw.coin() { name } else { String::new() },
-            credits: *turn.draw.pick(&[4, 16, 100]),
-            deliveries_max: u64::MAX,
+            credits: self.credits,
+            deliveries_max: self.remaining,
         };
-        let patience_ns = if self.habit == Habit::Vanishing { turn.draw.below(3 * SECOND) } else { u64::MAX };
-        turn.call_for(caller, subscribe.into(), patience_ns);
+        let patience_ns = if is_brief { turn.draw.below(3 * SECOND) } else { u64::MAX };
+        let machine = turn.some_machine();
+        self.home = turn.draw.coin().then_some(machine);
+        turn.call_at(machine, caller, subscribe.into(), patience_ns);
     }
 
-    fn settle(&self, Delivered { membership, delivery, .. }: &Delivered, turn: &mut Turn<'_>) {
+    fn settle(&mut self, delivered: &Delivered, turn: &mut Turn<'_>) {
+        let Delivered { membership, delivery, .. } = delivered;
         let why = "simulated failure".to_owned();
         let disposition = match turn.draw.below(20) {
             _ if turn.is_healed || self.topic != ORDERS => Disposition::Ack,
             0 => Disposition::Nack { rest: None, why },
             1 => Disposition::Release,
-            2 | 3 if self.habit == Habit::Worker => Disposition::Term { why },
+            // A dead letter that has expired cannot be redriven.
+            2 | 3 if self.habit == Habit::Worker && delivered.event.expires.is_none() => {
+                Disposition::Term { why }
+            }
+            4 if self.habit != Habit::Slow => Disposition::InProgress,
             _ => Disposition::Ack,
         };
+        if disposition == Disposition::InProgress {
+            self.inbox.push_back(delivered.clone());
+        }
         let settlement = Settlement {
             seq: delivery.grant.seq,
             attempt: delivery.attempt,
             granted: delivery.grant.op,
             disposition,
         };
-        turn.call(
-            Caller::Settler,
-            Settle { membership: (**membership).clone(), settlements: vec![settlement] },
-        );
+        let settle = Settle { membership: (**membership).clone(), settlements: vec![settlement] };
+        let machine = self.home.unwrap_or_else(|| turn.some_machine());
+        turn.call_at(machine, Caller::Nobody, settle.into(), TIMEOUT_NS);
+        // A broker may combine this settlement with those of the events that the filter drops.
+        if self.group == FILTERED && turn.draw.coin() {
+            turn.call(
+                Caller::Nobody,
+                WatchEvent { topic: ORDERS.to_owned(), event: delivered.event.name.clone() },
+            );
+        }
     }
 }
 

@@ -5,11 +5,15 @@
 
 mod calls;
 mod consumer;
+mod editor;
+mod keeper;
 mod operator;
 mod publisher;
+mod setup;
 
-use chronon_broker::api::{CallId, Item, Refused, Response};
+use chronon_broker::api::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::Input;
+use chronon_core::types::NodeId;
 
 use super::history::History;
 use crate::config::BrokerSetup;
@@ -18,6 +22,8 @@ use crate::random::Draw;
 use crate::time::{MILLISECOND, WorldTime};
 use calls::{Caller, Calls, Turn};
 use consumer::Consumer;
+use editor::Editor;
+use keeper::Keeper;
 use operator::Operator;
 use publisher::Publisher;
 
@@ -30,6 +36,8 @@ pub(crate) struct Users {
     is_healed: bool,
     operator: Operator,
     publisher: Publisher,
+    editor: Editor,
+    keeper: Keeper,
     consumers: Vec<Consumer>,
 }
 
@@ -58,21 +66,24 @@ pub(crate) fn wall_ms(now: WorldTime) -> i64 {
 }
 
 impl Users {
-    pub(crate) fn new(setup: &BrokerSetup, machines: usize) -> Self {
+    pub(crate) fn new(setup: &BrokerSetup, nodes: &[NodeId]) -> Self {
+        let machines = nodes.len();
         Self {
-            history: History::new(setup),
+            history: History::new(setup, machines),
             calls: Calls::default(),
             machines,
             is_healed: false,
-            operator: Operator::new(setup),
+            operator: Operator::new(setup, nodes),
             publisher: Publisher::new(setup),
+            editor: Editor::new(setup),
+            keeper: Keeper::new(setup),
             consumers: Consumer::all(setup),
         }
     }
 
     pub(crate) fn heal(&mut self, now: WorldTime) {
         self.is_healed = true;
-        self.history.healed(wall_ms(now));
+        self.history.healed(now, wall_ms(now));
     }
 
     /// Lets the users react. Returns their inputs for the brokers, each with its machine's index.
@@ -82,7 +93,8 @@ impl Users {
         stimulus: Stimulus,
         draw: &mut Draw,
     ) -> Vec<(usize, Input)> {
-        let Self { history, calls, machines, is_healed, operator, publisher, consumers } = self;
+        let Self { history, calls, machines, is_healed, operator, publisher, editor, keeper, consumers } =
+            self;
         let turn = Turn {
             now,
             wall_ms: wall_ms(now),
@@ -92,19 +104,26 @@ impl Users {
             calls,
             history,
         };
-        let mut scene = Scene { turn, operator, publisher, consumers };
+        let mut scene = Scene { turn, operator, publisher, editor, keeper, consumers };
         match stimulus {
             Stimulus::Tick => scene.tick(),
             Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
             Stimulus::Reply { call, result, bytes } => scene.end(call, result, bytes),
             Stimulus::Disconnect(call) => scene.cancel(call),
             Stimulus::Down(machine) => {
+                scene.turn.calls.avoided.retain(|other| *other != machine);
                 for call in scene.calls_where(|open| open.machine == machine) {
                     scene.end(call, Err(Refused::Unavailable("the connection was lost".to_owned())), 0);
                 }
             }
         }
         std::mem::take(&mut self.calls.outbox)
+    }
+
+    /// Takes a machine out of the users' rotation or puts it back, as a health check does.
+    pub(crate) fn avoid(&mut self, machine: usize, is_avoided: bool) {
+        self.calls.avoided.retain(|other| *other != machine);
+        self.calls.avoided.extend(is_avoided.then_some(machine));
     }
 
     /// Returns true if the user still waits for this call.
@@ -118,6 +137,8 @@ struct Scene<'a> {
     turn: Turn<'a>,
     operator: &'a mut Operator,
     publisher: &'a mut Publisher,
+    editor: &'a mut Editor,
+    keeper: &'a mut Keeper,
     consumers: &'a mut [Consumer],
 }
 
@@ -125,28 +146,49 @@ impl Scene<'_> {
     fn tick(&mut self) {
         let now = self.turn.now;
         self.calls_where(|open| open.until <= now).into_iter().for_each(|call| self.cancel(call));
+        self.read_vault();
         self.operator.tick(&mut self.turn);
         if self.operator.has_set_up() {
             self.publisher.tick(&mut self.turn);
+            self.editor.tick(&mut self.turn);
+            self.keeper.tick(&mut self.turn);
             for (index, consumer) in self.consumers.iter_mut().enumerate() {
                 consumer.tick(Caller::Consumer(index), &mut self.turn);
             }
         }
     }
 
+    /// The reader of backups reads only at ticks, so a broker has to wait for it.
+    fn read_vault(&mut self) {
+        let Calls { open, outbox, .. } = &mut *self.turn.calls;
+        for (call, open) in
+            open.iter_mut().filter(|(_, of)| of.caller == Caller::VaultReader && of.unread > 0)
+        {
+            outbox.push((
+                open.machine,
+                Input::Consumed { call: *call, bytes: std::mem::take(&mut open.unread) },
+            ));
+        }
+    }
+
     fn item(&mut self, call: CallId, item: Item, bytes: usize) {
         let Some(open) = self.turn.calls.open.get_mut(&call) else { return };
         let (caller, machine) = (open.caller, open.machine);
-        if matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads()) {
+        if caller == Caller::VaultReader
+            || matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads())
+        {
             open.unread += bytes;
         } else if bytes > 0 {
             self.turn.calls.outbox.push((machine, Input::Consumed { call, bytes }));
         }
-        match (caller, item) {
-            (Caller::Consumer(index), Item::Deliveries(all)) => {
+        match (caller, &open.request, item) {
+            (Caller::Consumer(index), _, Item::Deliveries(all)) => {
                 self.consumers[index].receive(all, &mut self.turn)
             }
-            (Caller::Operator, Item::Record(record)) => self.operator.receive(*record),
+            (_, Request::WatchEvent(watch), Item::Fate(Some(fate))) => {
+                self.turn.history.watched(call, &watch.event, &fate);
+            }
+            (Caller::VaultReader, _, item) => open.items.push(item),
             _ => {}
         }
     }
@@ -163,12 +205,24 @@ impl Scene<'_> {
         if bytes > 0 {
             self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
         }
-        self.turn.history.answered(&open.request, &result);
+        let (turn, request) = (&mut self.turn, open.request);
+        turn.history.answered(turn.now, (call, &request), &open.items, &result);
         match open.caller {
-            Caller::Publisher => self.publisher.ended(open.request, result.is_ok()),
-            Caller::Operator => self.operator.ended(&open.request, result, &mut self.turn),
-            Caller::Consumer(index) => self.consumers[index].ended(result, &mut self.turn),
-            Caller::Settler => {}
+            Caller::Publisher => {
+                self.editor.published(&request, &result, turn);
+                self.publisher.ended(request, result.is_ok());
+            }
+            Caller::Editor => self.editor.ended(request, &result, turn),
+            Caller::Operator => {
+                if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {
+                    self.publisher.hurry();
+                }
+                self.operator.ended(&request, result, turn);
+            }
+            Caller::VaultWriter => self.keeper.wrote(&request, result, turn),
+            Caller::VaultReader => self.keeper.read(&request, open.items, result, turn),
+            Caller::Consumer(index) => self.consumers[index].ended(result, turn),
+            Caller::Nobody => {}
         }
     }
 

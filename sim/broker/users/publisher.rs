@@ -1,19 +1,26 @@
-//! Publishes events singly and in batches, and repeats each call until it succeeds.
+//! Publishes events singly and in batches, and repeats each call until it succeeds. Only a
+//! publish that allows duplicates is made once.
 
 use std::collections::VecDeque;
 
 use chronon_broker::api::{Publish, PublishBatch, Request, WhenFull};
-use chronon_core::events::{Due, EventName, NewEvent};
+use chronon_core::events::{Due, EventName, Expires, NewEvent};
 use chronon_core::types::Blob;
 
-use super::super::names::{ORDERS, RED};
-use super::calls::{Caller, Turn};
+use super::super::names::{NEVER_MS, ORDERS, RED};
+use super::calls::{Caller, TIMEOUT_NS, Turn};
 use crate::config::{BrokerSetup, TimedPublish};
 use crate::time::{MILLISECOND, WorldTime};
 
 #[derive(Clone)]
 pub(super) struct Publisher {
     every_ns: u64,
+    /// True to publish events that expire, allow duplicates, or wait for an edit.
+    edits: bool,
+    /// True until it has published more events at once than a slow subscriber handles in a lease.
+    owes_burst: bool,
+    /// The machine to which it sends large events at every tick, and the number that are left.
+    flood: (usize, u32),
     next_at: WorldTime,
     script: VecDeque<TimedPublish>,
     count: u64,
@@ -25,6 +32,9 @@ impl Publisher {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         Self {
             every_ns: setup.publish_every_ns,
+            edits: setup.edits,
+            owes_burst: setup.slow > 0 || setup.filter,
+            flood: (0, 0),
             next_at: WorldTime::ZERO,
             script: setup.publishes.iter().copied().collect(),
             count: 0,
@@ -49,6 +59,7 @@ impl Publisher {
                 Publish { topic: ORDERS.to_owned(), event, when_full: WhenFull::Wait },
             );
         }
+        self.go_on_flooding(turn);
         if self.every_ns > 0 && !turn.is_healed && turn.now >= self.next_at {
             self.next_at = turn.in_about(self.every_ns);
             self.publish_at_random(turn);
@@ -56,34 +67,80 @@ impl Publisher {
     }
 
     pub(super) fn ended(&mut self, request: Request, has_succeeded: bool) {
-        if !has_succeeded {
+        if !has_succeeded && !matches!(&request, Request::Publish(call) if call.event.allow_duplicate) {
             self.failed.push_back(request);
         }
     }
 
+    /// Publishes at the next tick, to test a change that has just been confirmed.
+    pub(super) fn hurry(&mut self) {
+        self.next_at = WorldTime::ZERO;
+    }
+
+    fn go_on_flooding(&mut self, turn: &mut Turn<'_>) {
+        for _ in 0..self.flood.1.min(3) {
+            self.flood.1 -= 1;
+            let mut event = self.next_short_event(turn.wall_ms);
+            event.payload = Blob::from(event.payload.as_slice().repeat(150));
+            let publish = Publish { topic: ORDERS.to_owned(), event, when_full: WhenFull::Refuse };
+            turn.call_at(self.flood.0, Caller::Publisher, publish.into(), TIMEOUT_NS);
+        }
+    }
+
     fn publish_at_random(&mut self, turn: &mut Turn<'_>) {
-        let count = *turn.draw.pick(&[1, 1, 1, 2, 5]);
+        if turn.draw.below(100) == 0 {
+            self.flood = (turn.some_machine(), FLOOD);
+        }
         let due_ms = turn.wall_ms + *turn.draw.pick(&[-1000, 0, 0, 300, 5000]);
+        if turn.draw.below(12) == 0 && std::mem::take(&mut self.owes_burst) {
+            let mut events: Vec<_> =
+                (0..BURST).map(|_| (ORDERS.to_owned(), self.next_short_event(due_ms))).collect();
+            events
+                .iter_mut()
+                .step_by(2)
+                .for_each(|(_, event)| event.meta.push((RED.0.to_owned(), RED.1.to_owned())));
+            return turn.call(Caller::Publisher, PublishBatch { events });
+        }
+        let count = *turn.draw.pick(&[1, 1, 1, 2, 5]);
         let events: Vec<_> = (0..count).map(|_| (ORDERS.to_owned(), self.next_event(due_ms, turn))).collect();
         if count > 1 && turn.draw.coin() {
             return turn.call(Caller::Publisher, PublishBatch { events });
         }
-        for (topic, event) in events {
+        for (topic, mut event) in events {
+            match turn.draw.below(8) {
+                _ if !self.edits => {}
+                0 | 1 => event.due = Due::At(NEVER_MS),
+                2 => event.expires = Some(Expires::After(turn.draw.between(1200, 3000))),
+                3 | 4 => event.allow_duplicate = true,
+                _ => {}
+            }
             let when_full = *turn.draw.pick(&[WhenFull::Wait, WhenFull::Refuse]);
             turn.call(Caller::Publisher, Publish { topic, event, when_full });
         }
     }
 
-    fn next_event(&mut self, due_ms: i64, turn: &mut Turn<'_>) -> NewEvent {
+    fn next_short_event(&mut self, due_ms: i64) -> NewEvent {
         self.count += 1;
-        let id = format!("e{}", self.count);
-        let payload = format!("{id};").repeat(*turn.draw.pick(&[1, 1, 10, 150]));
-        let color = *turn.draw.pick(&[RED.1, "blue"]);
-        NewEvent {
-            ordering_key: (*turn.draw.pick(&["", "", "a", "b"])).to_owned(),
-            meta: vec![(RED.0.to_owned(), color.to_owned())],
-            ..event(id, due_ms, &payload)
-        }
+        event(format!("e{}", self.count), due_ms, &format!("e{};", self.count))
+    }
+
+    fn next_event(&mut self, due_ms: i64, turn: &mut Turn<'_>) -> NewEvent {
+        let mut event = self.next_short_event(due_ms);
+        event.name.partition_key = (*turn.draw.pick(&["", "", "", "k"])).to_owned();
+        let label = event.name.message_id.clone();
+        with_content(event, &label, turn)
+    }
+}
+
+/// Gives an event a random ordering key and meta, and a payload that repeats `label`.
+pub(super) fn with_content(event: NewEvent, label: &str, turn: &mut Turn<'_>) -> NewEvent {
+    let payload = format!("{label};").repeat(*turn.draw.pick(&[1, 1, 10, 50, 150]));
+    let (key, value) = *turn.draw.pick(&[RED, RED, (RED.0, "blue"), ("shade", RED.1)]);
+    NewEvent {
+        ordering_key: (*turn.draw.pick(&["", "", "a", "b"])).to_owned(),
+        meta: vec![(key.to_owned(), value.to_owned())],
+        payload: Blob::from(payload.into_bytes()),
+        ..event
     }
 }
 
@@ -99,3 +156,8 @@ pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> NewEvent 
         allow_duplicate: false,
     }
 }
+
+/// The number of events in a burst.
+const BURST: usize = 30;
+/// The number of large events that it sends to one broker to fill its budget.
+const FLOOD: u32 = 12;

@@ -4,6 +4,7 @@
 //!   submitted after it completes. Reads see the cache.
 //! * In a crash, each write that no barrier covers keeps any subset of its atomic units, in any
 //!   order, whether or not it had completed.
+//! * If only the process dies, the cache stays: the next process reads data that is not durable.
 //! * Operations complete in any order, except that a barrier completes after every write submitted
 //!   before it.
 //! * A `Put` is durable when it completes. An earlier crash leaves either the old file or the
@@ -375,11 +376,10 @@ impl SimDisk {
         self.serial += 1;
     }
 
-    /// Simulates a power loss. A random part of the writes that no barrier covers survives.
-    pub fn crash(&mut self) {
-        let pending = std::mem::take(&mut self.pending);
-        let mut writes = std::mem::take(&mut self.unbarriered);
-        for InFlight { serial, op, .. } in pending {
+    /// Ends the operations in flight as a crash does. Returns the writes among them.
+    fn interrupt(&mut self) -> Vec<Write> {
+        let mut writes = Vec::new();
+        for InFlight { serial, op, .. } in std::mem::take(&mut self.pending) {
             match op {
                 DiskOp::Write { file, offset, data, .. } => {
                     writes.push(Write { serial, file, offset, data: Blob(data.joined()) });
@@ -393,6 +393,31 @@ impl SimDisk {
                 DiskOp::Barrier { .. } | DiskOp::Read { .. } => {}
             }
         }
+        writes
+    }
+
+    /// Simulates the death of the process alone. Most writes in flight still reach the cache, which
+    /// a later barrier makes durable. Returns the contents that the next process reads.
+    pub(crate) fn abandon_operations(&mut self) -> DiskImage {
+        let mut writes = self.interrupt();
+        writes.sort_by_key(|write| write.serial);
+        writes.retain(|write| {
+            self.durable.takes(write.file, write.offset, write.data.as_slice().len())
+                && self.crash_draw(&[write.serial, ORDER]).below(8) > 0
+        });
+        self.unbarriered.extend(writes);
+        self.serial += 1;
+        let mut readable = self.durable.clone();
+        for write in &self.unbarriered {
+            readable.put(write.file, write.offset, write.data.as_slice());
+        }
+        readable
+    }
+
+    /// Simulates a power loss. A random part of the writes that no barrier covers survives.
+    pub fn crash(&mut self) {
+        let mut writes = std::mem::take(&mut self.unbarriered);
+        writes.extend(self.interrupt());
         let survival = self.survival();
         writes.sort_by_key(|write| self.crash_draw(&[write.serial, ORDER]).word());
         for write in &writes {

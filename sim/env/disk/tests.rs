@@ -159,3 +159,20 @@ fn put_replaces_a_file_atomically() {
         "the old file uses space until the new one replaces it"
     );
 }
+
+#[test]
+fn writes_stay_readable_after_a_kill_but_only_a_barrier_makes_them_durable() {
+    let is_written = |data: Option<bytes::Bytes>| data.as_deref() == Some(&[7; BLOCK][..]);
+    let survives = |seed, syncs| {
+        let mut disk = disk(seed, 512);
+        run(&mut disk, write(2, 0, 7, 1));
+        assert!(is_written(disk.abandon_operations().read(FILE, 0, BLOCK)), "seed {seed}");
+        if syncs {
+            run(&mut disk, DiskOp::Barrier { id: DiskOpId(3) });
+        }
+        disk.crash();
+        is_written(disk.durable().read(FILE, 0, BLOCK))
+    };
+    assert!((0..50).all(|seed| survives(seed, true)));
+    assert!((0..50).filter(|seed| !survives(*seed, false)).count() > 10);
+}

@@ -41,6 +41,7 @@ pub fn draw_plan(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     }
     draw_rotations(randomness, shape, &mut plan);
     draw_stalemate(randomness, shape, &mut plan);
+    draw_corrupt_tails(randomness, shape, &mut plan);
     draw_laggards(randomness, shape, &mut plan);
     draw_lost_disk(randomness, shape, &mut plan);
     draw_upgrade(randomness, shape, &mut plan);
@@ -130,15 +131,30 @@ fn draw_stalemate(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Faul
     }
     let at = WorldTime::from_nanos(draw.below(shape.until_ns / 2) + 1);
     let for_ns = draw.between(8 * SECOND, 25 * SECOND);
-    let kind = Some(MessageKind::PrepareOk);
-    let rule = DropRule { kind, from: None, to: None, attempts: u32::MAX, bytes_min: 0, count: u32::MAX };
     let nodes = || (1..=u64::from(shape.nodes)).map(|node| Endpoint::Node(NodeId::new(node)));
     let links = nodes().flat_map(|from| nodes().map(move |to| (from, to))).filter(|(from, to)| from != to);
-    plan.push(Fault { at, what: FaultKind::Drop { rule, for_ns } });
+    plan.push(Fault { at, what: drop_acknowledgements(for_ns) });
     plan.push(Fault { at, what: FaultKind::Echo { links: links.collect(), for_ns } });
     if draw.coin() {
         plan.extend(corrupt_unacknowledged(&mut draw, at, for_ns, shape));
     }
+}
+
+/// Corrupts the uncommitted tails of the logs a few times, in half of all seeds.
+fn draw_corrupt_tails(randomness: &Randomness, shape: PlanShape, plan: &mut Vec<Fault>) {
+    let mut draw = randomness.draw(Purpose::Plan, CORRUPT_TAILS, &[]);
+    for _ in 0..if draw.coin() { draw.between(1, 3) } else { 0 } {
+        let (at, for_ns) =
+            (WorldTime::from_nanos(draw.below(shape.until_ns)), draw.between(SECOND / 2, SECOND));
+        plan.push(Fault { at, what: drop_acknowledgements(for_ns) });
+        plan.extend(corrupt_unacknowledged(&mut draw, at, for_ns, shape));
+    }
+}
+
+fn drop_acknowledgements(for_ns: u64) -> FaultKind {
+    let kind = Some(MessageKind::PrepareOk);
+    let rule = DropRule { kind, from: None, to: None, attempts: u32::MAX, bytes_min: 0, count: u32::MAX };
+    FaultKind::Drop { rule, for_ns }
 }
 
 /// Keeps nodes away until their peers have freed the entries that they lack, in a third of all
@@ -288,6 +304,8 @@ pub fn draw_excess(randomness: &Randomness, shape: PlanShape) -> Vec<Fault> {
     faults
 }
 
+/// The draw key of `draw_corrupt_tails`.
+const CORRUPT_TAILS: u64 = 1100;
 /// The draw key of `draw_rotations`.
 const ROTATIONS: u64 = 1000;
 /// The draw key of `draw_stalemate`.

@@ -36,6 +36,8 @@ pub struct ClusterTime {
     clocks: SmallMap<NodeId, Offsets>,
     /// The timestamp of each entry, by hash.
     stamps: BTreeMap<(GroupId, Hash), u64>,
+    /// The timestamp of the last committed entry.
+    committed: SmallMap<GroupId, u64>,
     monotone: u64,
     bounded: u64,
 }
@@ -121,6 +123,19 @@ impl Oracle for ClusterTime {
                     membership.voters.len() == 2 && pair.iter().all(|node| membership.voters.contains(node))
                 };
                 self.survivors.retain(|(of, pair)| of != group || is_pair(pair));
+            }
+            // A sole voter sends no entries, so its timestamps show only here.
+            Observed::Applied { group, entry } => {
+                let stamp = entry.header().timestamp().as_nanos();
+                let before = std::mem::replace(self.committed.or_default(*group), stamp);
+                self.monotone += 1;
+                if stamp <= before {
+                    let what = format!(
+                        "expected timestamps to increase, but committed op {} has timestamp {stamp} after {before}",
+                        entry.op()
+                    );
+                    found.push(Violation::new("TimeMonotone", what).of(*group));
+                }
             }
             Observed::Step { node, effects, .. } => {
                 for effect in *effects {

@@ -1,4 +1,4 @@
-//! Checks that a linearizable query reflects everything that was acknowledged before it began
+//! Checks that a linearizable query reflects everything that was committed before it began
 //! (`ReadFresh`, invariant 35).
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::time::WorldTime;
 /// Oracle that checks that linearizable queries are never stale.
 #[derive(Clone, Debug, Default)]
 pub struct ReadFresh {
-    /// The highest op returned to any client or reader.
+    /// The highest op that was applied anywhere, or returned to a client or reader.
     told: SmallMap<GroupId, Op>,
     /// The lowest op that each pending query must reflect.
     open: BTreeMap<u64, Op>,
@@ -24,6 +24,8 @@ impl Oracle for ReadFresh {
     fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         match seen {
             Observed::Return { group, answer: Answer::Committed { op, .. }, .. } => self.tell(*group, *op),
+            // A stale read may show any applied op, so a later linearizable read must too.
+            Observed::Applied { group, entry } => self.tell(*group, entry.op()),
             Observed::Asked { read, group, freshness: Freshness::Linearizable, .. } => {
                 let least = *self.told.or_default(*group);
                 self.open.insert(*read, least);
@@ -33,7 +35,7 @@ impl Oracle for ReadFresh {
                 self.compared += 1;
                 if *op < least {
                     let what = format!(
-                        "expected a linearizable read to reflect op {least}, which was acknowledged \
+                        "expected a linearizable read to reflect op {least}, which was committed \
                          before the read began, but it reflects only op {op}"
                     );
                     found.push(Violation::new("ReadFresh", what).at(*node).of(*group));

@@ -596,6 +596,10 @@ impl Oracle for Replication {
         }
     }
 
+    fn observe_kill(&mut self, node: NodeId) {
+        self.disks.or_default(node).keeps_cache = true;
+    }
+
     fn invariants(&self) -> &'static [&'static str] {
         &[
             "StateSafety",

@@ -32,6 +32,8 @@ pub(super) struct Consumers {
     /// The latest attempt of each event that a member released explicitly, with the op of the
     /// release.
     released: BTreeMap<u64, (Op, u32)>,
+    /// The same for attempts that a detach released.
+    left: BTreeMap<u64, (Op, u32)>,
     acked: BTreeSet<u64>,
     /// Events that the group had finished before they were backed up.
     had: BTreeSet<u64>,
@@ -106,6 +108,13 @@ impl Consumers {
         Ok(())
     }
 
+    /// Records that the group exists with these options.
+    pub(super) fn exists(&mut self, options: &GroupOptions) {
+        self.is_ordered = options.mode == Mode::Ordered;
+        (self.attempts_max, self.is_deleted) = (Some(self.attempts_of(options)), false);
+        self.attempts.configured(options);
+    }
+
     /// Adds a member or renews its lease.
     fn comes(
         &mut self,
@@ -114,9 +123,7 @@ impl Consumers {
         times: Times,
         compared: &mut Compared,
     ) -> &mut Member {
-        self.is_ordered = options.mode == Mode::Ordered;
-        (self.attempts_max, self.is_deleted) = (Some(self.attempts_of(options)), false);
-        self.attempts.configured(options);
+        self.exists(options);
         self.lose(times.woken, compared);
         let fresh = Member { credits: 0, open_max: 0, lease: 0, until: 0, since: times.now };
         let known = self.members.entry(member).or_insert(fresh);
@@ -155,6 +162,7 @@ impl Consumers {
         self.ended.clear();
         self.unbegun.clear();
         self.released.clear();
+        self.left.clear();
         self.acked.clear();
         self.had.clear();
         self.revived.clear();
@@ -189,7 +197,10 @@ impl Consumers {
         self.attempts.detached(member, begun, times);
         self.members.remove(&member);
         let of_it = self.granted.iter().filter(|(_, (grant, of, _))| *of == member && *grant > begun);
-        self.unbegun.extend(of_it.map(|(seq, (.., attempt))| (*seq, *attempt)));
+        for (seq, (.., attempt)) in of_it {
+            self.unbegun.insert((*seq, *attempt));
+            self.left.insert(*seq, (times.op, *attempt));
+        }
         compared.fate(EventFate::Left);
     }
 
@@ -342,7 +353,8 @@ impl Consumers {
     /// after it was released and not granted again. Such a late acknowledgement is valid.
     fn precedes_release(&self, settlement: &Settlement, times: Times) -> bool {
         let Settlement { seq, attempt, granted, .. } = *settlement;
-        let Some((released_at, next)) = self.released.get(&seq).copied() else { return false };
+        let last = self.released.get(&seq).max(self.left.get(&seq));
+        let Some(&(released_at, next)) = last else { return false };
         times.tracks_fates
             && settlement.disposition == Disposition::Ack
             && released_at > granted

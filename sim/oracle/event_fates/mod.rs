@@ -11,12 +11,16 @@ mod attempts;
 mod broken;
 mod claims;
 mod consumers;
+mod crowding;
 mod fate;
+mod kept;
 mod model;
 mod pauses;
 mod plans;
+mod ready_order;
 mod reports;
 mod sources;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -27,7 +31,7 @@ use std::collections::{BTreeMap, VecDeque};
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::engine::{DiskOp, FileId};
-use chronon_core::events::{ALARMS_MAX, EventsQuery, EventsState, EventsView};
+use chronon_core::events::{ALARMS_MAX, Events, EventsQuery, EventsState, EventsView, KeptFrom};
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
 use chronon_core::node::Answer;
 use chronon_core::types::{
@@ -43,6 +47,7 @@ use crate::workload::variant_name;
 use broken::Broken;
 pub use fate::EventFate;
 use model::Model;
+use steps::{Step, Steps};
 
 /// Oracle that checks the life cycle of events against a reference model.
 #[derive(Clone, Default)]
@@ -79,6 +84,13 @@ pub(crate) struct Compared {
     pub fate_is_true: u64,
     pub late_acks_accepted: u64,
     pub late_acks_refused: u64,
+    pub settings: u64,
+    pub refusals: u64,
+    pub leases: u64,
+    pub backoffs: u64,
+    pub retention: u64,
+    pub credits_used: u64,
+    pub polls: u64,
     fates: BTreeMap<EventFate, u64>,
 }
 
@@ -93,6 +105,7 @@ impl Compared {
 struct Ledger {
     executor: Executor<Builtin>,
     model: Model,
+    steps: Steps,
     /// The latest states, each with its op.
     states: VecDeque<(Op, EventsState)>,
     /// The outcomes of each request, with their ops. A request can have several: a retry after its
@@ -214,6 +227,9 @@ impl Oracle for EventFates {
             "PayloadKept",
             "FateIsTrue",
             "LateAckHolds",
+            "RetentionHolds",
+            "CreditUsed",
+            "SettingsHold",
         ]
     }
 
@@ -240,6 +256,13 @@ impl Oracle for EventFates {
         counts.add("PayloadKept", compared.payloads);
         counts.add("FateIsTrue", compared.fate_is_true);
         counts.add("LateAckHolds", compared.late_acks_accepted + compared.late_acks_refused);
+        counts.add("RetentionHolds", compared.retention);
+        counts.add("CreditUsed", compared.credits_used);
+        counts.add("SettingsHold", compared.settings);
+        counts.add("RefusalJustified", compared.refusals);
+        counts.add("LeaseHolds", compared.leases);
+        counts.add("BackoffHolds", compared.backoffs);
+        counts.add("QueryTimely", compared.polls);
         counts.add("ReadAsOf", compared.as_of);
     }
 
@@ -262,8 +285,8 @@ impl Oracle for EventFates {
 impl Ledger {
     fn new(init: &GroupInit) -> Self {
         let executor = Executor::new(Builtin, init.clone());
-        let (model, states, outcomes, chunks) = Default::default();
-        Self { executor, model, states, outcomes, chunks, rests: 0 }
+        let (model, steps, states, outcomes, chunks) = Default::default();
+        Self { executor, model, steps, states, outcomes, chunks, rests: 0 }
     }
 
     fn apply(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
@@ -289,6 +312,7 @@ impl Ledger {
                     continue;
                 }
                 known.push((done.op, done.outcome.clone()));
+                self.steps.command(command.body.as_slice(), &done.outcome);
                 self.model.command(index, command.body.as_slice(), &done.outcome, compared)?;
             }
         }
@@ -299,9 +323,59 @@ impl Ledger {
             }
         }
         self.check_wakeup(entry, now, compared)?;
-        self.model.note_new_ready(|question| ask(&self.executor, question), compared)?;
+        self.model.note_new_ready(compared)?;
+        self.check_step(entry, compared)?;
         self.rests += 1;
         if self.rests.is_multiple_of(AUDITED_EACH) { self.audit(compared) } else { Ok(()) }
+    }
+
+    /// Checks the change that the last executed entry made.
+    fn check_step(&mut self, entry: &Entry, compared: &mut Compared) -> Result<(), Broken> {
+        let mut states = self.states.iter().rev().map(|(_, state)| state);
+        let Some(after) = states.next() else { return Ok(()) };
+        let (before, op, now) = (states.next().unwrap_or(after), entry.op(), entry.header().timestamp());
+        let ask = |state, question| Events.query(state, question, &mut QueryContext { op });
+        let step = Step {
+            op,
+            now: now.as_nanos(),
+            wakes: entry.header().kind() == EntryKind::Wakeup,
+            is_timer_due: Events.next_wakeup(after).is_some_and(|at| at <= now),
+            ask_before: &|question| ask(before, question),
+            ask: &|question| ask(after, question),
+            is_ready: &|question| Events.is_query_ready(after, &question),
+        };
+        self.steps.entry(&step, compared)?;
+        self.steps.ids().for_each(|(topic, ids)| self.model.counted_ids(topic, ids));
+        Ok(())
+    }
+
+    /// Checks that the state asks the log to keep every payload that its listings refer to.
+    fn check_references(&self, compared: &mut Compared) -> Result<(), Broken> {
+        let oldest = Builtin.oldest_referenced_op(self.executor.state());
+        for topic in self.model.topics() {
+            let topic = || topic.clone();
+            let questions = [
+                EventsQuery::Kept { topic: topic(), group: String::new(), from: KeptFrom::Seq(0) },
+                EventsQuery::Scheduled { topic: topic(), after: None },
+                EventsQuery::Recurring { topic: topic() },
+            ];
+            let first = questions.into_iter().filter_map(|question| match ask(&self.executor, question) {
+                EventsView::Kept { rows, .. } => rows.iter().map(|row| row.stored.op).min(),
+                EventsView::Scheduled(rows) => rows.iter().map(|row| row.stored.op).min(),
+                EventsView::Recurring(rows) => rows.iter().map(|row| row.made.op).min(),
+                _ => None,
+            });
+            let Some(first) = first.min() else { continue };
+            compared.payloads += 1;
+            if oldest.is_none_or(|oldest| oldest > first) {
+                let what = format!(
+                    "expected the log to be needed from op {first}, which holds a payload of topic {}, but the state needs it from {oldest:?}",
+                    topic()
+                );
+                return Err(Broken::new("PayloadKept", what));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that a wake-up entry fires every due timer, unless it reaches the limit per entry.
@@ -313,6 +387,12 @@ impl Ledger {
         let next = Builtin.next_wakeup(self.executor.state());
         let left = next.filter(|at| *at <= now && *at > Timestamp::default());
         self.model.woken(left);
+        let reached =
+            |topic: &String| match ask(&self.executor, EventsQuery::Partition { topic: topic.clone() }) {
+                EventsView::Partition(partition) => partition.next_seq,
+                _ => 0,
+            };
+        self.model.fire(|topic| if left.is_some() { reached(topic) } else { u64::MAX });
         let Some(at) = left else { return Ok(()) };
         let became_ready = self.ready_by_the_last_entry();
         if became_ready >= u64::from(ALARMS_MAX) / 2 {
@@ -345,6 +425,7 @@ impl Ledger {
     }
 
     fn audit(&mut self, compared: &mut Compared) -> Result<(), Broken> {
+        self.check_references(compared)?;
         let executor = &self.executor;
         self.model.audit(|question| ask(executor, question), compared)?;
         let BuiltinState::Events(state) = executor.state() else { return Ok(()) };

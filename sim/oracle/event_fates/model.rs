@@ -105,7 +105,12 @@ impl Model {
                 if let Ok(BuiltinError::Events(EventsError::NotScheduled(_))) = why {
                     compared.fate(EventFate::TooLate);
                 }
-                return Ok(());
+                let is_gone =
+                    |why| matches!(why, EventsError::NotScheduled(_) | EventsError::UnknownEvent(_));
+                return match why {
+                    Ok(BuiltinError::Events(why)) if is_gone(why.clone()) => self.check_too_late(&command),
+                    _ => Ok(()),
+                };
             }
             _ => return Ok(()),
         };
@@ -113,17 +118,43 @@ impl Model {
         self.executed(index, (command, answer), None, compared)
     }
 
-    /// Learns the positions of new ready events. A broker learns of its deliveries through queries,
-    /// so no answer in the log shows them before they are settled and removed.
-    pub(super) fn note_new_ready(
-        &mut self,
-        ask: impl Fn(EventsQuery) -> EventsView,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        self.topics.iter_mut().try_for_each(|(name, topic)| {
-            let kept = |from| ask(EventsQuery::Kept { topic: name.clone(), group: String::new(), from });
-            topic.note_new_ready(kept, compared)
+    /// Makes the due events ready at a wake-up. `below` returns the position at which a topic stops,
+    /// which matters only if the wake-up reaches its limit.
+    pub(super) fn fire(&mut self, below: impl Fn(&String) -> u64) {
+        self.topics.iter_mut().for_each(|(name, topic)| topic.order.wake(self.now, below(name)));
+    }
+
+    /// Records the positions of the events that the current entry must have made ready. Every
+    /// delivery and listing is compared with them.
+    pub(super) fn note_new_ready(&mut self, compared: &mut Compared) -> Result<(), Broken> {
+        self.topics.values_mut().try_for_each(|topic| {
+            let new = topic.order.take_new();
+            new.into_iter().try_for_each(|(seq, offset)| topic.note_ready(seq, offset, compared))
         })
+    }
+
+    /// Checks that a cancel or reschedule was too late only if its event was no longer scheduled.
+    fn check_too_late(&self, command: &EventsCommand) -> Result<(), Broken> {
+        let (EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. }) =
+            command
+        else {
+            return Ok(());
+        };
+        let Some(topic) = self.topics.get(topic) else { return Ok(()) };
+        let waits =
+            |offset: &u64| topic.due.get(offset) > Some(&self.now) && !topic.cancelled.contains(offset);
+        let Some(offset) = topic.names.get(event).map(|known| known.offset).filter(waits) else {
+            return Ok(());
+        };
+        let what = format!(
+            "expected {command:?} to succeed, because event {offset} is scheduled, but it was refused"
+        );
+        Err(Broken::new("RefusalJustified", what))
+    }
+
+    /// Records the size of a topic's table of message ids.
+    pub(super) fn counted_ids(&mut self, topic: &str, ids: u64) {
+        self.topics.get_mut(topic).into_iter().for_each(|topic| topic.crowding.counted(ids));
     }
 
     /// Records a command that was rejected because its sender is not a member.
@@ -323,8 +354,7 @@ impl Model {
                     return Err(Broken::new("OwnerOnly", what));
                 }
                 topic.check_waits(offset, "cancelled")?;
-                topic.cancelled.insert(offset);
-                topic.expires.remove(&offset);
+                topic.cancel(offset);
                 compared.fate(EventFate::Cancelled);
                 Ok(())
             }
@@ -351,13 +381,14 @@ impl Model {
                     topic.check_waits(offset, "withdrawn by its recurring schedule")?;
                     // The schedule may plan the same instant again, and reuse the message id.
                     topic.names.retain(|_, known| known.offset != offset);
-                    topic.cancelled.insert(offset);
-                    topic.expires.remove(&offset);
+                    topic.cancel(offset);
                 }
                 Ok(())
             }
-            (EventsCommand::Retain { topic, below, .. }, EventsAnswer::Retained { .. }) => {
+            (EventsCommand::Retain { topic, age, bytes, below }, EventsAnswer::Retained { .. }) => {
                 let topic = self.topics.entry(topic).or_default();
+                // `RetentionHolds` checks the bounds on age and bytes.
+                let below = if age.is_some() || bytes.is_some() { Some(topic.accepted) } else { below };
                 topic.deleted_below = topic.deleted_below.max(below.unwrap_or_default());
                 Ok(())
             }
@@ -424,6 +455,10 @@ impl Model {
             ) => {
                 let known = self.topics.entry(topic).or_default().groups.entry(group).or_default();
                 known.changed(self.op, &options, is_paused, compared);
+                Ok(())
+            }
+            (EventsCommand::MakeGroup { topic, group, options }, EventsAnswer::GroupMade) => {
+                self.topics.entry(topic).or_default().groups.entry(group).or_default().exists(&options);
                 Ok(())
             }
             (EventsCommand::Seek { topic, group, .. }, EventsAnswer::Sought { seq, .. }) => {

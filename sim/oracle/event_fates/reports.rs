@@ -202,8 +202,9 @@ impl History {
             };
             for (offset, event) in self.of(event_name) {
                 let window = topic.config.dedup_window.as_nanos();
-                let is_owed =
-                    event.waits(now) || event.is_tracked && now < event.accepted_at.saturating_add(window);
+                let is_protected = now < event.accepted_at.saturating_add(window)
+                    && !topic.crowding.may_have_forgotten(&topic.config, event.accepted_at);
+                let is_owed = event.waits(now) || event.is_tracked && is_protected;
                 match named.events.iter().find(|report| report.view.offset == offset) {
                     Some(report) if event.is_tracked => {
                         compared.fate_is_true += 1;

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::events::{
-    Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, EventsView, Expires, KeptFrom,
-    MemberId, NameHash, NewEvent, PartitionView, PastName, Published, Stored, TopicConfig,
+    Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, Expires, MemberId, NameHash,
+    NewEvent, PartitionView, PastName, Published, Stored, TopicConfig,
 };
 use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;
 use super::consumers::{Consumers, check_keys, is_in_progress};
+use super::crowding::Crowding;
 use super::fate::EventFate;
 use super::pauses::Pauses;
+use super::ready_order::ReadyOrder;
 use super::sources::Sources;
 use super::times::Times;
 
@@ -32,8 +34,7 @@ pub(super) struct Topic {
     /// Offsets by ready sequence position. `seqs` is the inverse.
     pub(super) ready: BTreeMap<u64, u64>,
     pub(super) seqs: BTreeMap<u64, u64>,
-    /// The ready sequence position up to which `note_new_ready` has read.
-    noted_below: u64,
+    pub(super) order: ReadyOrder,
     pub(super) due: BTreeMap<u64, u64>,
     /// Events that were not yet due when they were accepted or last rescheduled.
     pub(super) waited: BTreeSet<u64>,
@@ -52,6 +53,7 @@ pub(super) struct Topic {
     pub(super) groups: BTreeMap<String, Consumers>,
     pub(super) pauses: Pauses,
     pub(super) sources: Sources,
+    pub(super) crowding: Crowding,
 }
 
 /// The model of the event that owns a message id.
@@ -69,11 +71,12 @@ impl Topic {
     /// or while the event is scheduled.
     pub(super) fn remembers(&self, known: &Known, now: u64) -> bool {
         let is_due = self.due.get(&known.offset).is_none_or(|due| *due <= now);
-        !self.is_over(known.accepted_at, now) || !is_due && !self.cancelled.contains(&known.offset)
+        self.is_protected(known.accepted_at, now) || !is_due && !self.cancelled.contains(&known.offset)
     }
 
     pub(super) fn is_due_at(&mut self, offset: u64, due: u64, now: u64) {
         self.due.insert(offset, due);
+        self.order.set_due(offset, due, now);
         if due > now {
             self.waited.insert(offset);
         } else {
@@ -89,6 +92,7 @@ impl Topic {
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         compared.dedup += 1;
+        self.crowding.add(&self.config, event.allow_duplicate, now);
         let known = self.names.get(&event.name).cloned();
         match result {
             Published::Accepted { offset, due_ms } => {
@@ -111,8 +115,10 @@ impl Topic {
                 if self.unsure.contains(&event.name) {
                     return Ok(());
                 }
-                let is_past =
-                    self.past.get(&NameHash::of(&event.name)).is_some_and(|(_, at)| !self.is_over(*at, now));
+                let is_past = self
+                    .past
+                    .get(&NameHash::of(&event.name))
+                    .is_some_and(|(_, at)| self.is_protected(*at, now));
                 if is_past || known.is_some_and(|known| self.remembers(&known, now)) {
                     return Err(Broken::new(
                         "DedupHolds",
@@ -125,7 +131,7 @@ impl Topic {
                 let known = Known {
                     offset: *offset,
                     accepted_at: now,
-                    key: order_key(event).to_owned(),
+                    key: ordering_key(event).to_owned(),
                     state: None,
                     seen: BTreeMap::new(),
                 };
@@ -167,6 +173,7 @@ impl Topic {
     ) -> Result<(), Broken> {
         compared.dedup += 1;
         let accepted_at = past.accepted_at.as_nanos().min(now);
+        let is_full = self.crowding.add(&self.config, false, now);
         if let Some(offset) = taken {
             if offset != self.accepted {
                 let what = format!(
@@ -182,7 +189,7 @@ impl Topic {
         let is_its = |name: &&EventName| NameHash::of(name) == past.name;
         let is_known = self.past.contains_key(&past.name)
             || self.names.keys().chain(&self.unsure).any(|name| is_its(&name));
-        if !is_known && !self.is_over(accepted_at, now) {
+        if !is_known && !is_full && !self.is_over(accepted_at, now) {
             return Err(Broken::new(
                 "DedupHolds",
                 format!(
@@ -193,6 +200,11 @@ impl Topic {
             ));
         }
         Ok(())
+    }
+
+    /// Returns true if a message id is within its window, and the table has had no reason to evict it.
+    fn is_protected(&self, accepted_at: u64, now: u64) -> bool {
+        !self.is_over(accepted_at, now) && !self.crowding.may_have_evicted(accepted_at)
     }
 
     /// Returns true if the deduplication window of an event accepted at `accepted_at` has ended.
@@ -256,7 +268,12 @@ impl Topic {
         Ok(())
     }
 
-    fn note_ready(&mut self, seq: u64, offset: u64, compared: &mut Compared) -> Result<(), Broken> {
+    pub(super) fn note_ready(
+        &mut self,
+        seq: u64,
+        offset: u64,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
         compared.fire_once += 1;
         let is_news = !self.ready.contains_key(&seq);
         let (of_seq, of_offset) =
@@ -279,15 +296,11 @@ impl Topic {
         Ok(())
     }
 
-    /// Records the positions of the events that have become ready since the last call.
-    pub(super) fn note_new_ready(
-        &mut self,
-        ask: impl Fn(KeptFrom) -> EventsView,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        let EventsView::Kept { rows, .. } = ask(KeptFrom::Seq(self.noted_below)) else { return Ok(()) };
-        self.noted_below = rows.last().map_or(self.noted_below, |row| row.seq + 1);
-        rows.iter().try_for_each(|row| self.note_ready(row.seq, row.offset, compared))
+    /// Records that a scheduled event was cancelled or withdrawn.
+    pub(super) fn cancel(&mut self, offset: u64) {
+        self.cancelled.insert(offset);
+        self.expires.remove(&offset);
+        self.order.remove(offset);
     }
 
     /// Checks that scheduled events become ready in order of due time, then of offset.
@@ -386,71 +399,6 @@ impl Topic {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Checks that the retained events are listed in ready order, and that lookups by time and by
-    /// position agree.
-    pub(super) fn audit_kept(
-        &mut self,
-        ask: impl Fn(KeptFrom) -> EventsView,
-        partition: &PartitionView,
-        compared: &mut Compared,
-    ) -> Result<(), Broken> {
-        let broken = |what| Err(Broken::new("KeptInOrder", what));
-        let EventsView::Kept { rows, .. } = ask(KeptFrom::Seq(0)) else {
-            return broken("expected a list of retained events, but the query returned none".to_owned());
-        };
-        compared.kept += 1;
-        for row in &rows {
-            self.note_ready(row.seq, row.offset, compared)?;
-            let due = self.due.get(&row.offset).copied().unwrap_or(u64::MAX);
-            let stored = self.carried.get(&row.seq).or_else(|| self.stored.get(&row.offset));
-            if stored != Some(&row.stored) {
-                return broken(format!(
-                    "expected retained event {} at log position {stored:?}, but it is listed at {:?}",
-                    row.offset, row.stored
-                ));
-            }
-            if row.at.as_nanos() < due {
-                return broken(format!(
-                    "expected event {} to wait until its due time {due}, but it is listed as ready since {}",
-                    row.offset, row.at
-                ));
-            }
-        }
-        if let Some(pair) = rows.windows(2).find(|pair| pair[0].seq >= pair[1].seq || pair[0].at > pair[1].at)
-        {
-            return broken(format!(
-                "expected retained events in the order in which they became ready, but position {} \
-                 (ready at {}) is listed before position {} (ready at {})",
-                pair[0].seq, pair[0].at, pair[1].seq, pair[1].at
-            ));
-        }
-        if rows.first().is_some_and(|row| row.seq != partition.first_seq) {
-            return broken(format!(
-                "expected the oldest retained event at the reported position {}, but the list starts at \
-                 position {}",
-                partition.first_seq, rows[0].seq
-            ));
-        }
-        let Some(middle) = rows.get(rows.len() / 2) else { return Ok(()) };
-        let EventsView::Kept { rows: found, .. } = ask(KeptFrom::Time(middle.at)) else {
-            return broken(
-                "expected a list of the events retained since a given time, but the query returned none"
-                    .to_owned(),
-            );
-        };
-        let since = rows.iter().find(|row| row.at >= middle.at);
-        if found.first() != since {
-            return broken(format!(
-                "expected the events retained since time {} to start at position {:?}, but they start at \
-                 position {:?}",
-                middle.at,
-                since.map(|row| row.seq),
-                found.first().map(|row| row.seq)
-            ));
-        }
-        Ok(())
     }
 
     pub(super) fn check_waits(&self, offset: u64, what: &str) -> Result<(), Broken> {
@@ -679,10 +627,10 @@ pub(super) fn nanos(due_ms: i64) -> u64 {
     u64::try_from(due_ms).unwrap_or_default().saturating_mul(NANOS_PER_MS)
 }
 
-const NANOS_PER_MS: u64 = 1_000_000;
-
-/// Returns the key that orders an event: its ordering key, or else its partition key or message id.
-fn order_key(event: &NewEvent) -> &str {
+/// Returns an event's ordering key, which defaults to its partition key and then to its message id.
+pub(super) fn ordering_key(event: &NewEvent) -> &str {
     let keys = [&event.ordering_key, &event.name.partition_key];
     keys.into_iter().find(|key| !key.is_empty()).unwrap_or(&event.name.message_id)
 }
+
+const NANOS_PER_MS: u64 = 1_000_000;

@@ -16,9 +16,10 @@ use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::kernel::{
     Attempt, AttemptResult, DeadPage, DeadRow, FencingToken, Outcome, Place, Report, SideEffectId,
 };
-use chronon_core::node::{Answer, Effect, NodeStatus, Role, WorkAnswer};
+use chronon_core::node::{Answer, Effect, Limits, NodeStatus, Role, WorkAnswer};
 use chronon_core::types::{Blob, GroupId, GroupInit, Hash, NodeId, Op};
 
+use super::attempts::truncated;
 use super::effect_history::{EffectHistories, Transition};
 use crate::env::sink::Verdict;
 use crate::oracle::summary;
@@ -29,6 +30,7 @@ use crate::time::WorldTime;
 #[derive(Clone, Debug, Default)]
 pub struct SideEffects {
     groups: BTreeMap<GroupId, GroupModel>,
+    limits: Limits,
     boots: BTreeMap<NodeId, u64>,
     /// Pending queries for the status of a letter.
     asked: BTreeMap<u64, SideEffectId>,
@@ -83,7 +85,8 @@ struct Seen {
 impl Oracle for SideEffects {
     fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         match seen {
-            Observed::Begin { groups, .. } => {
+            Observed::Begin { groups, limits, .. } => {
+                self.limits = **limits;
                 self.groups = groups.iter().map(|init| (init.group, GroupModel::new(init))).collect();
             }
             Observed::Start { node, boot } => {
@@ -124,7 +127,8 @@ impl Oracle for SideEffects {
             }
             Observed::Recorded { node, group, op, attempt, result } => {
                 let Some(model) = self.groups.get(group) else { return };
-                let judged = model.recorded(*op, attempt, result, &mut self.compared);
+                let judged =
+                    model.recorded(*op, attempt, &truncated(result, &self.limits), &mut self.compared);
                 found.extend(judged.err().map(|broken| broken.at(*node).of(*group)));
             }
             Observed::Executed { node, group, attempt, verdict } => {

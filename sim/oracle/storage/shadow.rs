@@ -71,6 +71,8 @@ pub(in crate::oracle) struct DiskShadow {
     last_ordinal: u64,
     durable_ordinal: u64,
     logs: SmallMap<GroupId, DurableLog>,
+    /// True if the next crash ends only the process.
+    pub keeps_cache: bool,
     pub compared: Compared,
 }
 
@@ -436,18 +438,23 @@ impl DiskShadow {
     }
 
     /// Records a crash that left `disk` behind. The pending flushes before the first damaged one
-    /// become durable. Recovery never reads the rest.
+    /// become durable, or stay pending if the disk keeps its cache. Recovery never reads the rest.
     pub(in crate::oracle) fn crash(
         &mut self,
         disk: &DiskImage,
         broken: &mut Vec<Broken>,
         became: &mut impl FnMut(&Record),
     ) {
+        let keeps_cache = std::mem::take(&mut self.keeps_cache);
         for pending in std::mem::take(&mut self.pending) {
             let Pending { file, offset, ref data, ref flush, .. } = pending;
             let found = disk.read(file, offset, data.len());
             if !found.is_some_and(|found| flush.is_in(&found, data)) {
                 break;
+            }
+            if keeps_cache {
+                self.pending.push_back(pending);
+                continue;
             }
             self.reached(&pending);
             self.fold(flush, broken, became);
@@ -455,9 +462,10 @@ impl DiskShadow {
         self.barriers.clear();
         self.writes.clear();
         self.has_failed = false;
-        self.last = None;
+        self.last = self.pending.back().map(|pending| (pending.flush.number, pending.flush.hash));
         // The ordinals of the lost records may be reused.
-        self.last_ordinal = self.durable_ordinal;
+        let cached = self.pending.iter().flat_map(|pending| &pending.flush.records);
+        self.last_ordinal = cached.map(|record| record.ordinal).fold(self.durable_ordinal, u64::max);
     }
 
     /// Records the end offset of a flush that became durable.

@@ -205,7 +205,7 @@ pub(crate) fn setup(config: &Setup) -> String {
         "{}; clients {}; {} planned",
         groups.join("; "),
         clients.join(", "),
-        plural(config.plan.len(), "fault")
+        plural(config.fault_count(), "fault")
     )
 }
 
@@ -219,6 +219,9 @@ fn plan_story(config: &Setup, report: &Report) -> Vec<Told> {
         let why = idle.map_or_else(String::new, |idle| format!(": {}", idle.why));
         let what = format!("change: {} of group {}{why}", change.what, change.group);
         story.push(planned(change.at, Some(change.group), what));
+    }
+    for fault in config.staged.iter().filter(|fault| fault.at <= end) {
+        story.push(planned(fault.at, None, format!("fault: {}", fault.what)));
     }
     let deviations: BTreeMap<usize, &Deviation> =
         report.deviations.iter().map(|deviation| (deviation.place, deviation)).collect();

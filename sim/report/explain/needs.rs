@@ -99,6 +99,10 @@ fn without_each(config: &Setup) -> Vec<(String, Setup)> {
         let what = format!("the fault at {}: {}", fault.at, describe(&fault.what, config));
         tries.push((what, config.with_faults(|other| other != place)));
     }
+    for (place, fault) in (config.plan.len()..).zip(&config.staged) {
+        let what = format!("the fault at {}: {}", fault.at, fault.what);
+        tries.push((what, config.with_faults(|other| other != place)));
+    }
     for client in config.client_ids() {
         tries.extend(config.without_client(client).map(|smaller| (format!("client {client}"), smaller)));
     }
@@ -117,5 +121,7 @@ fn without_each(config: &Setup) -> Vec<(String, Setup)> {
     quiet("random message duplication", |config| config.net.duplicate_ppm = 0);
     quiet("clock drift and offsets", |config| config.clocks = Default::default());
     quiet("repeated client requests", |config| config.clients.repeat_ppm = 0);
+    quiet("the habits of clients, workers and sinks", |config| config.habits = Default::default());
+    quiet("the settings of topics", |config| config.topics = Default::default());
     tries
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::bands::BandKind;
 use super::columns::{Column, Columns};
 use super::recorder::Record;
+use crate::broker::history::Journeys;
 use crate::config::Setup;
 use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
@@ -28,6 +29,7 @@ pub(super) struct Facts<'a> {
     /// Number of node steps before the first one in the report.
     pub(super) left_out: u64,
     pub(super) story: &'a [Told],
+    pub(super) journeys: &'a Journeys,
     pub(super) columns: Vec<Column>,
 }
 
@@ -65,8 +67,21 @@ impl Facts<'_> {
             "faults": faults.map(|(_, fault)| self.fault(fault)).collect::<Vec<_>>(),
             "story": story.collect::<Vec<_>>(),
             "story_left_out": story_left_out,
+            "events": self.events(),
             "columns": self.columns,
         })
+    }
+
+    /// Lists the steps of each event that went through a broker.
+    fn events(&self) -> Vec<Value> {
+        let events = self.journeys.all.iter().map(|journey| {
+            let steps = journey.steps.iter().map(|step| {
+                let (group, op) = step.entry.map(|(group, op)| (group.get(), op.get())).unzip();
+                json!({ "at": step.at.as_nanos(), "what": step.what, "group": group, "op": op })
+            });
+            json!({ "name": journey.label, "steps": steps.collect::<Vec<_>>() })
+        });
+        events.collect()
     }
 
     /// Describes the failure, with its node and group if they are known.

@@ -7,7 +7,8 @@
 //!
 //! The page stores numbers in columns and finds the visible range by binary search. It decompresses
 //! step texts on demand. Runs without a report pay nothing for this. A run with a report executes
-//! twice: the report keeps only the last steps, and the first pass counts them.
+//! twice: the report keeps only the last steps, and the first pass counts them. That pass also
+//! yields the steps of the events that the brokers' users saw.
 
 mod abridged;
 mod bands;
@@ -17,9 +18,11 @@ mod recorder;
 mod tape;
 
 use std::sync::mpsc;
+use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
 
+use crate::broker::history::Journeys;
 use crate::config::{Setup, WorldConfig};
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
@@ -34,6 +37,7 @@ pub struct Picture {
     recorder: Recorder,
     told: mpsc::Receiver<Told>,
     left_out: u64,
+    journeys: Journeys,
 }
 
 /// Like [`watch_setup`], for a configuration without later settings.
@@ -65,20 +69,23 @@ where
     W: Workload<A>,
 {
     let config: Setup = config.into();
-    let steps = simulation.run_setup(config.clone(), None).steps;
+    let (steps, journeys) = match simulation.begin(config.clone(), Vec::new(), false) {
+        Ok(mut world) => (world.run_while(Instant::now(), &mut None, |_| true).steps, world.journeys()),
+        Err(report) => (report.steps, Journeys::default()),
+    };
     let left_out = steps.saturating_sub(steps_max);
     let (listener, told) = mpsc::channel();
     let recorder = Recorder::new(&config, left_out);
     let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener)) as _];
     let report = simulation.run_beside_setup(config.clone(), watchers, None);
-    (report, Picture { config, recorder, told, left_out })
+    (report, Picture { config, recorder, told, left_out, journeys })
 }
 
 impl Picture {
     /// Renders the HTML report. `name` is its title, `replay` the command that repeats the run, and
     /// `no_return` the point of no return, if known.
     pub fn page(self, name: &str, replay: &str, report: &Report, no_return: Option<&NoReturn>) -> String {
-        let Self { config, recorder, told, left_out } = self;
+        let Self { config, recorder, told, left_out, journeys } = self;
         let mut record = recorder.record();
         record.bands.finish(report.simulated.as_nanos());
         let story = story_of(&config, told, report);
@@ -92,6 +99,7 @@ impl Picture {
             record: &record,
             left_out,
             story: &story,
+            journeys: &journeys,
             columns,
         };
         // Escape `<`, so that no string can close the surrounding script element.

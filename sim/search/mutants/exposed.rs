@@ -104,7 +104,9 @@ fn is_removable(fault: &str) -> bool {
 
 /// Removes one kind of fault from a run. Returns `None` if the run has no such fault.
 fn without(config: &Setup, fault: &str) -> Option<Setup> {
-    let mut less = config.with_faults(|place| !is_named(&config.plan[place].what, fault));
+    let mut less = config.clone();
+    less.plan.retain(|other| !is_named(&other.what, fault));
+    less.staged.retain(|other| other.what.word() != fault);
     match fault {
         // Constant background loss and duplication count as the same kind of fault.
         "lossy" => less.net.loss_ppm = 0,

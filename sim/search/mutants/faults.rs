@@ -23,10 +23,10 @@ fn map_kind(fault: &str, rename: fn(&str) -> &str) -> String {
 
 /// Returns every fault name, spelled as in results.
 pub(super) fn faults() -> impl Iterator<Item = String> {
-    let kinds = FaultKind::WORDS.map(|(word, _)| word.to_owned());
+    let kinds = crate::faults::words().map(|(word, _)| word.to_owned());
     let rot = Damage::WORDS.map(|(_, how)| format!("rot {how}"));
     let misreads = Misread::WORDS.map(|(_, gives)| format!("misread {gives}"));
-    kinds.into_iter().chain(rot).chain(misreads)
+    kinds.chain(rot).chain(misreads)
 }
 
 pub(super) fn is_named(fault: &FaultKind, name: &str) -> bool {

@@ -7,7 +7,8 @@
 //! fn quorum(n: u32) -> u32 { match crate::planted() { 7 => { n / 2 } _ => { n / 2 + 1 } } }
 //! ```
 //!
-//! A mutant that changes anything other than function bodies in the core is built separately.
+//! A mutant that changes anything other than function bodies in the core or the broker is built
+//! separately.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +24,7 @@ pub(super) const MUTANT_VARIABLE: &str = "CHRONON_MUTANT";
 /// File contents by path in the source tree.
 pub(super) type Texts = BTreeMap<String, String>;
 
-/// The core's source with several mutants compiled in.
+/// The source with several mutants compiled in.
 #[derive(Debug, Default)]
 pub(super) struct Schemata {
     /// The included mutants. A mutant's index is its `match` arm.
@@ -57,12 +58,15 @@ impl Schemata {
         if schemata.names.is_empty() {
             return Ok(schemata);
         }
-        files.entry(CRATE_ROOT.to_owned()).or_default();
+        let roots: Vec<String> = files.keys().filter_map(|file| crate_root(file)).collect();
+        for root in &roots {
+            files.entry(root.clone()).or_default();
+        }
         for (file, variants) in files {
             let source = fs::read_to_string(root.join(&file)).map_err(|error| format!("{file}: {error}"))?;
             let mut text =
                 with_variants(&source, &variants).ok_or_else(|| format!("{file} is not valid Rust"))?;
-            if file == CRATE_ROOT {
+            if roots.contains(&file) {
                 text.push_str(&chooser(&numbers));
             }
             schemata.texts.insert(file, text);
@@ -78,7 +82,7 @@ impl Schemata {
     /// their combined text, so their build output can be reused.
     pub(super) fn standalone_texts(&self, root: &Path, mutant: &Mutant) -> Result<Texts, String> {
         let own = mutant.planted(root)?;
-        let keeps_chooser = own.iter().all(|(file, _)| file != CRATE_ROOT);
+        let keeps_chooser = own.iter().all(|(file, _)| crate_root(file).as_ref() != Some(file));
         let mut texts = if keeps_chooser { self.texts.clone() } else { Texts::new() };
         texts.extend(own);
         Ok(texts)
@@ -92,7 +96,7 @@ fn variants(root: &Path, mutant: &Mutant, number: usize) -> Option<Vec<(String, 
     for (file, planted) in mutant.planted(root).ok()? {
         let before = Functions::of(&fs::read_to_string(root.join(&file)).ok()?)?;
         let after = Functions::of(&planted)?;
-        if !file.starts_with(CORE) || before.between != after.between {
+        if crate_root(&file).is_none() || before.between != after.between {
             return None;
         }
         let pairs = before.bodies.iter().zip(after.bodies).enumerate();
@@ -152,15 +156,21 @@ fn any_iterator<'a, T>(items: impl Iterator<Item = T> + 'a) -> std::boxed::Box<d
     )
 }
 
-const CORE: &str = "src/core/";
-const CRATE_ROOT: &str = "src/core/lib.rs";
+/// Returns the root file of the crate that has `file`, if its mutants can be combined.
+fn crate_root(file: &str) -> Option<String> {
+    CRATES.iter().find(|folder| file.starts_with(*folder)).map(|folder| format!("{folder}lib.rs"))
+}
+
+const CRATES: [&str; 2] = ["src/core/", "src/broker/"];
 
 #[cfg(test)]
 mod tests {
     use std::fs;
     use std::process::Command;
 
-    use super::{CORE, CRATE_ROOT, MUTANT_VARIABLE, Mutant, Schemata};
+    use super::{MUTANT_VARIABLE, Mutant, Schemata};
+
+    const CRATE_ROOT: &str = "src/broker/lib.rs";
 
     const PROGRAM: &str = r#"
 const BASE: u32 = 10;
@@ -184,7 +194,9 @@ fn main() {
     fn one_binary_behaves_as_the_selected_mutant_or_the_original() {
         let root = tempfile::tempdir().expect("a folder");
         let (root, source) = (root.path(), root.path().join(CRATE_ROOT));
-        fs::create_dir_all(root.join(CORE)).and_then(|()| fs::write(&source, PROGRAM)).expect("a tree");
+        fs::create_dir_all(root.join("src/broker"))
+            .and_then(|()| fs::write(&source, PROGRAM))
+            .expect("a tree");
         let edits = [
             ("short", " + 1", ""),
             ("constant", "= 10", "= 11"),

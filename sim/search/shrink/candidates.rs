@@ -1,21 +1,30 @@
 //! Generators of smaller runs for the shrinker to try. Each returns its smallest candidate first.
 
 use crate::config::{Asks, BrokerSetup, ClientModel, Setup};
+use crate::faults::staged::Staged;
 use crate::scenario::quiet_config;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// Returns runs whose fault phase ends at the failure, or right after the last fault starts.
 pub(super) fn ends_at(config: &Setup, at: WorldTime) -> Vec<Setup> {
-    let mut ended = config.with_faults(|place| config.plan[place].at <= at);
+    let mut ended = config.clone();
+    ended.plan.retain(|fault| fault.at <= at);
+    ended.staged.retain(|fault| fault.at <= at);
     let after = round_up(at.as_nanos() + 1);
     ended.changes.retain(|change| change.at <= at);
     end_by(&mut ended, after);
     // For a failure in the healing phase: start healing as soon as the last fault has begun.
-    let last = config.plan.last().map_or(0, |fault| fault.at.as_nanos());
+    let last = last_start(config);
     let mut healed = config.clone();
     end_by(&mut healed, round_up(last + 1));
     healed.operations_min = 0;
     vec![healed, ended]
+}
+
+/// Returns the start time of the last fault, in nanoseconds.
+fn last_start(config: &Setup) -> u64 {
+    let (timed, staged) = (config.plan.last(), config.staged.last());
+    timed.map(|fault| fault.at).max(staged.map(|fault| fault.at)).map_or(0, WorldTime::as_nanos)
 }
 
 /// Ends the fault phase by `ns`, and moves later changes before that end, as scenario files
@@ -26,6 +35,10 @@ fn end_by(config: &mut Setup, ns: u64) {
     config.changes.iter_mut().for_each(|change| change.at = change.at.min(last));
     let publishes = config.broker.iter_mut().flat_map(|broker| &mut broker.publishes);
     publishes.for_each(|publish| publish.at = publish.at.min(last));
+    config.staged.retain(|fault| match fault.what {
+        Staged::Rerun { after_ns, .. } => fault.at.as_nanos() + after_ns <= config.world.faults_ns,
+        _ => true,
+    });
 }
 
 /// Returns runs with a single group, and then runs with one group removed.
@@ -84,7 +97,7 @@ type Reset = fn(&Setup) -> Setup;
 
 /// Returns the simplifications that change `config`. Each resets a setting or rounds its numbers.
 pub(super) fn resets(config: &Setup) -> Vec<Reset> {
-    let all: [Reset; 37] = [
+    let all: &[Reset] = &[
         |config| with(config, |own, _| own.broker = None),
         |config| with_brokers(config, |own| own.tuning = 0),
         |config| with_brokers(config, |own| own.publish_every_ns = 0),
@@ -99,6 +112,10 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with_brokers(config, |own| own.webhook_fail_ppm = 0),
         |config| with_brokers(config, |own| own.operator_every_ns = 0),
         |config| with_brokers(config, |own| own.restore = false),
+        |config| with_brokers(config, |own| own.edits = false),
+        |config| with_brokers(config, |own| own.drain_every_ns = 0),
+        |config| with_brokers(config, |own| own.outage_every_ns = 0),
+        |config| with_brokers(config, |own| own.remove_node = false),
         |config| with(config, |own, _| own.forks.clear()),
         |config| with(config, |own, usual| own.net = usual.net),
         |config| with(config, |own, _| own.net.loss_ppm = 0),
@@ -107,6 +124,11 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with(config, |own, usual| own.sinks = usual.sinks),
         |config| with(config, |own, usual| own.operator = usual.operator),
         |config| with(config, |own, usual| own.events = usual.events),
+        |config| with(config, |own, usual| own.topics = usual.topics),
+        |config| with(config, |own, usual| own.habits = usual.habits),
+        |config| with(config, |own, _| own.habits.restart_ppm = 0),
+        |config| with(config, |own, _| own.habits.stray_ppm = 0),
+        |config| with(config, |own, _| own.habits.unusual_ppm = 0),
         |config| {
             with(config, |own, usual| {
                 (own.sinks.fail_ppm, own.sinks.down_ppm) = (usual.sinks.fail_ppm, usual.sinks.down_ppm)
@@ -141,7 +163,7 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
             })
         },
     ];
-    all.into_iter().filter(|usual| usual(config) != *config).collect()
+    all.iter().copied().filter(|usual| usual(config) != *config).collect()
 }
 
 fn with(config: &Setup, change: impl Fn(&mut Setup, &Setup)) -> Setup {
@@ -208,7 +230,11 @@ fn sooner(config: &Setup, place: usize, by: u64) -> Setup {
     for fault in &mut changed.plan[place..] {
         fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);
     }
-    let last = changed.plan.last().map_or(0, |fault| fault.at.as_nanos());
+    for fault in changed.staged.iter_mut().filter(|fault| fault.at >= config.plan[place].at) {
+        fault.at = WorldTime::from_nanos(fault.at.as_nanos() - by);
+    }
+    changed.staged.sort_by_key(|fault| fault.at);
+    let last = last_start(&changed);
     end_by(&mut changed, config.faults_ns.saturating_sub(by).max(last + 1));
     changed
 }

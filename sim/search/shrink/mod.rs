@@ -70,7 +70,7 @@ impl Size {
     pub fn of_setup(config: impl Into<Setup>) -> Self {
         let config: Setup = config.into();
         Self {
-            faults: config.plan.len(),
+            faults: config.fault_count(),
             nodes: config.nodes.len(),
             groups: config.groups.len(),
             clients: config.client_ids().len(),
@@ -171,10 +171,10 @@ impl Search<'_> {
     /// Removes ever smaller slices of the plan. This is ddmin with complements only, because a
     /// failure that needs several faults rarely survives in a single slice.
     fn drop_faults(&mut self) -> bool {
-        let before = self.config.plan.len();
+        let before = self.config.fault_count();
         let mut parts = 1;
-        while !self.config.plan.is_empty() {
-            let faults = self.config.plan.len();
+        while self.config.fault_count() > 0 {
+            let faults = self.config.fault_count();
             let part = faults.div_ceil(parts);
             let without =
                 |first: usize| self.config.with_faults(|place| place < first || place >= first + part);
@@ -186,13 +186,13 @@ impl Search<'_> {
                 parts = (parts * 2).min(faults);
             }
         }
-        self.config.plan.len() < before
+        self.config.fault_count() < before
     }
 
     fn weaken_faults(&mut self) -> bool {
         let mut smaller = false;
         let mut place = 0;
-        while place < self.config.plan.len() {
+        while place < self.config.fault_count() {
             // A weaker fault may be weakened again.
             while self.adopt_first_failing(weaken::weaker(&self.config, place)) {
                 smaller = true;

@@ -9,7 +9,9 @@ use crate::units::show_span;
 
 /// Returns runs in which the fault at index `place` is weaker, the weakest first.
 pub(super) fn weaker(config: &Setup, place: usize) -> Vec<Setup> {
-    let what = &config.plan[place].what;
+    let Some(what) = config.plan.get(place).map(|fault| &fault.what) else {
+        return shorter_staged(config, place - config.plan.len());
+    };
     let mut kinds = simpler(config, what);
     kinds.extend(on_fewer_links(what));
     kinds.extend(shorter(what));
@@ -21,6 +23,17 @@ pub(super) fn weaker(config: &Setup, place: usize) -> Vec<Setup> {
     let mut tries: Vec<Setup> = kinds.into_iter().map(replaced).collect();
     tries.extend(at_round_moments(config, place));
     tries
+}
+
+/// Returns runs in which the staged fault at index `place` has a shorter round duration.
+fn shorter_staged(config: &Setup, place: usize) -> Vec<Setup> {
+    let mut what = config.staged[place].what;
+    let set = |ns| {
+        let mut changed = config.clone();
+        *changed.staged[place].what.span_mut() = ns;
+        changed
+    };
+    spans_below(*what.span_mut()).map(set).collect()
 }
 
 /// Returns simpler faults: one crash for a power loss, a plain or earlier crash for a crash at a

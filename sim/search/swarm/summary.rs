@@ -7,7 +7,7 @@ use chronon_core::types::Mark;
 
 use super::record::Record;
 use crate::config::OPERATIONS_MIN;
-use crate::oracle::Counts;
+use crate::oracle::{Counts, GIVEN_UP};
 use crate::record::marks::MarkTally;
 use crate::record::tally::Tally;
 use crate::run::{CauseKey, NOTHING_COMPARED, gravest, gravity};
@@ -27,6 +27,8 @@ pub struct Summary {
     nodes: Vec<u64>,
     tally: Tally,
     counts: Counts,
+    /// Number of runs in which each invariant compared something.
+    comparing: BTreeMap<String, u64>,
     marks: MarkTally,
     /// A description of the planned shards or seeds that have no results.
     pub(super) missing: Option<String>,
@@ -54,6 +56,9 @@ impl Summary {
         self.nodes.push(u64::from(record.nodes));
         self.tally.merge(&record.tally);
         self.counts.merge(&record.compared);
+        for (invariant, count) in record.compared.iter().filter(|(invariant, _)| *invariant != GIVEN_UP) {
+            *self.comparing.entry(invariant.to_owned()).or_default() += u64::from(count > 0);
+        }
         self.marks.add(&record.marks);
         self.add_failure(record)
     }
@@ -104,6 +109,19 @@ impl Summary {
         &self.marks
     }
 
+    /// Returns each invariant with the share of runs in which it compared something, lowest first.
+    fn shares(&self) -> Vec<(&str, f64)> {
+        let mut comparing: Vec<_> = self.comparing.iter().collect();
+        comparing.sort_by_key(|(_, runs)| **runs);
+        comparing.into_iter().map(|(name, runs)| (name.as_str(), *runs as f64 / self.runs as f64)).collect()
+    }
+
+    /// Lists the `most` lowest shares in percent.
+    fn listed_shares(&self, most: usize) -> String {
+        let shares = self.shares().into_iter().take(most);
+        shares.map(|(name, share)| format!(" {name} {:.0}%", share * 100.0)).collect()
+    }
+
     /// Returns the causes by descending severity, and then by descending frequency.
     pub(super) fn causes(&self) -> Vec<(&CauseKey, &Failures)> {
         let mut causes: Vec<_> = self.failures.iter().collect();
@@ -121,6 +139,8 @@ impl Summary {
             self.causes().into_iter().map(|(key, failures)| failures.to_json(key)).collect();
         let compared: serde_json::Map<_, _> =
             self.counts.iter().map(|(name, count)| (name.to_owned(), count.into())).collect();
+        let shares: serde_json::Map<_, _> =
+            self.shares().into_iter().map(|(name, share)| (name.to_owned(), share.into())).collect();
         serde_json::json!({
             "type": "summary",
             "runs": self.runs,
@@ -140,6 +160,7 @@ impl Summary {
             "attempts": &self.tally.attempts,
             "fates": &self.tally.fates,
             "compared": compared,
+            "compared_share": shares,
             "marks": self.marks.to_json(),
             "failures": failures,
         })
@@ -199,6 +220,7 @@ impl fmt::Display for Summary {
              stall or a halt that reports the loss ({halts} halts)"
         )?;
         writeln!(f, "compared:{}", listed(self.counts.iter()))?;
+        writeln!(f, "share of seeds that compared:{}", self.listed_shares(usize::MAX))?;
         writeln!(f, "{}", self.marks)?;
         self.write_verdict(f)
     }
@@ -217,9 +239,10 @@ impl Summary {
             let invariants = self.counts.iter().filter(|(_, count)| *count > 0).count();
             writeln!(
                 f,
-                "checked: {} of {}",
+                "checked: {} of {}; in the fewest seeds:{}",
                 plural(self.counts.total(), "comparison"),
-                plural(invariants, "invariant")
+                plural(invariants, "invariant"),
+                self.listed_shares(SHARES_SHOWN)
             )?;
             let (all, never) = (Mark::ALL.len(), self.marks.never_reached().count());
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
@@ -301,6 +324,8 @@ fn spread_of(values: &[u64]) -> [u64; 3] {
     }
 }
 
+/// Number of invariants whose share the short summary shows.
+const SHARES_SHOWN: usize = 3;
 /// Maximum number of seeds listed per cause.
 const SEEDS_SHOWN_MAX: usize = 8;
 

@@ -300,3 +300,12 @@ fn merge_skips_the_lost_and_found_of_a_volume_and_no_other_directory() {
     write(&lost, &header(Some(2), None), &[record(2, "b", None)]);
     assert_eq!(merge(&[&shard, &lost]).expect("results").covered.count(), 2, "results are never skipped");
 }
+
+#[test]
+fn the_summary_has_the_share_of_seeds_in_which_each_invariant_compared_something() {
+    let mut records = [1, 2, 3, 4].map(|seed| record(seed, "aa", None));
+    records[0].compared.add("KeyOrder", 9);
+    records[1].compared.add("KeyOrder", 0);
+    let text = summary(&records).to_string();
+    assert!(text.contains("share of seeds that compared: KeyOrder 25% StateSafety 100%"), "{text}");
+}

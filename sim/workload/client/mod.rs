@@ -16,7 +16,7 @@ use chronon_core::types::{Blob, ClientId, GroupId, GroupInit, NodeId, RequestNum
 
 use bytes::Bytes;
 
-use crate::config::{Asks, ClientModel};
+use crate::config::{Asks, ClientModel, Habits};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, WorldTime};
 use crate::workload::Asking;
@@ -31,6 +31,7 @@ pub struct Session {
     /// The time at which to call [`Session::wake`], or `None` if nothing is due.
     pub wake_at: Option<WorldTime>,
     randomness: Randomness,
+    habits: Habits,
     life: u32,
     id: ClientId,
     session: Option<SessionId>,
@@ -135,6 +136,7 @@ impl Session {
             group,
             wake_at: None,
             randomness,
+            habits: Habits::default(),
             life: 0,
             id: ClientId::new(0),
             session: None,
@@ -151,6 +153,31 @@ impl Session {
         session.target = draw.below(session.hosts.len() as u64) as usize;
         session.wake_at = Some(WorldTime::ZERO.after(draw.below(model.think_ns.min(1000 * MILLISECOND) + 1)));
         session
+    }
+
+    /// Returns the new session with these habits.
+    pub(crate) fn with_habits(mut self, habits: Habits) -> Self {
+        (self.habits, self.life) = (habits, 0);
+        self.take_new_id();
+        self
+    }
+
+    /// Sometimes returns a command to send along with the pending one, which no session may
+    /// execute: one of an unknown client, at the size limit or above it, or one far out of order.
+    pub(crate) fn stray(&self, command_bytes_max: u32) -> Option<Command> {
+        let Activity::Asking(Open { command, attempts, .. }) = &self.activity else { return None };
+        if self.habits.stray_ppm == 0 || self.plan != Plan::GoOn || self.session.is_none() {
+            return None;
+        }
+        let mut draw = self.draw(&[STRAY, u64::from(*attempts)]);
+        draw.chance(self.habits.stray_ppm).then(|| match draw.below(3) {
+            2 => Command { number: RequestNumber::new(self.number + STRAY_AHEAD), ..command.clone() },
+            excess => Command {
+                client: ClientId::new(u128::from(draw.word()) << 64 | u128::from(draw.word())),
+                body: Blob::from(vec![0x3c; command_bytes_max as usize + excess as usize]),
+                ..command.clone()
+            },
+        })
     }
 
     /// Takes all further draws from `randomness`.
@@ -256,6 +283,10 @@ impl Session {
                     if let Some(last) = self.repeats_last(model) {
                         self.repeat(last, now);
                     } else if self.plan == Plan::GoOn && self.asked >= model.requests_max {
+                        return None;
+                    } else if self.restarts() {
+                        // The caller reports notes under the current life, so the new one starts later.
+                        self.abandon(now, notes);
                         return None;
                     } else {
                         self.invoke(now, operations, body, notes);
@@ -369,6 +400,12 @@ impl Session {
             Activity::Asking(Open { operation, command, attempts: 0, since: now, first: Some(answer) });
     }
 
+    /// Returns true if the client restarts before its next request.
+    fn restarts(&self) -> bool {
+        let may_restart = self.habits.restart_ppm > 0 && self.plan == Plan::GoOn && self.session.is_some();
+        may_restart && self.draw(&[RESTART]).chance(self.habits.restart_ppm)
+    }
+
     /// Returns the last request if the draw decides to repeat it.
     fn repeats_last(&mut self, model: &ClientModel) -> Option<Settled> {
         let repeats = self.plan == Plan::GoOn && self.draw(&[REPEAT]).chance(model.repeat_ppm);
@@ -400,7 +437,13 @@ impl Session {
     fn take_new_id(&mut self) {
         self.life += 1;
         let mut draw = self.draw(&[NAME]);
-        self.id = ClientId::new(u128::from(draw.word()) << 64 | u128::from(draw.word()));
+        let (high, low) = if self.habits.pooled_ids {
+            let client = u64::from(self.asks.client);
+            (1 + client % 2, u64::from(self.life) << 32 | (client / 2))
+        } else {
+            (draw.word(), draw.word())
+        };
+        self.id = ClientId::new(u128::from(high) << 64 | u128::from(low));
         self.session = None;
         self.number = 0;
         self.last = None;
@@ -420,6 +463,10 @@ const BODY: u64 = 3;
 const REPEAT: u64 = 4;
 const RESEND: u64 = 5;
 const THINK: u64 = 6;
+const STRAY: u64 = 7;
+const RESTART: u64 = 8;
+/// The lead of a stray request number. No session gets that far.
+const STRAY_AHEAD: u64 = 1 << 40;
 
 #[cfg(test)]
 mod tests;

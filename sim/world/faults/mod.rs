@@ -6,6 +6,7 @@ pub(super) mod corruption_points;
 pub(super) mod crash_points;
 pub(super) mod disk_loss;
 pub(super) mod skipped;
+pub(super) mod staged;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use chronon_core::node::{Input, Role};
 use super::faults::skipped::Injection;
 use super::machine::Process;
 use super::{Item, World};
+use crate::env::disk::DiskImage;
 use crate::faults::plan::FaultKind;
 use crate::oracle::Observed;
 use crate::record::trace::Entity;
@@ -53,8 +55,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             FaultKind::Install { node, protocol, .. } => {
                 // An operator never downgrades to a build that does not support an activated
                 // schema.
-                let activates =
-                    self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
+                let activates = self.brokers.is_some()
+                    || self.config.hosted_by(*node).any(|init| self.workload.activates_at(init).is_some());
                 if *protocol < self.machine(*node).speaks && activates {
                     return Injection::Skipped(
                         "the downgrade was skipped, because the older build may not support a schema \
@@ -187,16 +189,30 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return false;
         }
         machine.die();
-        let (node, boot) = (machine.node, machine.boot);
+        let disk = machine.disk.durable().clone();
+        self.note_crash(index, &disk, down_ns);
+        true
+    }
+
+    /// Kills a machine's process and schedules its restart. The disk keeps its cache.
+    fn kill(&mut self, index: usize, down_ns: u64) {
+        let machine = &mut self.machines[index];
+        machine.stop();
+        let disk = machine.disk.abandon_operations();
+        self.oracles.see_kill(machine.node);
+        self.note_crash(index, &disk, down_ns);
+    }
+
+    /// Reports the end of a process whose successor will read `disk`.
+    fn note_crash(&mut self, index: usize, disk: &DiskImage, down_ns: u64) {
+        let (node, boot) = (self.machines[index].node, self.machines[index].boot);
         self.stop_waiting_for(node);
         self.crash_broker(index);
         self.tally.crashes += 1;
         let line = format_args!("node {node} boot {boot}");
         self.trace.note(self.now, Entity::Node(node), "crash", [node.get(), boot], line);
-        let disk = self.machines[index].disk.durable();
         self.oracles.see(self.now, &Observed::Crash { node, boot, disk });
         self.agenda.put(self.now.after(down_ns), Item::Start { machine: index });
-        true
     }
 
     /// Resumes a paused process and delivers the inputs that were held for it.

@@ -3,6 +3,8 @@
 mod activation;
 mod execution;
 mod keyed;
+mod limits;
+mod staged;
 mod timers;
 
 use chronon_core::types::NodeId;

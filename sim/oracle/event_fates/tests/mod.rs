@@ -7,6 +7,7 @@ mod generations;
 mod late;
 mod plans;
 mod sources;
+mod steps;
 
 use std::collections::BTreeMap;
 

@@ -38,7 +38,9 @@ class Page {
   refilter() {
     this.filter.apply();
     this.lanes.layout();
-    tellStory(this.run, this.filter.group, (at) => this.goTo(at));
+    const event = this.run.facts.events[document.getElementById("event").value];
+    if (event) tellEvent(event, (step) => this.showEventStep(step));
+    else tellStory(this.run, this.filter.group, (at) => this.goTo(at));
     document.getElementById("group").value = this.filter.group;
     this.draw();
   }
@@ -90,6 +92,16 @@ class Page {
     this.select(all[0], false);
   }
 
+  /** Follows the log entry of an event's step, or else goes to its time. */
+  showEventStep({ at, group, op }) {
+    document.getElementById("op").value = op ?? "";
+    this.filter.group = group ?? this.filter.group;
+    this.filter.op = op ?? 0;
+    this.refilter();
+    this.goTo(at);
+    if (op) this.follow(op);
+  }
+
   async select(step, isMoved = true) {
     if (step === null || step === undefined) return;
     const { run, lanes } = this;
@@ -138,6 +150,13 @@ class Page {
       filter.group = Number(group.value);
       this.refilter();
     };
+    const event = document.getElementById("event");
+    event.append(
+      element("option", { value: "" }, "none"),
+      ...facts.events.map(({ name }, index) => element("option", { value: index }, name)),
+    );
+    document.getElementById("event-label").hidden = !facts.events.length;
+    event.onchange = () => (event.value ? this.showEventStep(facts.events[event.value].steps[0]) : this.follow(0));
     const op = document.getElementById("op");
     op.oninput = () => this.follow(Number(op.value));
     document.getElementById("to-failure").textContent = facts.failure ? "To the failure" : "To the end";

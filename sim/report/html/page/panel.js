@@ -129,6 +129,17 @@ function tellStory(run, group, goTo) {
 
 const STORY_MAX = 40;
 
+/** Replaces the timeline with the steps of one event. */
+function tellEvent(event, show) {
+  document.querySelector("#story h2").textContent = `Event ${event.name}`;
+  const line = (step) => {
+    const entry = step.op === null ? "" : ` (group ${step.group}, op ${step.op})`;
+    const attributes = { type: "button", onclick: () => show(step) };
+    return element("li", {}, element("button", attributes, element("time", {}, seconds(step.at)), step.what + entry));
+  };
+  document.querySelector("#story ol").replaceChildren(...event.steps.map(line));
+}
+
 /** What a step says, what led to it, and what its node is after it. */
 async function tellStep(run, step, select) {
   const place = document.getElementById("step");

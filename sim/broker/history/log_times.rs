@@ -1,0 +1,60 @@
+//! The end of each group's log. Its timestamp is the cluster's time, which `TimeBounded` checks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronon_core::types::{Entry, EntryKind, GroupId, Op};
+
+use super::findings::Findings;
+use crate::time::MILLISECOND;
+
+/// The last committed op of each of the brokers' groups, and its time in milliseconds.
+#[derive(Clone)]
+pub(super) struct LogTimes {
+    ends: BTreeMap<GroupId, (Op, i64)>,
+    /// The groups that have activated schema 2.
+    activated: BTreeSet<GroupId>,
+}
+
+impl LogTimes {
+    pub(super) fn new(groups: &[GroupId]) -> Self {
+        Self {
+            ends: groups.iter().map(|group| (*group, (Op::GENESIS, 0))).collect(),
+            activated: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn note(&mut self, group: GroupId, entry: &Entry) {
+        if let Some(end) = self.ends.get_mut(&group) {
+            *end = (entry.op(), (entry.header().timestamp().as_nanos() / MILLISECOND) as i64);
+            self.activated.extend((entry.header().kind() == EntryKind::Activation).then_some(group));
+        }
+    }
+
+    /// Returns true if all groups but the catalog, which activates nothing, have schema 2.
+    pub(super) fn are_partitions_activated(&self) -> bool {
+        self.activated.len() + 1 >= self.ends.len()
+    }
+
+    pub(super) fn ms(&self, group: GroupId) -> i64 {
+        self.ends[&group].1
+    }
+
+    pub(super) fn latest_ms(&self) -> i64 {
+        self.ends.values().map(|(_, ms)| *ms).max().unwrap_or_default()
+    }
+
+    pub(super) fn ops(&self) -> BTreeMap<GroupId, Op> {
+        self.ends.iter().map(|(group, (op, _))| (*group, *op)).collect()
+    }
+
+    /// Checks that an event from the group `source`, or from any, has not arrived early.
+    pub(super) fn check_due(&self, id: &str, due_ms: i64, source: Option<GroupId>, findings: &mut Findings) {
+        let now_ms = source.map_or(self.latest_ms(), |group| self.ms(group));
+        findings.check("NotBeforeDue", due_ms <= now_ms, || {
+            format!(
+                "expected event {id} no earlier than it is due, but it arrived {} ms before",
+                due_ms - now_ms
+            )
+        });
+    }
+}

@@ -1,0 +1,139 @@
+//! A user who cancels, reschedules, replaces, describes and watches published events, and who pauses
+//! and backfills schedules. It changes each id at most once, and repeats a change until it gets
+//! a definite answer.
+
+use chronon_broker::api::{
+    Backfill, CancelEvents, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
+    RescheduleEvents, Response, WatchEvent, WhenFull,
+};
+use chronon_core::events::{Due, EventName, NewEvent, Published};
+
+use super::super::names::{self, NEVER_MS, ORDERS, START_MS, TICKS};
+use super::calls::{Caller, Turn};
+use super::publisher::with_content;
+use crate::config::BrokerSetup;
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+
+#[derive(Clone)]
+pub(super) struct Editor {
+    is_active: bool,
+    /// The calls to make, each with its earliest time.
+    planned: Vec<(WorldTime, Request)>,
+    /// The time at which it next asks for the fates that it does not know.
+    inquires_at: WorldTime,
+}
+
+impl Editor {
+    pub(super) fn new(setup: &BrokerSetup) -> Self {
+        let mut planned = Vec::new();
+        let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
+        if setup.edits && !setup.schedules.is_empty() {
+            let (from_ms, to_ms) = (START_MS - 15_000, START_MS + 10_000);
+            let backfill = Backfill { topic: TICKS.to_owned(), name: names::schedule(0), from_ms, to_ms };
+            planned.push((at(12), backfill.into()));
+        }
+        if setup.edits && setup.schedules.len() > 1 {
+            planned.push((
+                at(8),
+                PauseSchedule { topic: TICKS.to_owned(), name: names::schedule(1), pauses: true }.into(),
+            ));
+        }
+        Self { is_active: setup.edits, planned, inquires_at: WorldTime::ZERO }
+    }
+
+    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+        let now = turn.now;
+        for (_, request) in self.planned.extract_if(.., |(at, _)| *at <= now) {
+            turn.call(Caller::Editor, request);
+        }
+        if turn.is_healed && now >= self.inquires_at {
+            self.inquires_at = now.after(SECOND);
+            let mut undecided = turn.history.undecided();
+            turn.draw.shuffle(&mut undecided);
+            undecided.into_iter().take(4).for_each(|name| turn.call(Caller::Nobody, describe(name)));
+        }
+    }
+
+    /// Plans the calls about an event that was published by itself.
+    pub(super) fn published(
+        &mut self,
+        request: &Request,
+        result: &Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        let (Request::Publish(call), Ok(Response::Publish(receipt)), true) =
+            (request, result, self.is_active)
+        else {
+            return;
+        };
+        if matches!(receipt.published, Published::Refused(_)) {
+            return;
+        }
+        let (topic, name) = (ORDERS.to_owned(), &call.event.name);
+        if let Some(edit) = edit(&call.event, turn) {
+            self.planned.push((turn.in_about(300 * MILLISECOND), edit));
+        }
+        match turn.draw.below(6) {
+            0 | 1 => self.planned.push((turn.in_about(SECOND), describe(name.clone()))),
+            2 => turn.call(Caller::Nobody, WatchEvent { topic, event: name.clone() }),
+            _ => {}
+        }
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        request: Request,
+        result: &Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        let (pause_ns, next) = match (request, result) {
+            (Request::DescribeEvents(_), _) => return,
+            (Request::Publish(twin), Ok(_)) => {
+                (0, CancelEvents { topic: twin.topic, event: twin.event.name }.into())
+            }
+            (request @ Request::Publish(_), Err(_)) => (300 * MILLISECOND, request),
+            (request, Err(Refused::Unavailable(_) | Refused::Overloaded(_))) => (300 * MILLISECOND, request),
+            // A cluster with an old build cannot replace events.
+            (Request::ReplaceEvent(call), Err(_)) => {
+                (0, CancelEvents { topic: call.topic, event: call.event.name }.into())
+            }
+            // An interrupted call may have left the old event in another partition.
+            (Request::ReplaceEvent(call), Ok(Response::ReplaceEvent(replaced)))
+                if matches!(replaced.receipt.published, Published::Duplicate { .. }) =>
+            {
+                (0, CancelEvents { topic: call.topic, event: call.event.name }.into())
+            }
+            (Request::PauseSchedule(call), Ok(_)) if call.pauses => {
+                (8 * SECOND, PauseSchedule { pauses: false, ..call }.into())
+            }
+            _ => return,
+        };
+        self.planned.push((turn.in_about(pause_ns), next));
+    }
+}
+
+/// Draws the change of an event. One that is never due always gets one.
+fn edit(event: &NewEvent, turn: &mut Turn<'_>) -> Option<Request> {
+    let (topic, name) = (ORDERS.to_owned(), event.name.clone());
+    let is_parked = event.due == Due::At(NEVER_MS);
+    let due = Due::At(turn.wall_ms + turn.draw.between(500, 3000) as i64);
+    Some(match turn.draw.below(if is_parked { 4 } else { 6 }) {
+        // A second event of the id, perhaps in another partition. One call then cancels both.
+        0 if is_parked && turn.draw.coin() => {
+            let twin = with_content(event.clone(), &format!("{}'", name.message_id), turn);
+            Publish { topic, event: twin, when_full: WhenFull::Wait }.into()
+        }
+        0 => CancelEvents { topic, event: name }.into(),
+        1 if event.expires.is_none() => RescheduleEvents { topic, event: name, due }.into(),
+        _ if is_parked => {
+            let replacement = NewEvent { due, allow_duplicate: true, ..event.clone() };
+            ReplaceEvent { topic, event: with_content(replacement, &format!("{}+", name.message_id), turn) }
+                .into()
+        }
+        _ => return None,
+    })
+}
+
+fn describe(event: EventName) -> Request {
+    DescribeEvents { topic: ORDERS.to_owned(), event, in_full: true }.into()
+}

@@ -1,0 +1,249 @@
+//! The two users of [`VAULT`]. The writer publishes, moves, cancels and settles events, while the
+//! reader takes backups, replays and listings. After the fault phase the reader deletes the topic,
+//! restores it, and backs it up again.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use chronon_broker::api::{
+    Backup, CancelEvents, Claim, DeleteTopic, GroupRequest, Item, ListScheduled, PauseTopic, Publish,
+    Refused, Replay, Request, RescheduleEvents, Response, Restore, RestoreProgress, Settle, WhenFull,
+};
+use chronon_core::events::{Disposition, Due, Expires, KeptFrom, Settlement};
+
+use super::super::names::{NEVER_MS, VAULT, WORKERS};
+use super::calls::{Caller, Turn};
+use super::publisher::{event, with_content};
+use crate::config::BrokerSetup;
+use crate::time::{MILLISECOND, SECOND, WorldTime};
+
+#[derive(Clone)]
+pub(super) struct Keeper {
+    writer: Lane,
+    reader: Lane,
+    count: u64,
+    /// The publishes of scheduled events that the writer may still change.
+    scheduled: Vec<Publish>,
+    /// The publish of a cancelled event, which a restored topic must still take for a duplicate.
+    cancelled: Option<Publish>,
+    stage: Stage,
+}
+
+/// One user's calls. Each is repeated until it succeeds, and the first may be open.
+#[derive(Clone)]
+struct Lane {
+    duties: VecDeque<Request>,
+    /// The time of the next call, or `None` while one is open.
+    calls_at: Option<WorldTime>,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Stage {
+    Working,
+    /// The reader takes the backup that it will restore.
+    Closing,
+    Restoring,
+    Done,
+}
+
+impl Keeper {
+    pub(super) fn new(setup: &BrokerSetup) -> Self {
+        let lane = Lane { duties: VecDeque::new(), calls_at: Some(WorldTime::ZERO) };
+        let stage = if setup.restore { Stage::Working } else { Stage::Done };
+        Self { writer: lane.clone(), reader: lane, count: 0, scheduled: Vec::new(), cancelled: None, stage }
+    }
+
+    pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
+        if self.stage == Stage::Working {
+            let has_written = turn.is_healed && self.count >= EVENTS_MIN;
+            if self.writer.is_free(turn.now) && !has_written {
+                self.plan_write(turn);
+            }
+            if self.reader.is_free(turn.now) && !turn.is_healed {
+                self.plan_read(turn);
+            }
+            if has_written && self.writer.duties.is_empty() && self.reader.duties.is_empty() {
+                let pause = PauseTopic { topic: VAULT.to_owned(), pauses: true };
+                self.reader.duties.extend(turn.draw.coin().then(|| pause.into()));
+                self.reader.duties.push_back(backup());
+                (self.stage, self.reader.calls_at) = (Stage::Closing, Some(turn.now));
+            }
+        }
+        self.writer.call(Caller::VaultWriter, turn);
+        self.reader.call(Caller::VaultReader, turn);
+    }
+
+    /// Takes the end of the writer's call.
+    pub(super) fn wrote(
+        &mut self,
+        request: &Request,
+        result: Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        let is_optional = matches!(request, Request::Claim(_) | Request::Settle(_));
+        let is_done = is_optional || matches!(result, Ok(_) | Err(Refused::Invalid(_)));
+        if let Ok(Response::Claim(claimed)) = result {
+            for of in claimed {
+                let term = Disposition::Term { why: "simulated failure".to_owned() };
+                let disposition = if turn.draw.coin() { Disposition::Ack } else { term };
+                let (grant, attempt) = (of.delivery.grant, of.delivery.attempt);
+                let settlements =
+                    vec![Settlement { seq: grant.seq, attempt, granted: grant.op, disposition }];
+                self.writer
+                    .duties
+                    .push_back(Settle { membership: (*of.membership).clone(), settlements }.into());
+            }
+        }
+        let pause_ns = if self.count < EVENTS_MIN { 0 } else { 2 * SECOND };
+        self.writer.end(is_done, pause_ns, turn);
+    }
+
+    /// Takes the end of the reader's call.
+    pub(super) fn read(
+        &mut self,
+        request: &Request,
+        items: Vec<Item>,
+        result: Result<Response, Refused>,
+        turn: &mut Turn<'_>,
+    ) {
+        let was_deleted = matches!((request, &result), (Request::DeleteTopic(_), Err(Refused::NotFound(_))));
+        self.reader.end(result.is_ok() || was_deleted, 3 * SECOND, turn);
+        let duties = &mut self.reader.duties;
+        match (request, result) {
+            (Request::ListScheduled(call), Ok(Response::ListScheduled(page))) if !page.next.is_empty() => {
+                duties.push_back(ListScheduled { page: page.next, ..call.clone() }.into());
+                self.reader.calls_at = Some(turn.now);
+            }
+            (Request::Backup(_), Ok(_)) if self.stage == Stage::Closing => {
+                let records = items.into_iter().filter_map(|item| match item {
+                    Item::Record(record) => Some(*record),
+                    _ => None,
+                });
+                let restore = Restore { progress: RestoreProgress::default(), records: records.collect() };
+                duties.extend([delete(), restore.into()]);
+                duties.extend(self.cancelled.take().map(Request::from));
+                duties.push_back(backup());
+                (self.stage, self.reader.calls_at) = (Stage::Restoring, Some(turn.now));
+            }
+            // A restore must create its topic, so it starts again from nothing.
+            (Request::Restore(_), Err(_)) => duties.push_front(delete()),
+            _ => {}
+        }
+    }
+
+    fn plan_write(&mut self, turn: &mut Turn<'_>) {
+        let topic = VAULT.to_owned();
+        let request = match turn.draw.below(8) {
+            0 if !self.scheduled.is_empty() => {
+                let publish = self.scheduled.remove(0);
+                let event = publish.event.name.clone();
+                self.cancelled = Some(publish);
+                CancelEvents { topic, event }.into()
+            }
+            1 if !self.scheduled.is_empty() => self.reschedule(turn),
+            2 => {
+                let (group, options, worker) =
+                    (WORKERS.to_owned(), GroupRequest::default(), "keeper".to_owned());
+                Claim { topic, group, options, worker, count: 2, wait: Duration::ZERO }.into()
+            }
+            _ => {
+                let (far, ready) = (Due::At(NEVER_MS + turn.draw.below(2) as i64), Due::At(1));
+                let due = *turn.draw.pick(&[far, far, ready]);
+                self.publish(due, turn)
+            }
+        };
+        self.writer.duties.push_back(request);
+    }
+
+    fn plan_read(&mut self, turn: &mut Turn<'_>) {
+        let topic = VAULT.to_owned();
+        let request = match turn.draw.below(5) {
+            0 => ListScheduled { topic, limit: turn.draw.between(3, 9) as u32, page: String::new() }.into(),
+            1 => {
+                let from = KeptFrom::Seq(0);
+                Replay { topic, partition_id: -1, from, until: None, count: u64::MAX, nanos_per_second: 0 }
+                    .into()
+            }
+            _ => {
+                // Aim a change at the backup, which must not miss an event that moves meanwhile.
+                if self.writer.duties.is_empty() {
+                    let soon = Due::In(turn.draw.below(400));
+                    let moves = turn.draw.coin() && !self.scheduled.is_empty();
+                    let change = if moves { self.reschedule(turn) } else { self.publish(soon, turn) };
+                    self.writer.duties.push_back(change);
+                    self.writer.calls_at = Some(turn.now);
+                    self.reader.calls_at = Some(turn.now.after(u64::from(!moves) * 20 * MILLISECOND));
+                }
+                backup()
+            }
+        };
+        self.reader.duties.push_back(request);
+    }
+
+    fn publish(&mut self, due: Due, turn: &mut Turn<'_>) -> Request {
+        self.count += 1;
+        let id = format!("v{}", self.count);
+        let mut event = with_content(event(id.clone(), 0, ""), &id, turn);
+        event.due = due;
+        let is_far = matches!(due, Due::At(NEVER_MS..));
+        if is_far {
+            event.expires =
+                *turn.draw.pick(&[None, None, Some(Expires::At(2 * NEVER_MS)), Some(Expires::After(60_000))]);
+        }
+        let publish = Publish { topic: VAULT.to_owned(), event, when_full: WhenFull::Wait };
+        self.scheduled.extend(is_far.then(|| publish.clone()));
+        publish.into()
+    }
+
+    /// Moves the oldest scheduled event. Only one without an expiry becomes due, and one with a time to
+    /// live moves beyond its first expiry.
+    fn reschedule(&mut self, turn: &mut Turn<'_>) -> Request {
+        let Publish { topic, event, .. } = self.scheduled.remove(0);
+        let due = Due::At(match event.expires {
+            None if turn.draw.coin() => turn.wall_ms,
+            Some(Expires::After(ttl_ms)) => NEVER_MS + 2 * ttl_ms as i64,
+            _ => NEVER_MS - 1000,
+        });
+        RescheduleEvents { topic, event: event.name, due }.into()
+    }
+}
+
+impl Lane {
+    fn is_free(&self, now: WorldTime) -> bool {
+        self.duties.is_empty() && self.calls_at.is_some_and(|at| at <= now)
+    }
+
+    fn call(&mut self, caller: Caller, turn: &mut Turn<'_>) {
+        if let Some(request) = self.duties.front()
+            && self.calls_at.take_if(|at| *at <= turn.now).is_some()
+        {
+            turn.call_for(caller, request.clone(), PATIENCE_NS);
+        }
+    }
+
+    /// Ends the open call. A user without duties then waits for about `pause_ns`.
+    fn end(&mut self, is_done: bool, pause_ns: u64, turn: &mut Turn<'_>) {
+        if is_done {
+            self.duties.pop_front();
+        }
+        let pause_ns = match (is_done, self.duties.is_empty()) {
+            (false, _) => 300 * MILLISECOND,
+            (true, true) => pause_ns,
+            (true, false) => 0,
+        };
+        self.calls_at = Some(turn.in_about(pause_ns));
+    }
+}
+
+fn backup() -> Request {
+    Backup { topics: vec![VAULT.to_owned()] }.into()
+}
+
+fn delete() -> Request {
+    DeleteTopic { topic: VAULT.to_owned() }.into()
+}
+
+/// The writer publishes this many events without a pause.
+const EVENTS_MIN: u64 = 6;
+/// A restore is dozens of commands in a row, and goes on after its client has given up.
+const PATIENCE_NS: u64 = 60 * SECOND;

@@ -1,0 +1,137 @@
+//! The calls that create a run's topics, consumer groups, endpoints and schedules.
+
+use chronon_broker::api::{
+    AlterTopic, CreateGroup, CreateTopic, GroupRequest, PauseGroup, PauseSchedule, Request, SetEndpoint,
+    SetSchedule,
+};
+use chronon_core::events::{Mode, TopicConfig};
+use chronon_core::types::Nanos;
+
+use super::super::names::{
+    self, COPY, FILTERED, HOOK, HOOK_GROUP, MIRROR, ORDERS, RED, TICKS, VAULT, WORKERS,
+};
+use super::super::tuning;
+use super::publisher::event;
+use crate::config::{BrokerSetup, Cron};
+use crate::random::Draw;
+
+pub(super) fn calls(setup: &BrokerSetup) -> Vec<Request> {
+    let draw = &mut tuning::draw(setup, 1);
+    let topics = [
+        (ORDERS, true),
+        (MIRROR, setup.forward),
+        (TICKS, !setup.schedules.is_empty()),
+        (VAULT, setup.restore),
+    ];
+    let mut calls = Vec::new();
+    for (topic, _) in topics.into_iter().filter(|(_, is_used)| *is_used) {
+        calls.push(create(topic, *draw.pick(&[0, 0, 1]), *draw.pick(&[0, 10, 100_000])));
+    }
+    // The planner then plans little ahead. Two schedules would compete for the room.
+    if setup.schedules.len() == 1 && draw.coin() {
+        calls.push(
+            AlterTopic { topic: TICKS.to_owned(), pending_max: Some(3), ..AlterTopic::default() }.into(),
+        );
+    }
+    calls.extend(names::served_groups(setup).map(|(topic, name)| group(topic, name, draw)));
+    if setup.webhook {
+        calls.push(endpoint(ORDERS, HOOK, RECEIVER.to_owned(), tuning::hook(setup), draw));
+    }
+    if setup.forward {
+        let limits = (*draw.pick(&[1, 2, 8]), *draw.pick(&[0, 0, 20]));
+        calls.push(endpoint(ORDERS, COPY, format!("topic:{MIRROR}"), limits, draw));
+    }
+    for (index, cron) in setup.schedules.iter().enumerate() {
+        calls.push(schedule(index, cron, draw));
+    }
+    if setup.restore {
+        calls.extend(vault(draw));
+    }
+    calls
+}
+
+pub(super) fn create(topic: &str, partitions: u32, kept_max: u64) -> Request {
+    // No clock fault outlasts the long window. A forward must arrive once without the help of ids.
+    let dedup_window = if topic == MIRROR { Nanos::from_millis(1) } else { Nanos::from_secs(YEARS_S) };
+    let config = TopicConfig { kept_max, dedup_window, ..TopicConfig::default() };
+    CreateTopic { topic: topic.to_owned(), partitions, config }.into()
+}
+
+fn group(topic: &str, name: &str, draw: &mut Draw) -> Request {
+    let options = GroupRequest {
+        mode: Some(*draw.pick(&[Mode::Shared, Mode::Shared, Mode::Ordered])),
+        start: None,
+        attempts_max: Some(0),
+        ack_timeout: Some(Nanos::from_millis(draw.between(1000, 3000))),
+        backoff: Some(BACKOFF),
+        backoff_max: Some(BACKOFF_MAX),
+        filter: (name == FILTERED).then(|| (RED.0.to_owned(), RED.1.to_owned())).into_iter().collect(),
+    };
+    CreateGroup { topic: topic.to_owned(), group: name.to_owned(), options }.into()
+}
+
+fn endpoint(
+    topic: &str,
+    name: &str,
+    target: String,
+    (concurrency, rate): (u32, u32),
+    draw: &mut Draw,
+) -> Request {
+    let endpoint = SetEndpoint {
+        topic: topic.to_owned(),
+        name: name.to_owned(),
+        target,
+        concurrency: Some(concurrency),
+        timeout: Some(Nanos::from_secs(1)),
+        is_ordered: Some(draw.below(3) == 0),
+        attempts_max: Some(0),
+        backoff: Some(BACKOFF),
+        backoff_max: Some(BACKOFF_MAX),
+        secrets: if topic == VAULT { vec![format!("whsec_{}", "A".repeat(32))] } else { Vec::new() },
+        rate_per_s: Some(rate),
+        breaker_failures: Some(*draw.pick(&[0, 2, 5])),
+    };
+    endpoint.into()
+}
+
+/// Declares a rule, in some runs as the interval that has the same instants.
+fn schedule(index: usize, cron: &Cron, draw: &mut Draw) -> Request {
+    let (topic, name, zone) = (TICKS.to_owned(), names::schedule(index), cron.zone().name().to_owned());
+    let is_interval = cron.text() == "*/5 * * * * *" && draw.coin();
+    let (cron, every_ms) = if is_interval { (String::new(), 5000) } else { (cron.text().to_owned(), 0) };
+    SetSchedule { topic, event: event(name.clone(), 0, &name), name, cron, zone, every_ms }.into()
+}
+
+/// Gives [`VAULT`] a setting of every kind that a backup records.
+fn vault(draw: &mut Draw) -> Vec<Request> {
+    let (topic, name) = (|| VAULT.to_owned(), || "yearly".to_owned());
+    let config = TopicConfig {
+        pending_max: 5000,
+        dead_max: 77,
+        dedup_window: Nanos::from_secs(YEARS_S),
+        ..TopicConfig::default()
+    };
+    let (cron, zone) = ("0 0 0 1 7 *".to_owned(), "Sim/Forward".to_owned());
+    vec![
+        AlterTopic::to(topic(), &config).into(),
+        group(VAULT, WORKERS, draw),
+        group(VAULT, FILTERED, draw),
+        endpoint(VAULT, HOOK, RECEIVER.to_owned(), (3, 7), draw),
+        PauseGroup { topic: topic(), group: HOOK_GROUP.to_owned(), pauses: true }.into(),
+        SetSchedule {
+            topic: topic(),
+            name: name(),
+            cron,
+            zone,
+            every_ms: 0,
+            event: event(name(), 0, "report"),
+        }
+        .into(),
+        PauseSchedule { topic: topic(), name: name(), pauses: true }.into(),
+    ]
+}
+
+const RECEIVER: &str = "http://receiver.invalid/";
+const BACKOFF: Nanos = Nanos::from_millis(100);
+const BACKOFF_MAX: Nanos = Nanos::from_secs(1);
+const YEARS_S: u64 = 3 * 365 * 24 * 3600;

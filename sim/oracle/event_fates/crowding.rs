@@ -1,0 +1,41 @@
+//! Tracks whether a topic's table of message ids may have been full, which lets it evict the ids of
+//! finished events within their window. `RetentionHolds` checks the evictions themselves.
+
+use chronon_core::events::TopicConfig;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Crowding {
+    /// An upper bound on the size of the table.
+    ids: u64,
+    /// The number of events that may share their id.
+    duplicates: u64,
+    /// The last time at which an id may have been evicted early.
+    evicted_at: Option<u64>,
+}
+
+impl Crowding {
+    /// Records the size of the table at the end of a log entry.
+    pub(super) fn counted(&mut self, ids: u64) {
+        self.ids = ids;
+    }
+
+    /// Records an attempt to add an id. Returns true if the table may be full.
+    pub(super) fn add(&mut self, config: &TopicConfig, is_duplicate: bool, now: u64) -> bool {
+        let is_full = self.ids >= config.dedup_ids_max;
+        if is_full && !config.strict {
+            self.evicted_at = Some(now);
+        }
+        self.ids += 1;
+        self.duplicates += u64::from(is_duplicate);
+        is_full
+    }
+
+    pub(super) fn may_have_evicted(&self, accepted_at: u64) -> bool {
+        self.evicted_at.is_some_and(|at| accepted_at <= at)
+    }
+
+    /// Returns true if a finished event, which may share its id, may have been forgotten early.
+    pub(super) fn may_have_forgotten(&self, config: &TopicConfig, accepted_at: u64) -> bool {
+        self.may_have_evicted(accepted_at) || self.duplicates > config.dedup_ids_max
+    }
+}

@@ -1,0 +1,527 @@
+//! An exact model of one consumer group: its options, leases, ack deadlines, backoffs and attempts.
+
+use std::collections::BTreeMap;
+
+use chronon_core::events::{
+    DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, EventsQuery, GrantId, GroupChange,
+    GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
+};
+use chronon_core::types::{Nanos, Op};
+
+use super::Said;
+use super::picture::{Change, Picture, Step};
+use crate::oracle::event_fates::Compared;
+use crate::oracle::event_fates::broken::Broken;
+
+#[derive(Clone)]
+pub(super) struct Group {
+    options: GroupOptions,
+    is_paused: bool,
+    members: BTreeMap<MemberId, Member>,
+    /// The events that the group has not finished, and its dead letters, by sequence number.
+    stages: BTreeMap<u64, Stage>,
+    /// The events from this sequence number on are new to the model. `None` if the model must
+    /// adopt the reported states.
+    fresh_from: Option<u64>,
+    /// True while the current entry creates or moves the group.
+    is_placed: bool,
+    /// The settlements of the current entry that were refused although they named an open attempt.
+    refused: Vec<u64>,
+    /// True if the current entry is a claim that got fewer deliveries than it asked for.
+    claim_has_room: bool,
+    /// The reported number of expired events.
+    expired: u64,
+    /// True from an expiry until the next grant. Retention runs after granting, so a credit that it
+    /// frees is used by the next command.
+    may_idle: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Member {
+    credits: u32,
+    lease: u64,
+    until: u64,
+}
+
+/// The expected state of a delivery. `None` is a value that the model has not seen.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Stage {
+    Waiting { attempts: Option<u32> },
+    Open { member: MemberId, attempt: u32, granted: Option<Op>, until: u64 },
+    Resting { attempts: u32, until: u64 },
+    Dead { attempts: u32 },
+}
+
+/// Applies a command to the consumer group that it names. `before` is the state in which it ran, if
+/// that is known.
+pub(super) fn command(
+    groups: &mut BTreeMap<String, Group>,
+    said: &Said,
+    before: Option<&Picture>,
+    step: &Step<'_>,
+    compared: &mut Compared,
+) -> Result<(), Broken> {
+    use EventsCommand as C;
+    let (C::MakeGroup { group: name, .. }
+    | C::Attach { group: name, .. }
+    | C::Claim { group: name, .. }
+    | C::Settle { group: name, .. }
+    | C::Detach { group: name, .. }
+    | C::Redrive { group: name, .. }
+    | C::Discard { group: name, .. }
+    | C::PauseGroup { group: name, .. }
+    | C::Seek { group: name, .. }
+    | C::AlterGroup { group: name, .. }
+    | C::DeleteGroup { group: name, .. }) = &said.0
+    else {
+        return Ok(());
+    };
+    if let (C::MakeGroup { options, .. } | C::Attach { options, .. } | C::Claim { options, .. }, Ok(_)) = said
+    {
+        groups.entry(name.clone()).or_insert_with(|| Group::new(options, before));
+    }
+    let Some(group) = groups.get_mut(name) else { return Ok(()) };
+    compared.refusals += 1;
+    if let Some(expected) = group.wrong_verdict(said, step.now) {
+        let what = format!("expected {expected}, but {:?} got {:?}", said.0, said.1);
+        return Err(Broken::new("RefusalJustified", what));
+    }
+    match said {
+        (C::DeleteGroup { .. }, Ok(_)) => drop(groups.remove(name)),
+        (command, Ok(answer)) => group.apply((command, answer), before, step.now),
+        (_, Err(_)) => {}
+    }
+    Ok(())
+}
+
+impl Group {
+    fn new(options: &GroupOptions, before: Option<&Picture>) -> Self {
+        Self {
+            options: options.clone(),
+            is_paused: false,
+            members: BTreeMap::new(),
+            stages: BTreeMap::new(),
+            fresh_from: before.map(|before| before.first_from(options.start)),
+            is_placed: true,
+            refused: Vec::new(),
+            claim_has_room: false,
+            expired: 0,
+            may_idle: false,
+        }
+    }
+
+    /// Returns the broken rule if a command was wrongly accepted or refused.
+    fn wrong_verdict(&self, (command, result): &Said, now: u64) -> Option<&'static str> {
+        use EventsCommand as C;
+        let refusal = result.as_ref().err();
+        match command {
+            C::Attach { options, insists, .. } | C::Claim { options, insists, .. } => {
+                let differs = GroupOptions { start: self.options.start, ..options.clone() } != self.options;
+                match refusal {
+                    None if *insists && differs => {
+                        Some("a member that insists on other options to be refused")
+                    }
+                    Some(EventsError::OtherOptions { .. }) if !(*insists && differs) => {
+                        Some("a member that accepts the group's options to be admitted")
+                    }
+                    _ => None,
+                }
+            }
+            C::Settle { member, .. } | C::Detach { member, .. } => {
+                let is_member = self.members.get(member).is_some_and(|known| known.until > now);
+                (is_member && refusal == Some(&EventsError::NotAMember))
+                    .then_some("a member to stay in its group until its lease ends")
+            }
+            C::DeleteGroup { force, .. } => {
+                let is_refused = matches!(refusal, Some(EventsError::HasMembers { .. }));
+                (is_refused == (*force || self.members.is_empty())).then_some(
+                    "a deletion to be refused exactly if it is not forced and the group has members",
+                )
+            }
+            _ => None,
+        }
+    }
+
+    fn apply(&mut self, said: (&EventsCommand, &EventsAnswer), before: Option<&Picture>, now: u64) {
+        use EventsCommand as C;
+        let member_of = |credits, lease: &Nanos| Member {
+            credits,
+            lease: lease.as_nanos(),
+            until: now.saturating_add(lease.as_nanos()),
+        };
+        match said {
+            (C::Attach { member, credits, lease, .. }, _) => {
+                self.members.insert(*member, member_of(*credits, lease));
+            }
+            (C::Claim { member, count, lease, .. }, EventsAnswer::Claimed { granted, .. }) => {
+                self.members.insert(*member, member_of(0, lease));
+                self.claim_has_room = before.is_some() && granted.deliveries.len() < *count as usize;
+            }
+            (C::Settle { member, settlements, .. }, EventsAnswer::Settled { results, .. }) => {
+                if let Some(known) = self.members.get_mut(member) {
+                    known.until = now.saturating_add(known.lease);
+                }
+                for (settlement, result) in settlements.iter().zip(results) {
+                    self.settle(*member, settlement, *result == Settled::Done, now);
+                }
+            }
+            (C::Detach { member, begun, .. }, _) => self.detach(*member, *begun, now),
+            (C::Redrive { letters, .. } | C::Discard { letters, .. }, _) => {
+                for seq in letters {
+                    if !matches!(self.stages.get(seq), Some(Stage::Dead { .. })) {
+                        continue;
+                    }
+                    if matches!(said.0, C::Discard { .. }) {
+                        self.stages.remove(seq);
+                    } else {
+                        // The letter of an expired event stays, and no query shows that expiry.
+                        self.fresh_from = None;
+                    }
+                }
+            }
+            (C::PauseGroup { pauses, .. }, _) => self.is_paused = *pauses,
+            (C::Seek { to, .. }, _) => self.seek(*to, before),
+            (C::AlterGroup { change, .. }, _) => {
+                let (GroupChange { ack_timeout, attempts_max, rest, rest_max }, options) =
+                    (*change, &mut self.options);
+                options.ack_timeout = ack_timeout.unwrap_or(options.ack_timeout);
+                options.attempts_max = attempts_max.unwrap_or(options.attempts_max);
+                options.rest = rest.unwrap_or(options.rest);
+                options.rest_max = rest_max.unwrap_or(options.rest_max);
+            }
+            _ => {}
+        }
+    }
+
+    fn seek(&mut self, to: Start, before: Option<&Picture>) {
+        self.stages.retain(|_, stage| matches!(stage, Stage::Dead { .. }));
+        (self.fresh_from, self.is_placed) = (before.map(|before| before.first_from(to)), true);
+    }
+
+    fn settle(&mut self, by: MemberId, settlement: &Settlement, is_done: bool, now: u64) {
+        let seq = settlement.seq;
+        let Some(Stage::Open { member, attempt, granted, .. }) = self.stages.get(&seq).copied() else {
+            // `LateAckHolds` checks that a late acknowledgement may be accepted.
+            if is_done {
+                self.stages.remove(&seq);
+            }
+            return;
+        };
+        if !is_done {
+            if (member, attempt, granted) == (by, settlement.attempt, Some(settlement.granted)) {
+                self.refused.push(seq);
+            }
+            return;
+        }
+        let until = now.saturating_add(self.options.ack_timeout.as_nanos());
+        let next = match &settlement.disposition {
+            Disposition::Ack => {
+                self.stages.remove(&seq);
+                return;
+            }
+            Disposition::Nack { rest, .. } => failed(&self.options, attempt, *rest, now),
+            Disposition::Term { .. } => Stage::Dead { attempts: attempt },
+            Disposition::InProgress => Stage::Open { member, attempt, granted, until },
+            Disposition::Release => Stage::Waiting { attempts: Some(attempt - 1) },
+        };
+        self.stages.insert(seq, next);
+    }
+
+    fn detach(&mut self, leaves: MemberId, begun: GrantId, now: u64) {
+        self.members.remove(&leaves);
+        for (seq, stage) in &mut self.stages {
+            match *stage {
+                Stage::Open { member, .. } if member != leaves => {}
+                Stage::Open { granted: None, .. } => self.fresh_from = None,
+                Stage::Open { attempt, granted: Some(op), .. } if (GrantId { op, seq: *seq }) > begun => {
+                    *stage = Stage::Waiting { attempts: Some(attempt - 1) };
+                }
+                Stage::Open { attempt, .. } => *stage = failed(&self.options, attempt, Some(AT_ONCE), now),
+                _ => {}
+            }
+        }
+    }
+
+    /// Ends every attempt, backoff and lease that is due.
+    fn wake(&mut self, now: u64) {
+        for stage in self.stages.values_mut() {
+            match *stage {
+                Stage::Open { member, attempt, until, .. } => {
+                    let lease = self.members.get(&member).map_or(u64::MAX, |known| known.until);
+                    if until.min(lease) <= now {
+                        *stage = failed(&self.options, attempt, (lease < until).then_some(AT_ONCE), now);
+                    }
+                }
+                Stage::Resting { attempts, until } if until <= now => {
+                    *stage = Stage::Waiting { attempts: Some(attempts) };
+                }
+                _ => {}
+            }
+        }
+        self.members.retain(|_, known| known.until > now);
+    }
+
+    /// Compares the model with the group at position `index` of the topic's view. `key` returns the
+    /// ordering key of the event at an offset.
+    pub(super) fn check<'a>(
+        &mut self,
+        index: usize,
+        change: &Change<'_>,
+        key: impl Fn(u64) -> Option<&'a str>,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let (after, step) = (change.after, change.step);
+        let view = &after.view.groups[index];
+        if step.wakes {
+            self.wake(step.now);
+        }
+        self.check_view(view, change, compared)?;
+        let states = after.states.get(index).map_or(&[][..], Vec::as_slice);
+        let restores = change.said.iter().any(|said| matches!(said.0, EventsCommand::Restore { .. }));
+        let fresh_from = self.fresh_from.filter(|_| change.before.is_some() && !restores);
+        let mut expected = std::mem::take(&mut self.stages);
+        let letters = expected.values().filter(|stage| matches!(stage, Stage::Dead { .. })).count();
+        let mut dropped = None;
+        for (row, state) in after.rows.iter().zip(states) {
+            let is_fresh = fresh_from.is_some_and(|from| row.seq >= from);
+            let stage =
+                expected.remove(&row.seq).or(is_fresh.then_some(Stage::Waiting { attempts: Some(0) }));
+            let mut seen = stage_of(state);
+            if fresh_from.is_some() {
+                compared.leases += u64::from(matches!(stage, Some(Stage::Open { .. })));
+                compared.backoffs += u64::from(matches!(stage, Some(Stage::Resting { .. })));
+                seen = self.compare((&view.name, row.seq), stage, state, step)?;
+                // The event may have expired before the timeout of its last attempt, in the same wake-up.
+                let has_expired = step.wakes && *state == DeliveryState::Expired;
+                if matches!((stage, seen), (Some(Stage::Dead { .. }), None)) && !has_expired {
+                    dropped = Some(row.seq);
+                }
+            }
+            self.stages.extend(seen.map(|seen| (row.seq, seen)));
+        }
+        if fresh_from.is_some() {
+            self.check_losses((&view.name, letters), (dropped, &expected), change)?;
+        }
+        self.may_idle |=
+            std::mem::replace(&mut self.expired, view.expired) != view.expired || !after.is_whole;
+        if after.is_whole {
+            self.check_credits_used(&view.name, change, key, compared)?;
+            self.check_polls(&view.name, change, compared)?;
+        }
+        self.fresh_from = after.is_whole.then_some(after.view.next_seq);
+        (self.is_placed, self.claim_has_room) = (false, false);
+        self.refused.clear();
+        Ok(())
+    }
+
+    fn check_view(
+        &self,
+        view: &GroupView,
+        change: &Change<'_>,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let name = &view.name;
+        if (&view.options, view.is_paused) != (&self.options, self.is_paused) {
+            let what = format!(
+                "expected consumer group {name} to have {:?} and paused = {}, but it reports {view:?}",
+                self.options, self.is_paused
+            );
+            return Err(Broken::new("SettingsHold", what));
+        }
+        compared.leases += self.members.len() as u64;
+        if view.members as usize != self.members.len() {
+            let what = format!(
+                "expected consumer group {name} to have the {} members whose leases have not been ended, but it has {}",
+                self.members.len(),
+                view.members
+            );
+            return Err(Broken::new("LeaseHolds", what));
+        }
+        if view.dead > u64::from(change.config.dead_max) {
+            let what = format!(
+                "expected consumer group {name} to keep at most {} dead letters, but it has {}",
+                change.config.dead_max, view.dead
+            );
+            return Err(Broken::new("RetentionHolds", what));
+        }
+        Ok(())
+    }
+
+    /// Compares one delivery with its expected stage. Returns its next stage.
+    fn compare(
+        &self,
+        (name, seq): (&str, u64),
+        expected: Option<Stage>,
+        state: &DeliveryState,
+        step: &Step<'_>,
+    ) -> Result<Option<Stage>, Broken> {
+        let deadline = step.now.saturating_add(self.options.ack_timeout.as_nanos());
+        let invariant = match (expected, stage_of(state)) {
+            // `ExpiryHolds` checks expiry, and `check_losses` dropped letters.
+            (_, _) if *state == DeliveryState::Expired => return Ok(None),
+            (None | Some(Stage::Dead { .. }), None) => return Ok(None),
+            (Some(Stage::Waiting { .. }), Some(Stage::Waiting { .. })) => return Ok(expected),
+            (Some(Stage::Waiting { attempts }), Some(Stage::Open { member, attempt, until, .. }))
+                if attempts.is_none_or(|attempts| attempt == attempts + 1) && until == deadline =>
+            {
+                return Ok(Some(Stage::Open { member, attempt, granted: Some(step.op), until }));
+            }
+            (Some(Stage::Open { .. }), Some(Stage::Open { .. })) if self.refused.contains(&seq) => {
+                let what = format!(
+                    "expected consumer group {name} to accept the settlement of event {seq} from the member that holds its attempt, but it was refused as stale"
+                );
+                return Err(Broken::new("RefusalJustified", what));
+            }
+            (Some(stage), Some(seen)) if stage.without_grant() == seen => return Ok(expected),
+            _ if self.is_placed => "SettingsHold",
+            (Some(Stage::Resting { .. }), _) | (_, Some(Stage::Resting { .. } | Stage::Dead { .. })) => {
+                "BackoffHolds"
+            }
+            _ => "LeaseHolds",
+        };
+        let expected =
+            expected.map_or_else(|| "finished or skipped".to_owned(), |stage| format!("{stage:?}"));
+        let what = format!(
+            "expected event {seq} in consumer group {name} to be {expected} after op {} (time {}), given {:?}, but it is {state:?}",
+            step.op, step.now, self.options
+        );
+        Err(Broken::new(invariant, what))
+    }
+
+    /// Checks that dead letters and unfinished events disappear only for a reason. `dropped` is the
+    /// newest letter that is no longer dead, and `gone` has the events that are no longer retained.
+    fn check_losses(
+        &self,
+        (name, letters): (&str, usize),
+        (dropped, gone): (Option<u64>, &BTreeMap<u64, Stage>),
+        change: &Change<'_>,
+    ) -> Result<(), Broken> {
+        let is_dead = |stage: &Stage| matches!(stage, Stage::Dead { .. });
+        let config = change.config;
+        let unfinished = gone.iter().find(|(_, stage)| !is_dead(stage));
+        if let Some((seq, stage)) = unfinished.filter(|_| !config.expires_unsettled && !change.step.wakes) {
+            let what = format!(
+                "expected event {seq} to be retained for consumer group {name}, but it was removed while {stage:?}"
+            );
+            return Err(Broken::new("RetentionHolds", what));
+        }
+        let removed = gone.iter().filter(|(_, stage)| is_dead(stage) && !config.expires_unsettled);
+        let Some(seq) = dropped.max(removed.map(|(seq, _)| *seq).max()) else { return Ok(()) };
+        let mut kept = self.stages.iter().filter(|(_, stage)| is_dead(stage));
+        let is_alone = change.said.len() <= 1;
+        let has_older = kept.next().is_some_and(|(oldest, _)| *oldest < seq);
+        if is_alone && (letters <= config.dead_max as usize || has_older) {
+            let what = format!(
+                "expected consumer group {name} to drop only its oldest dead letters beyond {}, but it dropped event {seq} of {letters}",
+                config.dead_max
+            );
+            return Err(Broken::new("RetentionHolds", what));
+        }
+        Ok(())
+    }
+
+    fn check_credits_used<'a>(
+        &mut self,
+        name: &str,
+        change: &Change<'_>,
+        key: impl Fn(u64) -> Option<&'a str>,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let has_room =
+            |(id, member): (&MemberId, &Member)| self.held_by(*id).count() < member.credits as usize;
+        let is_paused = self.is_paused || change.config.is_paused;
+        let has_room = !is_paused && (self.claim_has_room || self.members.iter().any(has_room));
+        let key = |seq: &u64| change.after.row(*seq).and_then(|row| key(row.offset));
+        let is_free = |seq: &u64| {
+            let busy = |(other, stage): (&u64, &Stage)| {
+                matches!(stage, Stage::Open { .. } | Stage::Resting { .. }) && key(other) == key(seq)
+            };
+            self.options.mode == Mode::Shared || !self.stages.iter().any(busy)
+        };
+        let mut waiting = self.stages.iter().filter(|(_, stage)| matches!(stage, Stage::Waiting { .. }));
+        compared.credits_used += u64::from(has_room);
+        match has_room.then(|| waiting.find(|(seq, _)| is_free(seq))).flatten() {
+            None => self.may_idle = false,
+            // Granting stops at an event whose expiry timer is due.
+            Some(_) if self.may_idle || change.step.is_timer_due => {}
+            Some((seq, _)) => {
+                let what = format!(
+                    "expected event {seq} to be delivered, because a member of consumer group {name} has a free credit, but it still waits after op {}",
+                    change.step.op
+                );
+                return Err(Broken::new("CreditUsed", what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the long poll of one member ends exactly if it has a delivery that it has not seen.
+    fn check_polls(&self, name: &str, change: &Change<'_>, compared: &mut Compared) -> Result<(), Broken> {
+        let turn = change.step.op.get() as usize % self.members.len().max(1);
+        let Some(member) = self.members.keys().nth(turn).copied() else { return Ok(()) };
+        let Some(grants) = self.held_by(member).collect::<Option<Vec<_>>>() else { return Ok(()) };
+        let last = grants.iter().copied().max().unwrap_or_default();
+        for (after, expected) in [(GrantId::default(), !grants.is_empty()), (last, false)] {
+            compared.polls += 1;
+            let (topic, group) = (change.topic.to_owned(), name.to_owned());
+            if (change.step.is_ready)(EventsQuery::Deliveries { topic, group, member, after }) != expected {
+                let what = format!(
+                    "expected the long poll of {member:?} in consumer group {name} to end exactly if it has a grant after {after:?}, but it does not; its grants are {grants:?}"
+                );
+                return Err(Broken::new("QueryTimely", what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the grants that a member holds, if they are known.
+    fn held_by(&self, holder: MemberId) -> impl Iterator<Item = Option<GrantId>> {
+        self.stages.iter().filter_map(move |(seq, stage)| match *stage {
+            Stage::Open { member, granted, .. } if member == holder => {
+                Some(granted.map(|op| GrantId { op, seq: *seq }))
+            }
+            _ => None,
+        })
+    }
+}
+
+impl Stage {
+    fn without_grant(self) -> Self {
+        match self {
+            Self::Open { member, attempt, until, .. } => Self::Open { member, attempt, granted: None, until },
+            other => other,
+        }
+    }
+}
+
+/// Returns the stage after a failed attempt. `rest` replaces the group's backoff.
+fn failed(options: &GroupOptions, attempts: u32, rest: Option<Nanos>, now: u64) -> Stage {
+    if (1..=attempts).contains(&options.attempts_max) {
+        return Stage::Dead { attempts };
+    }
+    let doubled = options.rest.as_nanos().saturating_mul(2_u64.saturating_pow(attempts - 1));
+    let rest = rest.map_or(doubled.min(options.rest_max.as_nanos()), Nanos::as_nanos);
+    Stage::Resting { attempts, until: now.saturating_add(rest.max(1)) }
+}
+
+fn stage_of(state: &DeliveryState) -> Option<Stage> {
+    Some(match *state {
+        DeliveryState::Buffered => Stage::Waiting { attempts: None },
+        DeliveryState::Processing { member, attempt, until } => {
+            Stage::Open { member, attempt, granted: None, until: until.as_nanos() }
+        }
+        DeliveryState::FailedRetryable { attempts, until, .. } => {
+            Stage::Resting { attempts, until: until.as_nanos() }
+        }
+        DeliveryState::FailedTerminal(ref letter) => Stage::Dead { attempts: letter.attempts },
+        DeliveryState::Skipped
+        | DeliveryState::Expired
+        | DeliveryState::Discarded
+        | DeliveryState::Processed => {
+            return None;
+        }
+    })
+}
+
+/// The backoff of a delivery whose member has left or fallen silent.
+const AT_ONCE: Nanos = Nanos::from_nanos(0);

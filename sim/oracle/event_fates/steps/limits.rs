@@ -1,0 +1,374 @@
+//! Checks a topic's limits from both sides: refusals, retention and the eviction of message ids.
+
+use std::collections::BTreeMap;
+
+use chronon_core::events::{
+    Due, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, KEY_BYTES_MAX, KeptView,
+    MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, NewEvent, PastName, Published, Refusal, TopicConfig,
+};
+use chronon_core::types::Nanos;
+
+use super::picture::{Change, Picture};
+use super::{Ask, Said};
+use crate::oracle::event_fates::Compared;
+use crate::oracle::event_fates::broken::Broken;
+use crate::oracle::event_fates::topic::{nanos, ordering_key};
+use crate::time::MILLISECOND;
+
+#[derive(Clone, Default)]
+pub(super) struct Limits {
+    /// The accepted events, by offset.
+    events: BTreeMap<u64, Accepted>,
+    /// The refusals of forwarded events, by source and position. A repeated forward gets the same one.
+    refused_forwards: BTreeMap<(u32, String, u64), Refusal>,
+}
+
+#[derive(Clone)]
+struct Accepted {
+    key: String,
+    bytes: u64,
+    /// The message id, until the event may have given it up.
+    holds: Option<EventName>,
+}
+
+impl Limits {
+    /// Returns the ordering key of an event.
+    pub(super) fn key(&self, offset: u64) -> Option<&str> {
+        self.events.get(&offset).map(|event| event.key.as_str())
+    }
+
+    /// Checks the result for each event of a command. `scheduled` is the number of scheduled events
+    /// before it, if that is known.
+    pub(super) fn command(
+        &mut self,
+        said: &Said,
+        (config, mut scheduled): (&TopicConfig, Option<u64>),
+        now: u64,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let repeats = self.note_refused_forwards(said);
+        for (event, result) in published(said) {
+            if matches!(result, Published::Refused(_)) && repeats.contains(&&event.name) {
+                continue;
+            }
+            compared.refusals += 1;
+            let due_ms = due_ms(event.due, now);
+            let waits = nanos(due_ms) > now;
+            let is_full = scheduled.map(|scheduled| waits && scheduled >= config.pending_max);
+            let refusal = refusal(event, config, nanos(due_ms).max(now));
+            let is_right = match result {
+                Published::Accepted { due_ms: told, .. } => {
+                    refusal.is_none() && is_full != Some(true) && *told == due_ms
+                }
+                Published::Refused(Refusal::TooManyPending { .. }) => waits && is_full != Some(false),
+                Published::Duplicate { .. } | Published::Refused(Refusal::TooManyIds { .. }) => true,
+                Published::Refused(Refusal::NameTooLong { .. }) => {
+                    matches!(refusal, Some(Refusal::NameTooLong { .. }))
+                }
+                Published::Refused(told) => refusal.as_ref() == Some(told),
+            };
+            if !is_right {
+                let what = format!(
+                    "expected event {:?}, due at {due_ms} ms, to be refused exactly if it breaks a limit (it breaks {refusal:?}, with {scheduled:?} of at most {} events scheduled), but the result is {result:?}",
+                    event.name, config.pending_max
+                );
+                return Err(Broken::new("RefusalJustified", what));
+            }
+            if let Published::Accepted { offset, .. } = result {
+                scheduled = scheduled.map(|scheduled| scheduled + u64::from(waits));
+                if event.allow_duplicate {
+                    // A replacement takes over the id.
+                    let holders =
+                        self.events.values_mut().filter(|known| known.holds.as_ref() == Some(&event.name));
+                    holders.for_each(|known| known.holds = None);
+                }
+                let holds = (!event.allow_duplicate && event.expires.is_none()).then(|| event.name.clone());
+                let bytes = (event.payload.0.len() + meta_bytes(event)) as u64;
+                self.events.insert(*offset, Accepted { key: ordering_key(event).to_owned(), bytes, holds });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the events of a forward whose refusal repeats an earlier one.
+    fn note_refused_forwards<'a>(&mut self, said: &'a Said) -> Vec<&'a EventName> {
+        let (EventsCommand::Forward { source, events, .. }, Ok(EventsAnswer::Forwarded(results))) = said
+        else {
+            return Vec::new();
+        };
+        let mut repeats = Vec::new();
+        for (sent, result) in events.iter().zip(results) {
+            if let Some(Published::Refused(why)) = result {
+                let position = (source.partition, source.group.clone(), sent.grant.seq);
+                let earlier = self.refused_forwards.insert(position, why.clone());
+                repeats.extend((earlier.as_ref() == Some(why)).then_some(&sent.event.name));
+            }
+        }
+        repeats
+    }
+
+    pub(super) fn check(&mut self, change: &Change<'_>, compared: &mut Compared) -> Result<(), Broken> {
+        let after = change.after;
+        if let Some(before) = change.before {
+            self.check_removed(before, change, compared)?;
+            self.check_ids_held(before, change)?;
+            check_ids(before, change, compared)?;
+            check_kept(change)?;
+        }
+        let is_unsure = change.before.is_none();
+        for row in after.rows.iter().filter(|row| row.ended || is_unsure) {
+            self.events.entry(row.offset).and_modify(|event| event.holds = None);
+        }
+        Ok(())
+    }
+
+    /// Checks that each event that retention removed exceeded a bound.
+    fn check_removed(
+        &self,
+        before: &Picture,
+        change: &Change<'_>,
+        compared: &mut Compared,
+    ) -> Result<(), Broken> {
+        let (after, config, now) = (change.after, change.config, change.step.now);
+        let removed: Vec<&KeptView> = before.rows.iter().filter(|row| after.row(row.seq).is_none()).collect();
+        let bytes = |row: &&KeptView| self.events.get(&row.offset).map_or(0, |event| event.bytes);
+        let kept_bytes: u64 = after.rows.iter().map(|row| bytes(&row)).sum();
+        // An event can be removed by the entry that makes it ready, and no listing shows its size.
+        let newcomers = after.rows.iter().filter(|row| row.seq >= before.view.next_seq).count() as u64;
+        let has_unseen = newcomers < after.view.next_seq - before.view.next_seq;
+        let largest = if has_unseen { u64::MAX } else { removed.iter().map(bytes).max().unwrap_or_default() };
+        // Finished events go first, while unfinished ones that are too old still count.
+        let old: u64 = removed.iter().filter(|row| is_old(row, config.retain_age, now)).map(bytes).sum();
+        let is_big =
+            |most: Option<u64>| most.is_some_and(|most| (kept_bytes + old).saturating_add(largest) > most);
+        let ended = after.rows.iter().filter(|row| row.ended);
+        for row in &removed {
+            compared.retention += 1;
+            let is_ordered = change.said.iter().any(|(command, _)| match command {
+                EventsCommand::Retain { age, bytes, below, .. } => {
+                    is_old(row, *age, now) || is_big(*bytes) || below.is_some_and(|below| row.seq < below)
+                }
+                EventsCommand::Carry { ended, .. } => ended.contains(&row.seq),
+                _ => false,
+            });
+            let is_oldest = change.said.len() > 1
+                || ended.clone().all(|other| other.seq > row.seq || !is_ended(before, other));
+            let is_surplus = ended.clone().count() as u64 >= config.kept_max && is_oldest;
+            if !(is_ordered
+                || is_surplus
+                || is_old(row, config.retain_age, now)
+                || is_big(config.retain_bytes))
+            {
+                let what = format!(
+                    "expected event {} (ready at {}) to be retained, but it was removed at time {now}, leaving {} finished events and {kept_bytes} bytes under {config:?}",
+                    row.seq,
+                    row.at,
+                    ended.count()
+                );
+                return Err(Broken::new("RetentionHolds", what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that an unfinished event keeps its message id, however old it is.
+    fn check_ids_held(&self, before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
+        let accepted = change.said.iter().flat_map(published);
+        let accepted = accepted
+            .filter(|(event, result)| !event.allow_duplicate && matches!(result, Published::Accepted { .. }));
+        for (event, _) in accepted {
+            let holds = |row: &&KeptView| {
+                self.events.get(&row.offset).is_some_and(|known| known.holds.as_ref() == Some(&event.name))
+                    && change.after.row(row.seq).is_some_and(|row| !row.ended)
+            };
+            if let Some(row) = before.rows.iter().find(holds) {
+                let what = format!(
+                    "expected message id {:?} to be a duplicate of the unfinished event {}, but it was accepted again",
+                    event.name, row.offset
+                );
+                return Err(Broken::new("DedupHolds", what));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a publish or a settlement leaves no event that retention should have removed.
+fn check_kept(change: &Change<'_>) -> Result<(), Broken> {
+    let (after, config) = (change.after, change.config);
+    let retains =
+        |said: &Said| matches!(said, (EventsCommand::Publish { .. } | EventsCommand::Settle { .. }, Ok(_)));
+    if !change.said.last().is_some_and(retains) {
+        return Ok(());
+    }
+    let mut ended = after.rows.iter().filter(|row| row.ended);
+    let is_big = config.retain_bytes.is_some_and(|most| after.view.kept_bytes > most);
+    let surplus = ended.clone().nth(config.kept_max as usize);
+    let oldest = if config.expires_unsettled { after.rows.first() } else { ended.next() };
+    match surplus.or(oldest.filter(|row| is_big || is_old(row, config.retain_age, change.step.now))) {
+        None => Ok(()),
+        Some(row) => {
+            let what = format!(
+                "expected retention to apply {config:?} at time {}, but event {} (ready at {}) remains among {} events of {} bytes",
+                change.step.now, row.seq, row.at, after.view.kept, after.view.kept_bytes
+            );
+            Err(Broken::new("RetentionHolds", what))
+        }
+    }
+}
+
+/// Checks the table of message ids after an entry with one `Publish`.
+fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> Result<(), Broken> {
+    let [(EventsCommand::Publish { events, .. }, Ok(EventsAnswer::Published(results)))] = change.said else {
+        return Ok(());
+    };
+    let (config, step, ids) = (change.config, change.step, (before.view.ids, change.after.view.ids));
+    let is_refused =
+        results.iter().any(|result| matches!(result, Published::Refused(Refusal::TooManyIds { .. })));
+    let is_crowded = ids.0 + events.len() as u64 > config.dedup_ids_max;
+    if !is_crowded && !is_refused {
+        return Ok(());
+    }
+    compared.retention += 1;
+    let (was, is) = (past(change.topic, step.ask_before), past(change.topic, step.ask));
+    let is_kept = |(offset, _): &&(u64, PastName)| is.iter().any(|(other, _)| other == offset);
+    let evicted: Vec<_> = was.iter().skip_while(|id| !is_kept(id)).filter(|id| !is_kept(id)).collect();
+    let is_early =
+        |(_, id): &&(u64, PastName)| id.accepted_at.as_nanos() + config.dedup_window.as_nanos() > step.now;
+    let early = was.iter().filter(|id| !is_kept(id)).filter(is_early).count() as u64;
+    let room_needed = (ids.0 + events.len() as u64).saturating_sub(config.dedup_ids_max);
+    // A replacement takes over an id, whatever its age.
+    let replaces = events.iter().any(|event| event.allow_duplicate);
+    let allowed_early = if config.strict { 0 } else { room_needed };
+    let expected = if ids.1 > config.dedup_ids_max.max(ids.0) {
+        "to stay within its limit"
+    } else if !evicted.is_empty() && !replaces {
+        "to evict its oldest ids first"
+    } else if early > allowed_early && !replaces {
+        "to evict no more ids within their window than its limit requires"
+    } else if is_refused && (!is_crowded || !config.strict && was.iter().any(|id| is_kept(&id))) {
+        "to refuse an event only if it is full and cannot evict an id"
+    } else {
+        return Ok(());
+    };
+    let offsets = |ids: &[(u64, PastName)]| ids.iter().map(|(offset, _)| *offset).collect::<Vec<_>>();
+    let what = format!(
+        "expected the table of message ids {expected}, but it went from {} to {} of at most {} ids, and its finished events from {:?} to {:?}, for the results {results:?}",
+        ids.0,
+        ids.1,
+        config.dedup_ids_max,
+        offsets(&was),
+        offsets(&is)
+    );
+    Err(Broken::new("RetentionHolds", what))
+}
+
+fn past(topic: &str, ask: Ask<'_>) -> Vec<(u64, PastName)> {
+    match ask(EventsQuery::Past { topic: topic.to_owned(), after: None }) {
+        EventsView::Past(ids) => ids,
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the events of a command with their results.
+fn published(said: &Said) -> Vec<(&NewEvent, &Published)> {
+    use {EventsAnswer as A, EventsCommand as C};
+    match said {
+        (C::Publish { events, .. }, Ok(A::Published(results)))
+        | (C::Occur { events, .. }, Ok(A::Occurred { published: results, .. })) => {
+            events.iter().zip(results).collect()
+        }
+        (C::Restore { events, .. }, Ok(A::Published(results))) => {
+            events.iter().map(|restored| &restored.event).zip(results).collect()
+        }
+        (C::Forward { events, .. }, Ok(A::Forwarded(results))) => events
+            .iter()
+            .zip(results)
+            .filter_map(|(sent, result)| Some((&sent.event, result.as_ref()?)))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the refusal that an event earns by itself, if it becomes ready at `ready`.
+fn refusal(event: &NewEvent, config: &TopicConfig, ready: u64) -> Option<Refusal> {
+    let exceeds = |len: usize, max: u32| len > max as usize;
+    let expires_first = match event.expires {
+        Some(Expires::At(at)) => nanos(at) <= ready,
+        Some(Expires::After(useful)) => useful == 0 && ready.is_multiple_of(MILLISECOND),
+        None => false,
+    };
+    if event.name.message_id.is_empty() {
+        Some(Refusal::NoMessageId)
+    } else if exceeds(event.name.message_id.len(), MESSAGE_ID_BYTES_MAX)
+        || exceeds(event.name.partition_key.len().max(event.ordering_key.len()), KEY_BYTES_MAX)
+    {
+        Some(Refusal::NameTooLong { what: String::new(), max: 0 })
+    } else if exceeds(event.payload.0.len(), config.payload_bytes_max) {
+        Some(Refusal::PayloadTooLong { max: config.payload_bytes_max })
+    } else if exceeds(meta_bytes(event), META_BYTES_MAX) {
+        Some(Refusal::MetaTooLong { max: META_BYTES_MAX })
+    } else {
+        expires_first.then_some(Refusal::ExpiresTooEarly)
+    }
+}
+
+/// Returns the documented due time: a delay ends with the first whole millisecond after it.
+fn due_ms(due: Due, now: u64) -> i64 {
+    match due {
+        Due::At(at) => at,
+        Due::In(delay) => {
+            let at = (now / MILLISECOND).saturating_add(delay).saturating_add(u64::from(delay > 0));
+            i64::try_from(at).unwrap_or(i64::MAX)
+        }
+    }
+}
+
+fn meta_bytes(event: &NewEvent) -> usize {
+    event.meta.iter().map(|(key, value)| key.len() + value.len()).sum()
+}
+
+fn is_old(row: &KeptView, age: Option<Nanos>, now: u64) -> bool {
+    age.is_some_and(|age| row.at.as_nanos().saturating_add(age.as_nanos()) <= now)
+}
+
+fn is_ended(picture: &Picture, row: &KeptView) -> bool {
+    picture.row(row.seq).is_some_and(|row| row.ended)
+}
+
+#[cfg(test)]
+mod tests {
+    use chronon_core::events::{
+        Due, EventName, EventsAnswer, EventsCommand, NewEvent, Published, Refusal, TopicConfig,
+    };
+    use chronon_core::types::Blob;
+
+    use super::{Compared, Limits};
+
+    /// Returns true if the oracle accepts this result of an event for a topic with room for two.
+    fn accepts(scheduled: u64, result: Published) -> bool {
+        let event = NewEvent {
+            name: EventName { partition_key: String::new(), message_id: "a".to_owned() },
+            ordering_key: String::new(),
+            due: Due::At(500),
+            expires: None,
+            payload: Blob::from(Vec::new()),
+            meta: Vec::new(),
+            allow_duplicate: false,
+        };
+        let command = EventsCommand::Publish { topic: "orders".to_owned(), events: vec![event] };
+        let (said, config) = (
+            (command, Ok(EventsAnswer::Published(vec![result]))),
+            TopicConfig { pending_max: 2, ..TopicConfig::default() },
+        );
+        Limits::default().command(&said, (&config, Some(scheduled)), 0, &mut Compared::default()).is_ok()
+    }
+
+    #[test]
+    fn a_refusal_below_the_limit_and_an_admission_above_it_are_reported() {
+        let accepted = || Published::Accepted { offset: 0, due_ms: 500 };
+        let refused = || Published::Refused(Refusal::TooManyPending { max: 2 });
+        assert_eq!([accepts(1, accepted()), accepts(2, refused())], [true, true]);
+        assert_eq!([accepts(1, refused()), accepts(2, accepted())], [false, false]);
+    }
+}

@@ -1,0 +1,94 @@
+//! The state of a topic between two log entries, as its queries report it.
+
+use chronon_core::events::{
+    DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, PartitionView, Start, TopicConfig,
+};
+use chronon_core::types::Op;
+
+use super::{Ask, Said};
+
+/// One log entry, and the states around it.
+pub(in crate::oracle::event_fates) struct Step<'a> {
+    pub op: Op,
+    pub now: u64,
+    /// True for a timer wake-up.
+    pub wakes: bool,
+    /// True if a timer is still due after the entry.
+    pub is_timer_due: bool,
+    /// Queries the state before the entry.
+    pub ask_before: Ask<'a>,
+    /// Queries the state after the entry.
+    pub ask: Ask<'a>,
+    /// Returns true if a long poll with this query ends in the state after the entry.
+    pub is_ready: &'a dyn Fn(EventsQuery) -> bool,
+}
+
+/// The effect of one entry on one topic.
+pub(super) struct Change<'a> {
+    pub topic: &'a str,
+    /// The configuration that the commands asked for.
+    pub config: &'a TopicConfig,
+    pub said: &'a [Said],
+    /// `None` if the two states cannot be compared.
+    pub before: Option<&'a Picture>,
+    pub after: &'a Picture,
+    pub step: &'a Step<'a>,
+}
+
+#[derive(Clone)]
+pub(super) struct Picture {
+    pub view: PartitionView,
+    /// False if the topic has too many events to list them after every entry.
+    pub is_whole: bool,
+    /// The retained events, in sequence order.
+    pub rows: Vec<KeptView>,
+    /// The state of each row, for each consumer group of `view`.
+    pub states: Vec<Vec<DeliveryState>>,
+}
+
+impl Picture {
+    /// Returns `None` if the topic does not exist, which the audits report.
+    pub(super) fn take(topic: &str, ask: Ask<'_>) -> Option<Self> {
+        let EventsView::Partition(view) = ask(EventsQuery::Partition { topic: topic.to_owned() }) else {
+            return None;
+        };
+        let list = |group: &str| {
+            let (topic, group) = (topic.to_owned(), group.to_owned());
+            match ask(EventsQuery::Kept { topic, group, from: KeptFrom::Seq(0) }) {
+                EventsView::Kept { rows, .. } => rows,
+                _ => Vec::new(),
+            }
+        };
+        let is_whole = view.kept <= ROWS_MAX;
+        let (mut rows, mut states) = (Vec::new(), Vec::new());
+        if is_whole {
+            for group in &view.groups {
+                rows = list(&group.name);
+                states.push(rows.iter_mut().filter_map(|row| row.delivery.take()).collect());
+            }
+            if view.groups.is_empty() {
+                rows = list("");
+            }
+        }
+        Some(Self { view, is_whole, rows, states })
+    }
+
+    pub(super) fn row(&self, seq: u64) -> Option<&KeptView> {
+        self.rows.binary_search_by_key(&seq, |row| row.seq).ok().map(|index| &self.rows[index])
+    }
+
+    /// Returns the retained events that a consumer group with this start receives first, as the
+    /// lowest sequence number among them, or the next one if there is none.
+    pub(super) fn first_from(&self, start: Start) -> u64 {
+        let is_for = |row: &&KeptView| match start {
+            Start::Earliest => true,
+            Start::Latest => false,
+            Start::At(seq) => row.seq >= seq,
+            Start::Since(at) => row.at >= at,
+        };
+        self.rows.iter().find(is_for).map_or(self.view.next_seq, |row| row.seq)
+    }
+}
+
+/// The most events of a topic that are listed after every entry.
+const ROWS_MAX: u64 = 128;

@@ -1,0 +1,399 @@
+//! Checks that a node refuses requests exactly at its limits (`RefusalJustified`, `Bounded`),
+//! prepares those that it admits (`QueueMoves`), and answers waiting queries neither early nor late
+//! (`QueryTimely`).
+
+use std::collections::BTreeMap;
+
+use chronon_core::codec;
+use chronon_core::consensus::VsrMessage;
+use chronon_core::kernel::{Attempt, Place, Report};
+use chronon_core::node::{
+    AdminRequest, Answer, Effect, Freshness, GroupStatus, Input, Limits, Message, NodeStatus, Phase,
+    QueryAnswer, Reply, Role, Route, Timeouts, WorkAnswer,
+};
+use chronon_core::types::{ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
+
+use crate::oracle::decode::journal;
+use crate::oracle::small_map::SmallMap;
+use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
+use crate::time::WorldTime;
+
+/// Oracle that checks the admission of commands and the timeouts of queries.
+#[derive(Clone, Debug, Default)]
+pub(in crate::oracle) struct Admission {
+    limits: Limits,
+    timeouts: Timeouts,
+    nodes: SmallMap<NodeId, Pending>,
+    /// The input of the current step.
+    input: Handled,
+    /// The monotonic time of the current step.
+    now: u64,
+    refusals: u64,
+    queries: u64,
+    bounded: u64,
+    moved: u64,
+}
+
+/// The requests that one process has not answered.
+#[derive(Clone, Debug, Default)]
+struct Pending {
+    commands: SmallMap<GroupId, Admitted>,
+    queries: Vec<Query>,
+    /// Number of disk operations in flight.
+    disk_ops: usize,
+    /// The last admin request.
+    order: Option<AdminRequest>,
+}
+
+/// The commands that a primary has admitted.
+#[derive(Clone, Debug, Default)]
+struct Admitted {
+    /// The last unanswered request of each client, with the head of the log at its admission.
+    last: BTreeMap<ClientId, (RequestNumber, Op)>,
+    /// An upper bound on the length of the queue: admissions minus replies.
+    unanswered: u64,
+    /// The head of the log at the last admission. The queue is not empty while that is the head.
+    queued_at: Option<Op>,
+    /// The first timeout at which the primary could have prepared an entry after that head.
+    idle_since: Option<u64>,
+    /// The size of each side effect that the primary has started, until the log has a result for it.
+    started: BTreeMap<Place, u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Query {
+    group: GroupId,
+    id: (Route, u64),
+    is_long_poll: bool,
+    /// The monotonic time of its timeout.
+    until: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Handled {
+    Command(Command),
+    Query(Query),
+    Timeout,
+    #[default]
+    Other,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Command {
+    group: GroupId,
+    client: ClientId,
+    number: RequestNumber,
+    bytes: usize,
+}
+
+impl Oracle for Admission {
+    fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
+        match seen {
+            Observed::Begin { limits, timeouts, .. } => (self.limits, self.timeouts) = (**limits, **timeouts),
+            Observed::Start { node, .. } => self.nodes.insert(*node, Pending::default()),
+            Observed::Input { node, now, input, .. } => {
+                let pending = self.nodes.or_default(*node);
+                match input {
+                    Input::Disk(_) => pending.disk_ops = pending.disk_ops.saturating_sub(1),
+                    // A repeated order does not extend the leadership transfer that holds the queue back.
+                    Input::Order { order, .. } if pending.order.as_ref() == Some(order) => {}
+                    Input::Order { .. } | Input::Leave => {
+                        pending.order =
+                            if let Input::Order { order, .. } = input { Some(order.clone()) } else { None };
+                        pending.commands.iter_mut().for_each(|(_, admitted)| admitted.idle_since = None);
+                    }
+                    _ => {}
+                }
+                self.now = now.monotonic.as_nanos();
+                self.input = self.handled(input);
+            }
+            Observed::Step { node, effects, status, changed } => {
+                let disk_ops = effects.iter().filter(|effect| matches!(effect, Effect::Disk(_))).count();
+                self.nodes.or_default(*node).disk_ops += disk_ops;
+                if status.phase != Phase::Running {
+                    return;
+                }
+                let judged = self.step(*node, effects, status);
+                found.extend(judged.err().map(|broken| broken.at(*node)));
+                for own in changed.iter().filter(|own| own.role != Role::Primary) {
+                    self.nodes.or_default(*node).commands.insert(own.group, Admitted::default());
+                }
+            }
+            Observed::Applied { group, entry } => {
+                self.forget_reported(*group, entry);
+                found.extend(self.check_batch(entry).err().map(|broken| broken.of(*group)));
+            }
+            _ => {}
+        }
+    }
+
+    fn wants(&self, kind: Kind) -> bool {
+        !matches!(kind, Kind::Disk | Kind::Lost)
+    }
+
+    fn invariants(&self) -> &'static [&'static str] {
+        &["RefusalJustified", "QueueMoves", "QueryTimely"]
+    }
+
+    fn count(&self, counts: &mut Counts) {
+        counts.add("RefusalJustified", self.refusals);
+        counts.add("QueueMoves", self.moved);
+        counts.add("QueryTimely", self.queries);
+        counts.add("Bounded", self.bounded);
+    }
+
+    fn fork(&self) -> Box<dyn Oracle> {
+        Box::new(self.clone())
+    }
+}
+
+impl Admission {
+    fn handled(&self, input: &Input) -> Handled {
+        match input {
+            Input::Timeout => Handled::Timeout,
+            Input::Client { request, .. } => Handled::Command(Command {
+                group: request.group,
+                client: request.command.client,
+                number: request.command.number,
+                bytes: request.command.body.as_slice().len(),
+            }),
+            Input::Query { route, query } => {
+                let (is_long_poll, lasts) = match query.freshness {
+                    Freshness::Awaited { patience } => (true, patience),
+                    Freshness::Linearizable | Freshness::Stale => (false, self.timeouts.abdicate),
+                };
+                let until = self.now.saturating_add(lasts.as_nanos());
+                Handled::Query(Query { group: query.group, id: (*route, query.number), is_long_poll, until })
+            }
+            _ => Handled::Other,
+        }
+    }
+
+    fn step(&mut self, node: NodeId, effects: &[Effect], status: &NodeStatus) -> Result<(), Violation> {
+        if let Handled::Command(command) = self.input {
+            let Some(own) = status.groups.iter().find(|own| own.group == command.group) else {
+                return Ok(());
+            };
+            let answer = effects.iter().find_map(|effect| match effect {
+                Effect::Reply { reply, .. } => Some(&reply.answer),
+                _ => None,
+            });
+            return self.command(node, command, answer, own).map_err(|broken| broken.of(own.group));
+        }
+        for effect in effects {
+            match effect {
+                Effect::Reply { reply, .. } => self.replied(node, reply),
+                Effect::Execute { group, attempt } => self.started(node, *group, attempt),
+                Effect::Worked { group, answer: WorkAnswer::Granted(attempts), .. } => {
+                    attempts.iter().for_each(|attempt| self.started(node, *group, attempt));
+                }
+                Effect::Answer { route, number, answer } => self.answered(node, (*route, *number), answer)?,
+                Effect::Send { message: Message::Group { group, body }, .. } => {
+                    self.check_pipeline(body).map_err(|broken| broken.of(*group))?;
+                }
+                _ => {}
+            }
+        }
+        match self.input {
+            Handled::Query(query) => {
+                let is_its = |effect: &Effect| match effect {
+                    Effect::Answer { route, number, .. } => (*route, *number) == query.id,
+                    _ => false,
+                };
+                if effects.iter().any(is_its) { Ok(()) } else { self.hold(node, query) }
+            }
+            Handled::Timeout => {
+                self.check_none_overdue(node).and_then(|()| self.check_queues_move(node, status))
+            }
+            Handled::Command(_) | Handled::Other => Ok(()),
+        }
+    }
+
+    /// Checks the immediate `answer` to a command, or its admission if there is none.
+    fn command(
+        &mut self,
+        node: NodeId,
+        command: Command,
+        answer: Option<&Answer>,
+        own: &GroupStatus,
+    ) -> Result<(), Violation> {
+        let Limits { command_bytes_max, outbox_max, outbox_bytes_max, queue_requests_max, .. } = self.limits;
+        let admitted = self.nodes.or_default(node).commands.or_default(command.group);
+        let (bytes, is_too_long) = (command.bytes, command.bytes > command_bytes_max as usize);
+        self.refusals += 1;
+        if is_too_long != matches!(answer, Some(Answer::TooLong { .. })) {
+            let what = format!(
+                "expected a command to be refused as too long exactly above {command_bytes_max} bytes, but one of \
+                 {bytes} bytes was {}",
+                if is_too_long { "not" } else { "refused" }
+            );
+            return Err(Violation::new("RefusalJustified", what));
+        }
+        let outbox_bytes: u64 = admitted.started.values().sum();
+        let is_outbox_full =
+            own.side_effects >= u64::from(outbox_max) || outbox_bytes >= u64::from(outbox_bytes_max);
+        let outbox = || {
+            format!(
+                "{} of at most {outbox_max} pending side effects, of which the started ones have {outbox_bytes} of at \
+                 most {outbox_bytes_max} bytes",
+                own.side_effects
+            )
+        };
+        match answer {
+            Some(Answer::Busy) if own.role == Role::Primary => {
+                let has_unknown_sizes = own.side_effects > admitted.started.len() as u64;
+                let may_be_full = admitted.unanswered >= u64::from(queue_requests_max);
+                if may_be_full || is_outbox_full || has_unknown_sizes || own.keeps_too_much {
+                    return Ok(());
+                }
+                let what = format!(
+                    "expected the primary to admit a command, but it answered Busy with at most {} of \
+                     {queue_requests_max} requests in its queue, and {}",
+                    admitted.unanswered,
+                    outbox()
+                );
+                Err(Violation::new("RefusalJustified", what))
+            }
+            None if admitted
+                .last
+                .get(&command.client)
+                .is_none_or(|(number, _)| *number != command.number) =>
+            {
+                admitted.last.insert(command.client, (command.number, own.head));
+                admitted.unanswered += 1;
+                if admitted.queued_at.replace(own.head) != Some(own.head) {
+                    admitted.idle_since = None;
+                }
+                if !is_outbox_full {
+                    return Ok(());
+                }
+                let what = format!(
+                    "expected a full outbox to admit no new command, but one was admitted with {}",
+                    outbox()
+                );
+                Err(Violation::new("Bounded", what))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn started(&mut self, node: NodeId, group: GroupId, Attempt { place, side_effect, .. }: &Attempt) {
+        let bytes = side_effect.target().len() + side_effect.body().as_slice().len();
+        self.nodes.or_default(node).commands.or_default(group).started.insert(*place, bytes as u64);
+    }
+
+    fn forget_reported(&mut self, group: GroupId, entry: &Entry) {
+        if entry.header().kind() != EntryKind::SideEffects {
+            return;
+        }
+        let reports: Vec<Report> = codec::decode(entry.payload()).unwrap_or_default();
+        for admitted in self.nodes.iter_mut().filter_map(|(_, pending)| pending.commands.get_mut(group)) {
+            reports.iter().for_each(|report| _ = admitted.started.remove(&report.place));
+        }
+    }
+
+    /// Checks that a primary with an empty pipeline and an idle disk leaves no command in its queue
+    /// for longer than a leadership transfer may take.
+    fn check_queues_move(&mut self, node: NodeId, status: &NodeStatus) -> Result<(), Violation> {
+        let most = 2 * self.timeouts.view_change.max(self.timeouts.heartbeat).as_nanos();
+        let Pending { commands, disk_ops, .. } = self.nodes.or_default(node);
+        for (group, admitted) in commands.iter_mut().filter(|(_, admitted)| admitted.queued_at.is_some()) {
+            let Some(own) = status.groups.iter().find(|own| own.group == group) else { continue };
+            self.moved += 1;
+            if admitted.queued_at != Some(own.head) || own.role != Role::Primary || own.halted.is_some() {
+                admitted.queued_at = None;
+            } else if own.lacks_clock || status.full {
+                admitted.idle_since = None;
+            } else if *disk_ops == 0 && own.commit.covers(own.head) {
+                let waited = self.now - *admitted.idle_since.get_or_insert(self.now);
+                if waited > most {
+                    let what = format!(
+                        "expected an idle primary to prepare a queued command within {most} ns, but it has not after \
+                         {waited} ns"
+                    );
+                    return Err(Violation::new("QueueMoves", what).of(group));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn replied(&mut self, node: NodeId, reply: &Reply) {
+        let admitted = self.nodes.or_default(node).commands.or_default(reply.group);
+        let last = admitted.last.get(&reply.client).filter(|(number, _)| *number == reply.number);
+        let Some(&(_, head)) = last else { return };
+        admitted.last.remove(&reply.client);
+        // A halt empties the queue.
+        admitted.queued_at.take_if(|_| matches!(reply.answer, Answer::Halted(_)));
+        // An entry that was in the log before may answer a retry, which then stays in the queue.
+        if !matches!(reply.answer, Answer::Committed { op, .. } if op <= head) {
+            admitted.unanswered -= 1;
+        }
+    }
+
+    /// Records a query that waits, and checks that there is room for it.
+    fn hold(&mut self, node: NodeId, query: Query) -> Result<(), Violation> {
+        let queries = &mut self.nodes.or_default(node).queries;
+        queries.push(query);
+        let most = self.limits.queue_requests_max as usize;
+        if queries.iter().filter(|other| other.group == query.group).count() <= most {
+            return Ok(());
+        }
+        let what = format!("expected at most {most} waiting queries, but the node holds one more");
+        Err(Violation::new("Bounded", what).of(query.group))
+    }
+
+    fn answered(&mut self, node: NodeId, id: (Route, u64), answer: &QueryAnswer) -> Result<(), Violation> {
+        let queries = &mut self.nodes.or_default(node).queries;
+        let Some(place) = queries.iter().position(|query| query.id == id) else { return Ok(()) };
+        let query = queries.swap_remove(place);
+        self.queries += 1;
+        if *answer != QueryAnswer::Busy || !query.is_long_poll && self.now >= query.until {
+            return Ok(());
+        }
+        let what = format!(
+            "expected a waiting query to be given up only if it is linearizable and its timeout has passed, but \
+             the node answered Busy {} ns before that timeout",
+            query.until.saturating_sub(self.now)
+        );
+        Err(Violation::new("QueryTimely", what).of(query.group))
+    }
+
+    /// A node expires queries at its heartbeats, so it may be one interval late.
+    fn check_none_overdue(&mut self, node: NodeId) -> Result<(), Violation> {
+        let due = self.now.saturating_sub(self.timeouts.heartbeat.as_nanos());
+        let queries = &self.nodes.or_default(node).queries;
+        let Some(query) = queries.iter().find(|query| query.until < due) else { return Ok(()) };
+        let what = format!(
+            "expected a query to be answered within one heartbeat of its timeout, but it still waits {} ns after it",
+            self.now - query.until
+        );
+        Err(Violation::new("QueryTimely", what).of(query.group))
+    }
+
+    fn check_pipeline(&self, message: &VsrMessage) -> Result<(), Violation> {
+        let VsrMessage::Prepare { view, commit, entry } = message else { return Ok(()) };
+        let (ahead, most) = (entry.op().above(commit.op_or_genesis()), self.limits.pipeline_entries_max);
+        // A new view may start with a longer tail.
+        if ahead <= u64::from(most) || entry.header().view() != *view {
+            return Ok(());
+        }
+        let what =
+            format!("expected at most {most} uncommitted entries, but op {} makes it {ahead}", entry.op());
+        Err(Violation::new("Bounded", what))
+    }
+
+    fn check_batch(&mut self, entry: &Entry) -> Result<(), Violation> {
+        if entry.header().kind() != EntryKind::Commands {
+            return Ok(());
+        }
+        self.bounded += 1;
+        let count = journal::commands(entry.payload()).map_or(0, |commands| commands.len());
+        let most = self.limits.batch_commands_max as usize;
+        if count <= most {
+            return Ok(());
+        }
+        let what = format!("expected at most {most} commands per entry, but op {} has {count}", entry.op());
+        Err(Violation::new("Bounded", what))
+    }
+}

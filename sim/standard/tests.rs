@@ -1,0 +1,159 @@
+//! Tests that the default swarm varies every setting, limit, option, command and staged fault.
+//!
+//! The tests find the settings in the `Debug` text of their types, so a new field fails them until
+//! some seed varies it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+use chronon_core::codec;
+use chronon_core::events::EventsCommand;
+
+use super::{StandardWorkload, simulation};
+use crate::config::Setup;
+use crate::faults::staged::{Moment, Staged, Strike, Target};
+use crate::random::{Purpose, Randomness};
+use crate::scenario::{nodes_up_to, quiet_config};
+use crate::time::SECOND;
+use crate::workload::scripted::Scripted;
+use crate::workload::{Asking, Workload, variant_name};
+
+/// The values that each field has had, by its path.
+#[derive(Default)]
+struct Values(BTreeMap<String, BTreeSet<String>>);
+
+impl Values {
+    fn note(&mut self, root: &str, value: &impl Debug) {
+        // The enclosing fields, each with its indentation and its text so far.
+        let mut open = vec![(0, root.to_owned(), String::new())];
+        for line in format!("{value:#?}").lines().skip(1) {
+            let (text, depth) = (line.trim_start(), line.len() - line.trim_start().len());
+            while let Some((_, path, value)) = open.pop_if(|(outer, ..)| *outer >= depth) {
+                self.0.entry(path).or_default().insert(value);
+            }
+            open.iter_mut().for_each(|(.., value)| value.push_str(text));
+            if let Some(((name, rest), (_, outer, _))) = text.split_once(": ").zip(open.last()) {
+                open.push((depth, format!("{outer}.{name}"), rest.to_owned()));
+            }
+        }
+    }
+
+    fn constant(&self) -> Vec<&str> {
+        self.0.iter().filter(|(_, values)| values.len() < 2).map(|(path, _)| path.as_str()).collect()
+    }
+}
+
+fn setups(count: u64) -> impl Iterator<Item = Setup> {
+    let simulation = simulation();
+    (1..=count).map(move |seed| simulation.setup_of_seed(seed))
+}
+
+#[test]
+fn a_field_with_one_value_is_found_at_any_depth() {
+    let mut values = Values::default();
+    for ack_timeout_ns in [1, 2] {
+        let mut config = quiet_config(&nodes_up_to(1), &["events"]);
+        config.events.ack_timeout_ns = ack_timeout_ns;
+        values.note("run", &config);
+    }
+    let constant = values.constant();
+    assert!(constant.contains(&"run.events.batch") && constant.contains(&"run.groups.sessions_max"));
+    assert!(!constant.contains(&"run.events.ack_timeout_ns") && !constant.contains(&"run.events"));
+}
+
+#[test]
+fn seeds_vary_every_setting() {
+    let mut values = Values::default();
+    for mut setup in setups(80) {
+        (setup.plan, setup.changes, setup.staged) = Default::default();
+        values.note("setup", &setup);
+    }
+    // Besides the faults, these bound or script a run. None of them configures a node.
+    let exempt = [
+        "setup.broker.publishes",
+        "setup.staged",
+        "setup.world.changes",
+        "setup.world.clients.requests_max",
+        "setup.world.disks_lost_max",
+        "setup.world.forks",
+        "setup.world.operations_min",
+        "setup.world.plan",
+        "setup.world.steps_max",
+    ];
+    let mut constant = values.constant();
+    constant.retain(|path| !exempt.contains(path));
+    assert_eq!(constant, [""; 0], "no seed varies these settings");
+}
+
+#[test]
+fn seeds_draw_every_staged_fault_moment_and_strike() {
+    let faults: Vec<Staged> = setups(200).flat_map(|setup| setup.staged).map(|fault| fault.what).collect();
+    for (word, _) in Staged::WORDS {
+        assert!(faults.iter().any(|fault| fault.word() == *word), "{word}");
+    }
+    let aimed = faults.iter().filter_map(|fault| match *fault {
+        Staged::Aimed { moment, target, strike, .. } => Some((moment, target, strike)),
+        _ => None,
+    });
+    let aimed: Vec<_> = aimed.collect();
+    Moment::WORDS
+        .iter()
+        .for_each(|(moment, word)| assert!(aimed.iter().any(|one| one.0 == *moment), "{word}"));
+    Target::WORDS
+        .iter()
+        .for_each(|(target, word)| assert!(aimed.iter().any(|one| one.1 == *target), "{word}"));
+    Strike::WORDS
+        .iter()
+        .for_each(|(strike, word)| assert!(aimed.iter().any(|one| one.2 == *strike), "{word}"));
+}
+
+/// Returns commands that the clients of event partitions send, with the settings of several seeds.
+fn event_commands() -> Vec<EventsCommand> {
+    let mut commands = Vec::new();
+    for drawn in setups(40).filter(|setup| setup.has_kind("events") && setup.habits.unusual_ppm > 0) {
+        let mut setup = Setup::from(quiet_config(&nodes_up_to(1), &["events"]));
+        (setup.seed, setup.events, setup.topics, setup.habits) =
+            (drawn.seed, drawn.events, drawn.topics, drawn.habits);
+        let (mut workload, init) = (StandardWorkload::default(), &setup.groups[0]);
+        workload.begin_setup(&setup);
+        let mut partition = Scripted::new(init);
+        for number in 0..400 {
+            let asking = Asking { client: 1 + (number % 8) as u32, life: 1, number: 1 + number / 8 };
+            let mut draw = Randomness::new(setup.seed, 0).draw(Purpose::Config, 0, &[number]);
+            let body = workload.command(init, asking, &mut draw);
+            let outcome = partition.execute(number * SECOND / 20, &body).1;
+            assert_eq!(workload.answered(init, &body, &outcome), Ok(()));
+            commands.extend(codec::decode::<EventsCommand>(&body));
+        }
+    }
+    commands
+}
+
+#[test]
+fn event_clients_send_every_command_and_vary_every_option() {
+    let commands = event_commands();
+    let sent: BTreeSet<String> = commands.iter().map(|command| variant_name(command).to_string()).collect();
+    // A variant's tag, followed by enough zeros, decodes as that variant.
+    let of_tag = |tag| (0..256).find_map(|zeros| codec::decode(&[&[tag][..], &vec![0; zeros]].concat()).ok());
+    let all = (0..64).filter_map(of_tag).map(|command: EventsCommand| variant_name(&command).to_string());
+    assert_eq!(sent, all.collect());
+
+    let mut values = Values::default();
+    for command in &commands {
+        match command {
+            EventsCommand::Open { config, .. } => values.note("topic", config),
+            EventsCommand::Attach { options, .. } => values.note("group", options),
+            EventsCommand::AlterGroup { change, .. } => values.note("change", change),
+            EventsCommand::Publish { events, .. } => {
+                events.iter().take(1).for_each(|one| values.note("event", one))
+            }
+            _ => {}
+        }
+    }
+    assert_eq!(values.constant(), [""; 0], "no seed varies these options");
+    assert!(
+        ["topic.strict", "group.filter", "change.rest_max", "event.meta"]
+            .iter()
+            .all(|path| values.0.contains_key(*path))
+    );
+}

@@ -1,0 +1,68 @@
+//! A built-in application that a test drives entry by entry, without a cluster.
+
+use bytes::Bytes;
+use chronon_core::builtin::Builtin;
+use chronon_core::kernel::{Batch, Command, Executor, Outcome};
+use chronon_core::types::{
+    Blob, ClientId, Entry, EntryHeader, EntryKind, GroupInit, NoMarks, RequestNumber, SessionId, Timestamp,
+    View,
+};
+
+/// The executor of one group, with one registered client.
+pub(crate) struct Scripted {
+    pub(crate) executor: Executor<Builtin>,
+    /// The first entry, which registers the client.
+    pub(crate) registration: Entry,
+    head: EntryHeader,
+    number: u64,
+}
+
+impl Scripted {
+    pub(crate) fn new(init: &GroupInit) -> Self {
+        let payload = batch(&Command::register(CLIENT));
+        let time = Timestamp::from_nanos(START_NS - 1);
+        let registration = Entry::next(&init.genesis(), EntryKind::Commands, View::new(1), time, payload);
+        let (executor, head) = (Executor::new(Builtin, init.clone()), init.genesis());
+        let mut scripted = Self { executor, registration: registration.clone(), head, number: 0 };
+        scripted.apply(&registration);
+        scripted
+    }
+
+    /// Executes a command `at_ns` after the start.
+    pub(crate) fn execute(&mut self, at_ns: u64, body: &[u8]) -> (Entry, Outcome) {
+        self.number += 1;
+        let (session, number) = (SessionId::new(1), RequestNumber::new(self.number));
+        let command = Command { client: CLIENT, session, number, body: Blob::from(body.to_vec()) };
+        let entry = self.next(at_ns, EntryKind::Commands, batch(&command));
+        let outcome = self.apply(&entry).expect("a command has an outcome");
+        (entry, outcome)
+    }
+
+    /// Fires the timers that are due `at_ns` after the start.
+    pub(crate) fn wake(&mut self, at_ns: u64) -> Entry {
+        let entry = self.next(at_ns, EntryKind::Wakeup, Bytes::new());
+        self.apply(&entry);
+        entry
+    }
+
+    fn next(&self, at_ns: u64, kind: EntryKind, payload: Bytes) -> Entry {
+        Entry::next(&self.head, kind, View::new(1), Timestamp::from_nanos(START_NS + at_ns), payload)
+    }
+
+    fn apply(&mut self, entry: &Entry) -> Option<Outcome> {
+        let mut executed = Vec::new();
+        self.executor.apply(entry, &mut executed, &mut NoMarks).expect("the application does not halt");
+        self.head = *entry.header();
+        executed.pop().map(|done| done.outcome)
+    }
+}
+
+fn batch(command: &Command) -> Bytes {
+    let mut batch = Batch::with_room(0);
+    batch.push(command);
+    batch.finish()
+}
+
+const CLIENT: ClientId = ClientId::new(1);
+/// The log's time at the start: 2026-01-01T00:00:00Z.
+const START_NS: u64 = 1_767_225_600_000_000_000;

@@ -1,0 +1,274 @@
+//! Drives the broker of each node: feeds it inputs, and carries its effects to nodes, users and the
+//! webhook receiver. A broker boots, pauses and crashes with its node.
+//!
+//! The brokers stop once they owe their users nothing more, so that the replicas can converge.
+
+mod outages;
+mod requests;
+mod step;
+
+use std::collections::BTreeMap;
+
+use chronon_broker::io::{Input, NodeRequest};
+use chronon_core::kernel::ChrApplication;
+use chronon_core::node::Role;
+use chronon_core::types::{Entry, GroupId, NodeId};
+
+use self::outages::Outage;
+pub(super) use self::requests::Asker;
+use super::settle::Stage;
+use super::{Item, World};
+use crate::broker::history::{Journeys, Placement};
+use crate::broker::host::Host;
+use crate::broker::tuning;
+use crate::broker::users::{Stimulus, Users, wall_ms};
+use crate::config::BrokerSetup;
+use crate::oracle::Counts;
+use crate::random::{Draw, Purpose};
+use crate::record::trace::Entity;
+use crate::time::{MILLISECOND, SECOND};
+use crate::workload::Workload;
+
+/// The brokers of a run and their users.
+#[derive(Clone)]
+pub(super) struct Brokers {
+    /// One per machine.
+    hosts: Vec<Option<Host>>,
+    /// The number of times that each machine's broker has started.
+    boots: Vec<u64>,
+    users: Users,
+    outage: Option<Outage>,
+    draws: u64,
+    is_stopped: bool,
+    /// The time by which a clock fault has extended the healing phase.
+    pub(super) delay_ns: u64,
+}
+
+/// An event on the agenda that concerns the brokers.
+#[derive(Clone, Debug)]
+pub(super) enum BrokerEvent {
+    /// Users act.
+    Tick,
+    /// A broker gets the status of its node.
+    Status { machine: usize, boot: u64 },
+    /// A broker's deadline may have come.
+    Timeout { machine: usize, boot: u64 },
+    /// An input reaches a broker, unless it has restarted.
+    Input { machine: usize, boot: u64, input: Input },
+    /// A broker that has drained is replaced.
+    Restart { machine: usize, boot: u64 },
+    /// A broker's request reaches a node.
+    Request { asker: Asker, to: usize, request: NodeRequest },
+}
+
+impl Brokers {
+    pub(super) fn new(setup: &BrokerSetup, nodes: &[NodeId]) -> Self {
+        let (hosts, users) = (vec![None; nodes.len()], Users::new(setup, nodes));
+        Self {
+            hosts,
+            boots: vec![0; nodes.len()],
+            users,
+            outage: None,
+            draws: 0,
+            is_stopped: false,
+            delay_ns: 0,
+        }
+    }
+
+    pub(super) fn count(&self, counts: &mut Counts) {
+        counts.merge(&self.users.history.findings.counts);
+    }
+
+    pub(super) fn logged(&mut self, group: GroupId, entry: &Entry) {
+        self.users.history.logged(group, entry);
+    }
+}
+
+impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    pub(super) fn broker_event(&mut self, event: BrokerEvent) {
+        if self.brokers.as_ref().is_none_or(|brokers| brokers.is_stopped) {
+            return;
+        }
+        match event {
+            BrokerEvent::Tick => {
+                self.stimulate(Stimulus::Tick);
+                let pause_ns = self.broker_draw().between(MILLISECOND, TICK_NS_MAX);
+                self.put_broker_event(pause_ns, BrokerEvent::Tick);
+                self.drain_at_random(pause_ns);
+                self.start_outage_at_random(pause_ns);
+            }
+            BrokerEvent::Status { machine, boot } if self.host(machine, boot).is_some() => {
+                if let Some(status) = self.local_status(machine) {
+                    self.step_broker(machine, boot, Input::Status(Box::new(status)));
+                }
+                self.put_broker_event(STATUS_NS, BrokerEvent::Status { machine, boot });
+            }
+            BrokerEvent::Restart { machine, boot } if self.host(machine, boot).is_some() => {
+                self.restart_broker(machine)
+            }
+            BrokerEvent::Status { .. } | BrokerEvent::Restart { .. } => {}
+            BrokerEvent::Timeout { machine, boot } => {
+                let now = self.now;
+                if self.host(machine, boot).is_some_and(|host| host.timer.take_if(|at| *at == now).is_some())
+                {
+                    self.step_broker(machine, boot, Input::Timeout);
+                }
+            }
+            BrokerEvent::Input { machine, boot, input } => self.step_broker(machine, boot, input),
+            BrokerEvent::Request { asker, to, request } => self.broker_request_arrives(asker, to, request),
+        }
+        if let Some(brokers) = &mut self.brokers {
+            brokers.users.history.findings.violations.drain(..).for_each(|found| self.oracles.report(found));
+        }
+    }
+
+    pub(super) fn put_broker_event(&mut self, after_ns: u64, event: BrokerEvent) {
+        self.agenda.put(self.now.after(after_ns), Item::Broker(Box::new(event)));
+    }
+
+    /// Boots the broker of a process that has just started.
+    pub(super) fn start_broker(&mut self, machine: usize) {
+        let (Some(brokers), Some(setup)) = (&mut self.brokers, &self.config.broker) else { return };
+        brokers.boots[machine] += 1;
+        let (node, boot) = (self.machines[machine].node, brokers.boots[machine]);
+        let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
+        let host = Host::new(setup, tuning::config(setup, &self.config, node), entropy);
+        brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
+        self.feed_broker(machine, 0, Input::ZoneTable("simulated".to_owned()));
+        self.put_broker_event(0, BrokerEvent::Status { machine, boot });
+    }
+
+    /// Drops the broker of a process that has crashed, and breaks its users' connections.
+    pub(super) fn crash_broker(&mut self, machine: usize) {
+        if self.brokers.as_mut().and_then(|brokers| brokers.hosts[machine].take()).is_some() {
+            self.stimulate(Stimulus::Down(machine));
+        }
+    }
+
+    /// Delivers the inputs that were held while the process was paused.
+    pub(super) fn resume_broker(&mut self, machine: usize) {
+        let boot = self.broker_boot(machine);
+        let held = self.host(machine, boot).map(|host| std::mem::take(&mut host.held));
+        held.into_iter().flatten().for_each(|input| self.step_broker(machine, boot, input));
+    }
+
+    pub(super) fn heal_brokers(&mut self) {
+        let Some(brokers) = &mut self.brokers else { return };
+        brokers.users.heal(self.now);
+        let lead_ns = brokers.users.history.log_lead_ms(wall_ms(self.now)).max(0) as u64 * MILLISECOND;
+        brokers.delay_ns = lead_ns.min(DELAY_NS_MAX);
+    }
+
+    /// Stops the brokers if they owe nothing more, and reports what they owe when three quarters of
+    /// the healing time have passed. Returns true if no broker runs.
+    pub(super) fn finish_brokers(&mut self) -> bool {
+        if self.brokers.as_ref().is_none_or(|brokers| brokers.is_stopped) {
+            return true;
+        }
+        let healing_ns = self.now.as_nanos() - self.config.faults_ns;
+        if !healing_ns.is_multiple_of(SECOND) {
+            return false;
+        }
+        let placement = self.placement();
+        let Some(brokers) = &mut self.brokers else { return true };
+        let is_late = healing_ns >= brokers.delay_ns + self.config.heal_ns / 4 * 3;
+        let cannot_wait = brokers.delay_ns == DELAY_NS_MAX;
+        let mut owed = brokers.users.history.owed(self.now, &placement);
+        if brokers.hosts.iter().flatten().any(|host| host.is_draining) {
+            owed.check("DrainEnds", false, || {
+                "expected a broker to finish draining, but it never did".to_owned()
+            });
+        }
+        match owed.violations.into_iter().next() {
+            None => brokers.users.history.findings.counts.merge(&owed.counts),
+            Some(_) if cannot_wait || is_late && self.config.beyond_budget => {}
+            Some(violation) if is_late => self.oracles.report(violation),
+            Some(_) => return false,
+        }
+        brokers.is_stopped = true;
+        brokers.hosts.fill(None);
+        self.trace.note(self.now, Entity::World, "brokers stop", [0, 0], "");
+        true
+    }
+
+    fn host(&mut self, machine: usize, boot: u64) -> Option<&mut Host> {
+        let brokers = self.brokers.as_mut()?;
+        brokers.hosts[machine].as_mut().filter(|_| brokers.boots[machine] == boot)
+    }
+
+    fn broker_boot(&self, machine: usize) -> u64 {
+        self.brokers.as_ref().map_or(0, |brokers| brokers.boots[machine])
+    }
+
+    /// Tells a random broker to shut down, as often as the setup asks for `elapsed_ns`.
+    fn drain_at_random(&mut self, elapsed_ns: u64) {
+        let every_ns = self.config.broker.as_ref().map_or(0, |setup| setup.drain_every_ns);
+        let mut draw = self.broker_draw();
+        if self.stage == Stage::Faults && every_ns > 0 && draw.below(every_ns) < elapsed_ns {
+            self.feed_broker(draw.below(self.machines.len() as u64) as usize, 0, Input::Drain);
+        }
+    }
+
+    /// Replaces a drained broker. Its node keeps running, so this adds no fault to the plan.
+    fn restart_broker(&mut self, machine: usize) {
+        self.crash_broker(machine);
+        self.machines[machine].process.iter_mut().for_each(|process| process.node.hold_archives(false));
+        self.start_broker(machine);
+    }
+
+    fn placement(&self) -> Placement {
+        let mut led = BTreeMap::new();
+        let is_own =
+            |group: &GroupId| self.config.broker.as_ref().is_some_and(|setup| setup.groups.contains(group));
+        for init in self.config.groups.iter().filter(|init| is_own(&init.group)) {
+            for node in self.members(init) {
+                let status =
+                    self.machine(node).process.as_ref().and_then(|of| of.node.group_status(init.group));
+                *led.entry(node).or_default() +=
+                    usize::from(status.is_some_and(|of| of.role == Role::Primary));
+            }
+        }
+        Placement { is_whole: led.keys().all(|node| !self.is_lost(*node)), led }
+    }
+
+    /// Returns the steps of each event that the brokers' users have seen.
+    pub(crate) fn journeys(&self) -> Journeys {
+        self.brokers.as_ref().map(|brokers| brokers.users.history.journeys.clone()).unwrap_or_default()
+    }
+
+    fn feed_broker(&mut self, machine: usize, after_ns: u64, input: Input) {
+        let boot = self.broker_boot(machine);
+        self.put_broker_event(after_ns, BrokerEvent::Input { machine, boot, input });
+    }
+
+    /// Lets the users react, and passes on their calls. A call to a node that is down fails.
+    fn stimulate(&mut self, stimulus: Stimulus) {
+        let mut draw = self.broker_draw();
+        let Some(brokers) = &mut self.brokers else { return };
+        for (machine, input) in brokers.users.react(self.now, stimulus, &mut draw) {
+            if self.machines[machine].process.is_some() {
+                self.feed_broker(machine, CALL_NS, input);
+            } else if matches!(input, Input::Call { .. }) {
+                self.stimulate(Stimulus::Down(machine));
+            }
+        }
+    }
+
+    fn broker_draw(&mut self) -> Draw {
+        let count = self.brokers.as_mut().map_or(0, |brokers| {
+            brokers.draws += 1;
+            brokers.draws
+        });
+        self.randomness.draw(Purpose::Workload, USERS, &[count])
+    }
+}
+
+/// The entity of the users' draws, which no client or group has.
+const USERS: u64 = 1 << 48;
+const STATUS_NS: u64 = 100 * MILLISECOND;
+const TICK_NS_MAX: u64 = 60 * MILLISECOND;
+/// The time from a user to a broker.
+const CALL_NS: u64 = MILLISECOND / 4;
+/// The longest lead of a log over the clocks that a run waits out. With more, it skips the checks
+/// of what the brokers owe.
+const DELAY_NS_MAX: u64 = 60 * SECOND;

@@ -1,0 +1,113 @@
+//! Carries the brokers' requests to nodes, and the answers back.
+
+use chronon_broker::io::{Input, LocalStatus, NodeReply, NodeRequest, RequestId};
+use chronon_core::codec::frame::ProtocolVersion;
+use chronon_core::kernel::ChrApplication;
+use chronon_core::node::{self, AdminOp, Answer, Route};
+use chronon_core::types::{GroupId, NodeId};
+use chronon_status::{PeerReport, StatusReport};
+
+use super::BrokerEvent;
+use crate::env::net::{Endpoint, MessageKind, Subject};
+use crate::workload::Workload;
+use crate::world::{Item, World};
+
+/// The origin of a request to a node.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::world) struct Asker {
+    pub(super) machine: usize,
+    pub(super) boot: u64,
+    pub(super) id: RequestId,
+}
+
+impl Asker {
+    /// An asker that gets no reply, because boots count from 1.
+    pub(super) const NOBODY: Self = Self { machine: 0, boot: 0, id: RequestId(0) };
+
+    /// Returns the origin of the request on `route`, if a broker sent it.
+    pub(in crate::world) fn on(Route(route): Route) -> Option<Self> {
+        let (machine, boot) = ((route >> 56 & 0xf) as usize, route >> 36 & 0xf_ffff);
+        (route >> 60 == 1).then_some(Self { machine, boot, id: RequestId(route & ((1 << 36) - 1)) })
+    }
+
+    /// Returns a route that differs from those of all other requests, clients and readers.
+    fn route(self) -> Route {
+        Route(1 << 60 | (self.machine as u64) << 56 | self.boot << 36 | self.id.0)
+    }
+
+    pub(super) fn subject(self, kind: MessageKind) -> Subject {
+        Subject { kind, group: 0, view: self.boot, op: self.id.0, bytes: 0 }
+    }
+}
+
+impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    /// Returns a node's answer to the broker that asked.
+    pub(in crate::world) fn answer_broker(
+        &mut self,
+        from: usize,
+        asker: Asker,
+        reply: Result<NodeReply, String>,
+    ) {
+        let Asker { machine, boot, id } = asker;
+        let event = BrokerEvent::Input { machine, boot, input: Input::Reply { id, reply } };
+        self.carry_for_broker((from, machine), asker.subject(MessageKind::Reply), event);
+    }
+
+    pub(super) fn carry_for_broker(
+        &mut self,
+        (from, to): (usize, usize),
+        subject: Subject,
+        event: BrokerEvent,
+    ) {
+        if from == to {
+            return self.put_broker_event(0, event);
+        }
+        let ends = (Endpoint::Node(self.nodes[from]), Endpoint::Node(self.nodes[to]));
+        self.carry(ends, subject, || Item::Broker(Box::new(event)));
+    }
+
+    pub(super) fn broker_request_arrives(&mut self, asker: Asker, to: usize, request: NodeRequest) {
+        if self.machines[to].process.is_none() {
+            return self.answer_broker(to, asker, Err("connection refused".to_owned()));
+        }
+        let Some(asker) = self.asker_during_outage(asker, &request) else { return };
+        let (route, is_old) = (asker.route(), self.machines[to].speaks == ProtocolVersion::V1);
+        let input = match request {
+            NodeRequest::Command(request) => node::Input::Client { route, request },
+            NodeRequest::Query(query) => node::Input::Query { route, query },
+            NodeRequest::LookUp { group, sought } => node::Input::LookUp { route, group, sought },
+            // An old build runs the current code here, so the simulator refuses in its place.
+            NodeRequest::Admin(order) if is_old && matches!(order.deed, AdminOp::Activate(_)) => {
+                let why = "this build knows only the first schema".to_owned();
+                return self.answer_broker(to, asker, Ok(NodeReply::Answer(Answer::Declined { why })));
+            }
+            NodeRequest::Admin(order) => node::Input::Order { route, order },
+            NodeRequest::Status => {
+                if let Some(status) = self.local_status(to) {
+                    self.answer_broker(to, asker, Ok(NodeReply::Status(Box::new(status.report))));
+                }
+                return;
+            }
+        };
+        self.step_node(to, input);
+    }
+
+    /// Returns the status of the brokers' groups on a node, unless it is down or paused.
+    pub(super) fn local_status(&self, index: usize) -> Option<LocalStatus> {
+        let (machine, groups) = (&self.machines[index], &self.config.broker.as_ref()?.groups);
+        let process = machine.process.as_ref().filter(|_| !machine.is_paused())?;
+        let is_cut = |from: NodeId, to: NodeId| self.net.is_cut(Endpoint::Node(from), Endpoint::Node(to));
+        let peers = self.machines.iter().filter(|peer| peer.node != machine.node).map(|peer| PeerReport {
+            node: peer.node.get(),
+            linked: peer.process.is_some()
+                && !is_cut(peer.node, machine.node)
+                && !is_cut(machine.node, peer.node),
+            requests: None,
+        });
+        let mut report =
+            StatusReport::of(self.config.groups[0].cluster, machine.node, &process.node, peers.collect());
+        report.groups.retain(|of| groups.contains(&GroupId::new(of.group)));
+        let pinned = groups.iter().filter_map(|group| Some((*group, process.node.pinned_archive(*group)?)));
+        Some(LocalStatus { report, pinned: pinned.collect(), nodes: self.nodes.to_vec() })
+    }
+}

@@ -1,0 +1,145 @@
+//! Steps a broker, records the step in the trace, and carries out its effects.
+
+use std::sync::Arc;
+
+use chronon_broker::drain::ServingState;
+use chronon_broker::io::{Effect, Input};
+use chronon_core::kernel::ChrApplication;
+use jiff::tz::TimeZone;
+
+use super::{Asker, BrokerEvent, Brokers, USERS};
+use crate::broker::receiver;
+use crate::broker::users::Stimulus;
+use crate::config::SimZone;
+use crate::env::net::MessageKind;
+use crate::random::Purpose;
+use crate::record::trace::Entity;
+use crate::time::MILLISECOND;
+use crate::workload::Workload;
+use crate::world::settle::Stage;
+use crate::world::{Failure, STEPS_AT_ONE_MOMENT_MAX, World};
+
+impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    pub(super) fn step_broker(&mut self, index: usize, boot: u64, input: Input) {
+        let machine = &self.machines[index];
+        let Some(Brokers { hosts, boots, users, .. }) = &mut self.brokers else { return };
+        let Some(host) = hosts[index].as_mut().filter(|_| boots[index] == boot) else { return };
+        if machine.is_paused() {
+            return host.held.push(input);
+        }
+        let (node, entity) = (machine.node, Entity::Node(machine.node));
+        match &input {
+            Input::Status(_) => {
+                self.trace.note(self.now, entity, "broker", [0, 0], format_args!("{node} <- Status"))
+            }
+            _ => self.trace.note(
+                self.now,
+                entity,
+                "broker",
+                input_words(&input),
+                format_args!("{node} <- {input:?}"),
+            ),
+        }
+        let effects = host.step(machine.clock.now(self.now), input, &mut users.history.findings);
+        let due = host.deadline().map(|deadline| machine.clock.when(deadline).max(self.now));
+        let sooner = due.filter(|due| host.timer.is_none_or(|at| *due < at));
+        host.timer = sooner.or(host.timer);
+        self.steps_now += 1;
+        if self.steps_now > STEPS_AT_ONE_MOMENT_MAX {
+            self.failure.get_or_insert(Failure::Spins { node });
+        }
+        for effect in effects {
+            self.trace.note(
+                self.now,
+                entity,
+                "broker",
+                effect_words(&effect),
+                format_args!("{node} -> {effect:?}"),
+            );
+            self.carry_out_for_broker(index, effect);
+        }
+        if let Some(due) = sooner {
+            self.put_broker_event(due.since(self.now), BrokerEvent::Timeout { machine: index, boot });
+        }
+    }
+
+    fn carry_out_for_broker(&mut self, machine: usize, effect: Effect) {
+        let config = Arc::clone(&self.config);
+        let (Some(brokers), Some(setup)) = (&mut self.brokers, &config.broker) else { return };
+        match effect {
+            // The user has cancelled the call.
+            Effect::Item { call, bytes, .. } | Effect::Respond { call, bytes, .. }
+                if !brokers.users.awaits(call) =>
+            {
+                if bytes > 0 {
+                    self.feed_broker(machine, 0, Input::Consumed { call, bytes });
+                }
+            }
+            Effect::Item { call, item, bytes } => self.stimulate(Stimulus::Item { call, item, bytes }),
+            Effect::Respond { call, result, bytes } => {
+                self.stimulate(Stimulus::Reply { call, result, bytes })
+            }
+            Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
+            Effect::Send { id, to, request, .. } => {
+                let (asker, to) =
+                    (Asker { machine, boot: self.broker_boot(machine), id }, self.machine_of(to));
+                let event = BrokerEvent::Request { asker, to, request };
+                self.carry_for_broker((machine, to), asker.subject(MessageKind::Request), event);
+            }
+            Effect::Post { id, post } => {
+                let fail_ppm = if self.stage == Stage::Faults { setup.webhook_fail_ppm } else { 0 };
+                let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
+                let handling = receiver::handle(&post, fail_ppm, &mut draw);
+                brokers.users.history.posted(self.now, &post, handling.is_processed, &handling.outcome);
+                self.feed_broker(machine, handling.after_ns, Input::Posted { id, outcome: handling.outcome });
+            }
+            Effect::LoadZone { name } => {
+                let known = SimZone::WORDS.iter().find(|(_, word)| *word == name);
+                let zone = known.ok_or_else(|| format!("unknown time zone {name}"));
+                let zone = zone
+                    .and_then(|(zone, _)| TimeZone::posix(zone.posix()).map_err(|error| error.to_string()));
+                self.feed_broker(machine, MILLISECOND, Input::Zone { name, zone });
+            }
+            Effect::HoldArchives(is_held) => {
+                self.machines[machine]
+                    .process
+                    .iter_mut()
+                    .for_each(|process| process.node.hold_archives(is_held));
+            }
+            Effect::Report(report) => brokers.users.history.reported(self.now, &report),
+            Effect::Drained => {
+                let boot = brokers.boots[machine];
+                self.put_broker_event(0, BrokerEvent::Restart { machine, boot });
+            }
+            Effect::Serving(state) => brokers.users.avoid(machine, state == ServingState::Outside),
+        }
+    }
+}
+
+/// Returns the numbers that identify an input in the trace's hash.
+fn input_words(input: &Input) -> [u64; 2] {
+    match input {
+        Input::Timeout => [1, 0],
+        Input::Call { call, .. } => [2, call.0],
+        Input::Cancel { call } => [3, call.0],
+        Input::Consumed { call, bytes } => [4 | (*bytes as u64) << 8, call.0],
+        Input::Reply { id, reply } => [5 | u64::from(reply.is_ok()) << 8, id.0],
+        Input::Posted { id, .. } => [6, id.0],
+        Input::Status(_) | Input::Zone { .. } | Input::ZoneTable(_) | Input::Drain => [7, 0],
+    }
+}
+
+/// Like [`input_words`]. The content of a request is hashed when it reaches its node.
+fn effect_words(effect: &Effect) -> [u64; 2] {
+    match effect {
+        Effect::Item { call, bytes, .. } => [8 | (*bytes as u64) << 8, call.0],
+        Effect::Respond { call, result, bytes } => {
+            [9 | u64::from(result.is_ok()) << 8 | (*bytes as u64) << 9, call.0]
+        }
+        Effect::Disconnect { call } => [10, call.0],
+        Effect::Send { id, to, .. } => [11 | to.get() << 8, id.0],
+        Effect::Post { id, post } => [12 | u64::from(crc32c::crc32c(post.key.as_bytes())) << 8, id.0],
+        Effect::HoldArchives(is_held) => [13, u64::from(*is_held)],
+        Effect::LoadZone { .. } | Effect::Serving(_) | Effect::Drained | Effect::Report(_) => [14, 0],
+    }
+}

@@ -1,0 +1,38 @@
+"""Tests that the HTML report of a run with brokers follows one event.
+
+usage: event_steps.py CHROMIUM REPORT.html
+"""
+
+import sys
+
+from chromium import Tab
+
+
+def main(program, page):
+    with Tab(program, scheme="light") as tab:
+        tab.open(page)
+        tab.wait("document.getElementById('event').options.length > 1")
+        assert not tab.get("document.getElementById('event-label').hidden")
+        choose_event(tab, 1)
+        assert tab.get("document.querySelector('#story h2').textContent") == "Event e1"
+        steps = tab.get("[...document.querySelectorAll('#story li')].map((step) => step.textContent)")
+        assert "published" in steps[0] and "status 200" in steps[-1], steps
+
+        delivery = next(index for index, step in enumerate(steps) if "posted" in step)
+        tab.get(f"document.querySelectorAll('#story li button')[{delivery}].click()")
+        op = tab.get("document.getElementById('op').value")
+        assert f"op {op})" in steps[delivery], (op, steps[delivery])
+
+        choose_event(tab, 0)
+        assert tab.get("document.querySelector('#story h2').textContent") != "Event e1"
+        assert not tab.complaints, tab.complaints
+    print(f"followed an event through {len(steps)} steps")
+
+
+def choose_event(tab, index):
+    tab.get(f"document.getElementById('event').selectedIndex = {index}")
+    tab.get("document.getElementById('event').dispatchEvent(new Event('change'))")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
