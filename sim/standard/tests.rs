@@ -110,7 +110,7 @@ fn seeds_draw_every_staged_fault_moment_and_strike() {
 /// Returns commands that the clients of event partitions send, with the settings of several seeds.
 fn event_commands() -> Vec<EventsCommand> {
     let mut commands = Vec::new();
-    for drawn in setups(40).filter(|setup| setup.has_kind("events") && setup.habits.unusual_ppm > 0) {
+    for drawn in setups(120).filter(|setup| setup.has_kind("events") && setup.habits.unusual_ppm > 0) {
         let mut setup = Setup::from(quiet_config(&nodes_up_to(1), &["events"]));
         (setup.seed, setup.events, setup.topics, setup.habits) =
             (drawn.seed, drawn.events, drawn.topics, drawn.habits);

@@ -7,7 +7,7 @@ mod outages;
 mod requests;
 mod step;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_broker::io::{Input, NodeRequest};
 use chronon_core::kernel::ChrApplication;
@@ -37,6 +37,8 @@ pub(super) struct Brokers {
     /// The number of times that each machine's broker has started.
     boots: Vec<u64>,
     users: Users,
+    /// The routes of the commands that have reached a node.
+    commands: BTreeSet<u64>,
     outage: Option<Outage>,
     draws: u64,
     is_stopped: bool,
@@ -68,6 +70,7 @@ impl Brokers {
             hosts,
             boots: vec![0; nodes.len()],
             users,
+            commands: BTreeSet::new(),
             outage: None,
             draws: 0,
             is_stopped: false,

@@ -70,6 +70,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.machines[to].process.is_none() {
             return self.answer_broker(to, asker, Err("connection refused".to_owned()));
         }
+        // A broker takes a refusal as final, which holds because TCP repeats no request.
+        if let (NodeRequest::Command(_), Some(brokers)) = (&request, &mut self.brokers)
+            && !brokers.commands.insert(asker.route().0)
+        {
+            return;
+        }
         let Some(asker) = self.asker_during_outage(asker, &request) else { return };
         let (route, is_old) = (asker.route(), self.machines[to].speaks == ProtocolVersion::V1);
         let input = match request {

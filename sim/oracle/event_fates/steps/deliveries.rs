@@ -242,14 +242,16 @@ impl Group {
         }
     }
 
-    /// Ends every attempt, backoff and lease that is due.
-    fn wake(&mut self, now: u64) {
-        for stage in self.stages.values_mut() {
+    /// Ends every attempt, backoff and lease that is due. Returns the events whose attempts have ended.
+    fn wake(&mut self, now: u64) -> Vec<u64> {
+        let mut ended = Vec::new();
+        for (seq, stage) in &mut self.stages {
             match *stage {
                 Stage::Open { member, attempt, until, .. } => {
                     let lease = self.members.get(&member).map_or(u64::MAX, |known| known.until);
                     if until.min(lease) <= now {
                         *stage = failed(&self.options, attempt, (lease < until).then_some(AT_ONCE), now);
+                        ended.push(*seq);
                     }
                 }
                 Stage::Resting { attempts, until } if until <= now => {
@@ -259,6 +261,7 @@ impl Group {
             }
         }
         self.members.retain(|_, known| known.until > now);
+        ended
     }
 
     /// Compares the model with the group at position `index` of the topic's view. `key` returns the
@@ -272,9 +275,9 @@ impl Group {
     ) -> Result<(), Broken> {
         let (after, step) = (change.after, change.step);
         let view = &after.view.groups[index];
-        if step.wakes {
-            self.wake(step.now);
-        }
+        // An event may expire before the timeout of its last attempt, in the same wake-up. It is then
+        // no dead letter.
+        let may_expire = if step.wakes { self.wake(step.now) } else { Vec::new() };
         self.check_view(view, change, compared)?;
         let states = after.states.get(index).map_or(&[][..], Vec::as_slice);
         let restores = change.said.iter().any(|said| matches!(said.0, EventsCommand::Restore { .. }));
@@ -291,8 +294,7 @@ impl Group {
                 compared.leases += u64::from(matches!(stage, Some(Stage::Open { .. })));
                 compared.backoffs += u64::from(matches!(stage, Some(Stage::Resting { .. })));
                 seen = self.compare((&view.name, row.seq), stage, state, step)?;
-                // The event may have expired before the timeout of its last attempt, in the same wake-up.
-                let has_expired = step.wakes && *state == DeliveryState::Expired;
+                let has_expired = may_expire.contains(&row.seq) && *state == DeliveryState::Expired;
                 if matches!((stage, seen), (Some(Stage::Dead { .. }), None)) && !has_expired {
                     dropped = Some(row.seq);
                 }
@@ -300,6 +302,7 @@ impl Group {
             self.stages.extend(seen.map(|seen| (row.seq, seen)));
         }
         if fresh_from.is_some() {
+            expected.retain(|seq, _| !may_expire.contains(seq));
             self.check_losses((&view.name, letters), (dropped, &expected), change)?;
         }
         self.may_idle |=
