@@ -40,14 +40,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let words = [group.get().into(), for_ns];
         self.trace.note(self.now, Entity::World, "outage", words, format_args!("{outage:?}"));
         if draw.coin() {
-            // Only the primary follows the order.
+            // The old primary gives up its retries before the outage ends. Only it follows the order.
             let order = AdminRequest { group, deed: AdminOp::Lead(*draw.pick(&self.nodes)) };
             for to in 0..self.machines.len() {
                 let request = NodeRequest::Admin(order.clone());
-                self.put_broker_event(
-                    for_ns * 9 / 10,
-                    BrokerEvent::Request { asker: Asker::NOBODY, to, request },
-                );
+                self.put_broker_event(for_ns / 4, BrokerEvent::Request { asker: Asker::NOBODY, to, request });
             }
         }
     }
