@@ -133,6 +133,8 @@ impl Consumer {
             }
             return turn.call(caller, claim);
         }
+        // Each new stream brings a whole window, which would pile up beyond the length of a run.
+        self.inbox.truncate(LEFT_OVER_MAX);
         let is_brief = matches!(self.habit, Habit::Vanishing | Habit::Mixed);
         self.credits = *turn.draw.pick(&[1, 4, 16, 100, 100]);
         self.remaining = if is_brief { *turn.draw.pick(&[2, u64::MAX]) } else { u64::MAX };
@@ -187,5 +189,7 @@ impl Consumer {
     }
 }
 
+/// The deliveries of earlier streams that a subscriber keeps when it subscribes again.
+const LEFT_OVER_MAX: usize = 100;
 /// The time that a slow subscriber needs for an event.
 const SLOW_NS: u64 = 150 * MILLISECOND;
