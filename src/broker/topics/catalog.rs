@@ -111,6 +111,11 @@ pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> 
             other => return Err(Refused::unexpected(&other).into()),
         }
     }
+    // A publish names its topic, and a new topic of this name has its partitions in other groups. So
+    // the other brokers get time to drop this one from their caches.
+    if cx.placement().groups.len() > 1 && cx.once(|shared| shared.status.nodes.len() > 1)? {
+        cx.sleep(cx.config().timeouts.reconcile * 2)?;
+    }
     match change(cx, name, &CatalogCommand::Remove { name: name.clone(), number: id }).catch()? {
         // Another broker may have finished first.
         Ok(_) | Err(Refused::NotFound(_)) => Ok(deleted),
