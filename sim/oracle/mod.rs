@@ -500,6 +500,12 @@ pub trait Oracle: Send {
         let _ = node;
     }
 
+    /// Records that a backup starts or stops keeping `node` from deleting archive chunks. The hold also
+    /// ends with the process.
+    fn observe_archive_hold(&mut self, node: NodeId, is_held: bool) {
+        let _ = (node, is_held);
+    }
+
     /// Returns true if the oracle receives observations of this kind. The default is all but
     /// [`Kind::Lost`].
     fn wants(&self, kind: Kind) -> bool {
@@ -584,6 +590,10 @@ impl OracleSet {
 
     pub(crate) fn see_references(&mut self, group: GroupId, op: Op, needed: Op) {
         self.oracles.iter_mut().for_each(|oracle| oracle.observe_references(group, op, needed));
+    }
+
+    pub(crate) fn see_archive_hold(&mut self, node: NodeId, is_held: bool) {
+        self.oracles.iter_mut().for_each(|oracle| oracle.observe_archive_hold(node, is_held));
     }
 
     pub(crate) fn see_kill(&mut self, node: NodeId) {

@@ -5,6 +5,7 @@
 //! stall:
 //!
 //! * Its disk holds no chunk that was unreferenced at the start of that time, except the newest.
+//!   A backup through the node suspends this rule.
 //!   The references come from the world's own execution of the committed log, at the op that the
 //!   node had applied. The chunks come from the completed disk operations.
 //! * It does not report a full disk, unless an allocation failed during that time.
@@ -45,6 +46,8 @@ struct Disk {
     /// The last disturbance or failed allocation.
     excused_at: WorldTime,
     samples: Vec<Sample>,
+    /// True while a backup needs the chunks.
+    is_held: bool,
 }
 
 /// A replica's progress at one time.
@@ -125,6 +128,9 @@ impl SpaceReturned {
             );
             found.push(Violation::new("SpaceReturned", what).at(node));
         }
+        if disk.is_held {
+            return;
+        }
         // A halted group has no state to derive its references from.
         let running = || status.groups.iter().filter(|status| status.halted.is_none());
         disk.samples.retain(|sample| running().any(|status| status.group == sample.group));
@@ -157,6 +163,7 @@ impl Oracle for SpaceReturned {
             Observed::Start { node, .. } => {
                 let disk = self.disks.entry(*node).or_default();
                 disk.in_flight.clear();
+                disk.is_held = false;
                 disk.disturbed(at);
             }
             Observed::Crash { node, disk: image, .. } => {
@@ -172,6 +179,14 @@ impl Oracle for SpaceReturned {
             }
             Observed::Step { node, status, .. } => self.step(at, *node, status, found),
             _ => {}
+        }
+    }
+
+    fn observe_archive_hold(&mut self, node: NodeId, is_held: bool) {
+        let disk = self.disks.entry(node).or_default();
+        disk.is_held = is_held;
+        if is_held {
+            disk.samples.clear();
         }
     }
 

@@ -215,8 +215,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Replaces a drained broker. Its node keeps running, so this adds no fault to the plan.
     fn restart_broker(&mut self, machine: usize) {
         self.crash_broker(machine);
-        self.machines[machine].process.iter_mut().for_each(|process| process.node.hold_archives(false));
+        self.hold_archives(machine, false);
         self.start_broker(machine);
+    }
+
+    fn hold_archives(&mut self, index: usize, is_held: bool) {
+        let machine = &mut self.machines[index];
+        machine.process.iter_mut().for_each(|process| process.node.hold_archives(is_held));
+        self.oracles.see_archive_hold(machine.node, is_held);
     }
 
     fn placement(&self) -> Placement {

@@ -100,12 +100,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     .and_then(|(zone, _)| TimeZone::posix(zone.posix()).map_err(|error| error.to_string()));
                 self.feed_broker(machine, MILLISECOND, Input::Zone { name, zone });
             }
-            Effect::HoldArchives(is_held) => {
-                self.machines[machine]
-                    .process
-                    .iter_mut()
-                    .for_each(|process| process.node.hold_archives(is_held));
-            }
+            Effect::HoldArchives(is_held) => self.hold_archives(machine, is_held),
             Effect::Report(report) => brokers.users.history.reported(self.now, &report),
             Effect::Drained => {
                 let boot = brokers.boots[machine];
