@@ -39,6 +39,7 @@
 mod clock;
 mod config;
 mod message;
+pub mod raft;
 mod steady_clock;
 pub mod vsr;
 

@@ -16,7 +16,7 @@ use crate::engine::manifest::{Manifest, damaged_copies, places};
 use crate::engine::recovery::log_reader::{LogReader, Verification};
 use crate::engine::recovery::recovered_log::RecoveredLog;
 use crate::engine::recovery::segment_reads::Span;
-use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, usize_of};
+use crate::types::{BootId, GroupId, NoMarks, NodeId, Op, Protocols, usize_of};
 
 /// A report on the contents of a data directory.
 #[derive(Clone, Debug)]
@@ -80,6 +80,15 @@ pub struct InspectedSegment {
 pub fn identity_of(manifest: Option<ReadFile>) -> Result<Identity, String> {
     let manifest = manifest.ok_or("there is no manifest")?;
     Ok(Manifest::open(&places(&manifest.bytes), &mut NoMarks)?.body.identity)
+}
+
+/// Returns the consensus protocol of each group of a data directory, read from its manifest.
+///
+/// # Errors
+/// A message for the operator if there is no usable manifest.
+pub fn protocols_of(manifest: Option<ReadFile>) -> Result<Protocols, String> {
+    let manifest = manifest.ok_or("there is no manifest")?;
+    Ok(Manifest::open(&places(&manifest.bytes), &mut NoMarks)?.body.protocols)
 }
 
 /// Inspects a data directory. `read` returns a file's content, or `None` if the file is missing.

@@ -53,10 +53,10 @@ pub use boots::{Amnesia, Witnessed};
 pub use config::EngineConfig;
 pub use disk::ReadFile;
 pub use disk::{BLOCK_BYTES, DiskDone, DiskOp, DiskOpId, DiskOut, DiskOutcome, FileId, VirtualDisk};
-pub use format::format;
+pub use format::{format, format_with};
 pub use gather::Gather;
 pub use identity::{FormatError, Identity};
-pub use inspect::{InspectedSegment, InspectedSnapshot, Inspection, identity_of, inspect};
+pub use inspect::{InspectedSegment, InspectedSnapshot, Inspection, identity_of, inspect, protocols_of};
 pub use journal::findings::{Damage, Finding, InspectedFlush, InspectedRecord, RecordName};
 pub use journal::log_writer::LogWriter;
 pub use journal::record::Record;
@@ -70,7 +70,7 @@ pub use snapshot::file::SnapshotName;
 use bytes::Bytes;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, BootId, ClusterId, GroupId, Monotonic, NodeId, Op, Ordinal};
+use crate::types::{Blob, BootId, ClusterId, GroupId, Monotonic, NodeId, Op, Ordinal, Protocol};
 
 /// The former name of [`LogLookup`].
 pub use self::LogLookup as Sought;
@@ -403,6 +403,11 @@ impl Engine {
         let EnginePhase::Running(running) = &mut self.phase else { return Ok(()) };
         let result = running.witness(now, (peer, witnessed), &mut || next_id(&mut self.ids), out);
         self.stopping_at(result)
+    }
+
+    /// Returns the consensus protocol of `group`, or `None` unless the engine is running.
+    pub fn protocol(&self, group: GroupId) -> Option<Protocol> {
+        self.running().map(|running| running.manifest.body().protocols.of(group))
     }
 
     /// Returns the current manifest's record of the disk of `peer`.

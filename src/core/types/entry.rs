@@ -188,6 +188,11 @@ impl EntryHeader {
         self.payload_bytes
     }
 
+    /// Returns true for an empty batch of commands, with which a Raft leader begins its term.
+    pub fn is_noop(&self) -> bool {
+        self.kind == EntryKind::Commands && self.payload_bytes == 0
+    }
+
     /// Encodes the header in its fixed binary layout.
     pub fn to_layout(&self) -> [u8; ENTRY_HEADER_BYTES] {
         let fields: [&[u8]; 10] = [
@@ -286,12 +291,17 @@ impl Entry {
         timestamp: Timestamp,
         payload: Bytes,
     ) -> Self {
-        let payload_bytes = match u32::try_from(payload.len()) {
-            Ok(bytes) => bytes,
-            Err(_) => panic!("an entry payload must be under 4 GiB, not {} bytes", payload.len()),
-        };
+        let payload_bytes = length_field(&payload);
         let (group, op, hash) = (parent.group, parent.op.next(), Hash::of(&payload));
         let header = EntryHeader::seal(group, kind, view, op, timestamp, hash, parent.hash, payload_bytes);
+        Self { header, payload }
+    }
+
+    /// Creates an entry that belongs to no log and only carries `payload` in a message.
+    pub(crate) fn envelope(payload: Bytes) -> Self {
+        let (group, view, op, time) = Default::default();
+        let (hash, bytes) = (Hash::of(&payload), length_field(&payload));
+        let header = EntryHeader::seal(group, EntryKind::Genesis, view, op, time, hash, Hash::ZERO, bytes);
         Self { header, payload }
     }
 
@@ -344,6 +354,13 @@ impl Entry {
     /// Returns the header's hash, which identifies the entry.
     pub fn hash(&self) -> Hash {
         self.header.hash
+    }
+}
+
+fn length_field(payload: &Bytes) -> u32 {
+    match u32::try_from(payload.len()) {
+        Ok(bytes) => bytes,
+        Err(_) => panic!("an entry payload must be under 4 GiB, not {} bytes", payload.len()),
     }
 }
 

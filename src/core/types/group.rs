@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::codec;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{ClusterId, EntryHeader, EntryKind, GroupId, Hash, NodeId, Op, Timestamp, View};
+use crate::types::{ClusterId, EntryHeader, EntryKind, GroupId, Hash, NodeId, Op, Protocol, Timestamp, View};
 
 /// Maximum number of voters in a group.
 pub const VOTERS_MAX: usize = 7;
@@ -109,10 +109,20 @@ impl GroupInit {
         Ok(())
     }
 
-    /// Returns the header of op 0. Every replica derives it, and no journal stores it.
+    /// Returns the header of op 0 under VSR. Every replica derives it, and no journal stores it.
     pub fn genesis(&self) -> EntryHeader {
-        let init_hash = Hash::of(&codec::encode(self));
-        EntryHeader::genesis(self.group, init_hash)
+        self.genesis_under(Protocol::Vsr)
+    }
+
+    /// Returns the header of op 0 under `protocol`. It differs between protocols, so that their
+    /// logs can never mix.
+    pub fn genesis_under(&self, protocol: Protocol) -> EntryHeader {
+        let mut bytes = codec::encode(self);
+        match protocol {
+            Protocol::Vsr => {}
+            Protocol::Raft => bytes.push(1),
+        }
+        EntryHeader::genesis(self.group, Hash::of(&bytes))
     }
 
     /// Returns the first view. It depends on the group id, which spreads the groups' primaries over

@@ -7,6 +7,8 @@
 
 use core::fmt;
 
+use super::RaftMark;
+
 /// A recorder of the marks that a node hits.
 ///
 /// Only the node is generic over it. Other code takes a trait object, so that the engine and
@@ -15,6 +17,9 @@ use core::fmt;
 pub trait Marks: fmt::Debug {
     /// Records one hit of `mark`.
     fn hit(&mut self, mark: Mark);
+
+    /// Records one hit of a mark in Raft. The default ignores it.
+    fn hit_raft(&mut self, _mark: RaftMark) {}
 }
 
 /// A recorder that ignores all marks.
@@ -27,14 +32,14 @@ impl Marks for NoMarks {
 }
 
 macro_rules! marks {
-    ($($name:ident => $text:literal,)+) => {
-        /// A code path whose coverage is counted.
+    ($(#[$meta:meta])* $type:ident; $($name:ident => $text:literal,)+) => {
+        $(#[$meta])*
         #[derive(Clone, Copy, Eq, PartialEq)]
-        pub enum Mark {
+        pub enum $type {
             $(#[doc = $text] $name,)+
         }
 
-        impl Mark {
+        impl $type {
             /// All marks, in discriminant order.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
@@ -49,6 +54,8 @@ macro_rules! marks {
 }
 
 marks! {
+    /// A code path whose coverage is counted.
+    Mark;
     // Engine: startup.
     TornFlush => "engine: torn flush cut",
     BlockUnreadable => "engine: block of the journal that cannot be read",

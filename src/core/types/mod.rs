@@ -9,11 +9,14 @@ mod commit_index;
 mod entry;
 mod group;
 mod hash;
+#[macro_use]
 mod marks;
 mod membership;
 mod numbers;
 mod prng;
+mod protocol;
 mod quorum;
+mod raft_marks;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -32,5 +35,7 @@ pub use numbers::{
     u64_of, usize_of,
 };
 pub use prng::Prng;
+pub use protocol::{Protocol, Protocols, UnknownProtocol};
 pub use quorum::{Majority, Quorums, ReplicaSet};
+pub use raft_marks::RaftMark;
 pub use time::{Monotonic, Nanos, Now, Timestamp, Wall};

@@ -36,7 +36,7 @@ use crate::engine::archive::{ArchiveMeta, ChunkName};
 use crate::engine::boots::{Amnesia, Boots, Witnessed};
 use crate::engine::identity::Identity;
 use crate::engine::snapshot::file::{SnapshotMeta, SnapshotName};
-use crate::types::{GroupInit, Hash, Mark, Marks, NodeId, Op, Timestamp, u64_of, usize_of};
+use crate::types::{GroupInit, Hash, Mark, Marks, NodeId, Op, Protocols, Timestamp, u64_of, usize_of};
 
 /// Size of one copy.
 pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
@@ -44,8 +44,10 @@ pub(in crate::engine) const COPY_BYTES: usize = 16 << 10;
 pub(in crate::engine) const AREA_BYTES: usize = COPIES * COPY_BYTES;
 /// Size of the file.
 pub(in crate::engine) const FILE_BYTES: usize = 2 * AREA_BYTES;
-/// The version of the entire on-disk format.
-pub(in crate::engine) const FORMAT_VERSION: u32 = 14;
+/// The version of the entire on-disk format, if a group runs Raft.
+const FORMAT_VERSION: u32 = 15;
+/// The version if all groups run VSR. Its manifest lacks the last field, `protocols`.
+const FORMAT_VERSION_VSR: u32 = 14;
 
 const MAGIC: [u8; 8] = *b"CHRNMANI";
 const HEAD_BYTES: usize = 56;
@@ -104,9 +106,36 @@ pub(in crate::engine) struct ManifestBody {
     pub archives: Vec<ArchiveMeta>,
     /// Size of the reserve file, which is released when the disk is full.
     pub reserve: u64,
+    /// The consensus protocol of each group. It must stay the last field.
+    pub protocols: Protocols,
 }
 
 impl ManifestBody {
+    /// Returns the oldest format version that can hold the body, and the body's encoding in it.
+    fn to_bytes(&self) -> (u32, Vec<u8>) {
+        let mut bytes = codec::encode(self);
+        if !self.protocols.are_all_vsr() {
+            return (FORMAT_VERSION, bytes);
+        }
+        bytes.truncate(bytes.len() - codec::encode(&self.protocols).len());
+        (FORMAT_VERSION_VSR, bytes)
+    }
+
+    fn from_bytes(version: u32, bytes: &[u8]) -> Result<Self, String> {
+        let decoded = match version {
+            FORMAT_VERSION => codec::decode(bytes),
+            FORMAT_VERSION_VSR => codec::decode(&[bytes, &codec::encode(&Protocols::default())].concat()),
+            _ => {
+                return Err(format!(
+                    "the directory has format version {version}, and this build reads {FORMAT_VERSION_VSR} and \
+                     {FORMAT_VERSION}: start the build that wrote it, have it make a backup of the cluster, and restore \
+                     that into a new one"
+                ));
+            }
+        };
+        decoded.map_err(|error| format!("the manifest's copies are whole but say nothing readable: {error}"))
+    }
+
     /// Returns the last known state of every peer's disk.
     pub(in crate::engine) fn all_witnessed(&self) -> BTreeMap<NodeId, Witnessed> {
         self.witnessed.iter().copied().collect()
@@ -170,6 +199,7 @@ impl Manifest {
             incoming: None,
             archives: Vec::new(),
             reserve: 0,
+            protocols: Protocols::default(),
         };
         Self { sequence: 1, body }
     }
@@ -213,7 +243,7 @@ impl Manifest {
     /// # Errors
     /// A message with the required size if the body does not fit a copy.
     pub(in crate::engine) fn to_area(&self) -> Result<Vec<u8>, String> {
-        let body = codec::encode(&self.body);
+        let (version, body) = self.body.to_bytes();
         let body_bytes = u32::try_from(body.len()).ok().filter(|_| HEAD_BYTES + body.len() <= COPY_BYTES);
         let Some(body_bytes) = body_bytes else {
             return Err(format!(
@@ -222,7 +252,7 @@ impl Manifest {
             ));
         };
         let mut hashed = ByteWriter::with_capacity(16 + body.len());
-        hashed.u32(FORMAT_VERSION).u32(body_bytes).u64(self.sequence).put(&body);
+        hashed.u32(version).u32(body_bytes).u64(self.sequence).put(&body);
         let hash = Hash::of(hashed.as_slice());
         let mut area = ByteWriter::with_capacity(AREA_BYTES);
         for _ in 0..COPIES {
@@ -257,15 +287,7 @@ impl Manifest {
         if copies().any(|copy| copy.sequence > newest.sequence) {
             marks.hit(Mark::ManifestOlderWins);
         }
-        if newest.version != FORMAT_VERSION {
-            let found = newest.version;
-            return Err(format!(
-                "the directory has format version {found}, and this build reads {FORMAT_VERSION}: start the build that wrote it, \
-                 have it make a backup of the cluster, and restore that into a new one"
-            ));
-        }
-        let body: ManifestBody = codec::decode(newest.body)
-            .map_err(|error| format!("the manifest's copies are whole but say nothing readable: {error}"))?;
+        let body = ManifestBody::from_bytes(newest.version, newest.body)?;
         if let Some(meta) = body.archives.iter().find(|meta| !meta.is_valid()) {
             let ArchiveMeta { group, first, newest } = meta;
             return Err(format!(

@@ -1,12 +1,17 @@
 //! Protocol messages between the replicas of one consensus group.
 
+mod raft;
+
 use alloc::vec::Vec;
+
+pub use raft::RaftMessage;
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::types::{CommitIndex, Entry, EntryHeader, Hash, Op, View};
 
-/// A protocol message of one group. The names follow Viewstamped Replication Revisited (VRR);
-/// [`crate::consensus`] maps them to Raft's.
+/// A protocol message of one group. The names follow Viewstamped Replication Revisited (VRR).
+/// Raft shares the messages for reads and repair, and sends its own inside `Entries`: see
+/// [`RaftMessage::open`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub enum VsrMessage {
@@ -118,7 +123,7 @@ notation_enum!(VsrMessage {
     "view-confirmed" => ViewConfirmed { view, round },
     "read-index" => ReadIndex { token, index },
     "hand-over" => HandOver { view },
-});
+} carries RaftMessage);
 
 /// A replica's description of its log in a view change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

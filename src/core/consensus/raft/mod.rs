@@ -1,0 +1,6 @@
+//! Raft's public types. [`super::Replica`] runs the protocol; see `docs/internals/raft.md`.
+
+mod hard_state;
+
+pub use super::message::RaftMessage;
+pub use hard_state::HardState;
