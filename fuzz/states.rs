@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use chronon_core::builtin::Builtin;
 use chronon_core::codec::ByteWriter;
-use chronon_core::consensus::vsr::VsrNode;
+use chronon_core::consensus::Replica;
 use chronon_core::engine::RecoveredLog;
 use chronon_core::kernel::Executor;
 use chronon_core::types::{GroupInit, Membership, NoMarks, Ordinal};
@@ -46,7 +46,7 @@ fn recovers(promise: &[u8]) -> bool {
     let hard_state = Some((Ordinal::new(1), Bytes::copy_from_slice(promise)));
     let (init, log) = (group(), RecoveredLog { hard_state, ..RecoveredLog::default() });
     let (me, base) = (init.voters[0], (init.genesis(), Membership::founding(&init)));
-    VsrNode::recover(init, me, base, &log, &mut NoMarks).is_ok()
+    Replica::recover(init, me, base, &log, &mut NoMarks).is_ok()
 }
 
 #[cfg(test)]

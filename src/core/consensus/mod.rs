@@ -1,5 +1,5 @@
-//! The consensus layer: Viewstamped Replication (VSR), the cluster clock, and the interface between
-//! a replica and its node.
+//! The consensus layer: Viewstamped Replication (VSR), Raft and the cluster clock. A node sees only
+//! the [`Replica`], whose methods are the same under both protocols.
 //!
 //! A replica is a state machine that does no I/O and reads no clock. Each input comes with a
 //! [`StepContext`], which holds the time, the journal writer, a random generator and a buffer for
@@ -19,27 +19,14 @@
 //! `next_to_apply`. If peers have the missing entries only in a snapshot, `needs_snapshot` says so,
 //! and the node fetches the snapshot and calls `install`.
 //!
-//! The interface uses VSR's terms. Their Raft equivalents are:
-//!
-//! | VSR | Raft |
-//! |---|---|
-//! | view, op, primary, backup | term, index, leader, follower |
-//! | hard state: view, log view, header suffix | hard state: term, vote (Raft never adopts headers without entries, so it needs no suffix) |
-//! | `Prepare`, `PrepareOk` | AppendEntries and its response (`PrepareOk` names an exact range, while Raft's match index is cumulative) |
-//! | `StartViewChange` | pre-vote, which changes no state |
-//! | `HandOver` | TimeoutNow (sent to all voters here, because all must enter the view) |
-//! | a quorum of `DoViewChange` | RequestVote and its responses (Raft moves votes instead of logs) |
-//! | `StartView` | the first AppendEntries of a term, with the no-op |
-//! | `RequestEntries`, `Entries` | AppendEntries after a conflict hint |
-//! | `Covered` and the snapshot transfer that follows | InstallSnapshot |
-//! | `RequestReadIndex`, `ReadIndex` | the same |
-//! | `ConfirmView`, `ViewConfirmed` | an empty AppendEntries and its response |
-//! | heartbeat between two nodes | an empty AppendEntries |
+//! The interface uses VSR's terms. Raft calls a view a term, an op an index, the primary the leader,
+//! and a backup a follower.
 
 mod clock;
 mod config;
 mod message;
 pub mod raft;
+mod replica;
 mod steady_clock;
 pub mod vsr;
 
@@ -49,6 +36,7 @@ use alloc::vec::Vec;
 pub use clock::{ClockSample, ClusterClock, Interval, Trust};
 pub use config::{Limits, Timeouts};
 pub use message::{DoViewChange, SuffixEntry, VsrMessage};
+pub use replica::{Beat, NoHandOver, NoOutliving, NotNow, ReadTicket, Replica};
 pub use steady_clock::{Patience, SteadyClock};
 
 use crate::engine::LogWriter;

@@ -1,7 +1,7 @@
 //! Fencing tokens, which decide the replica that may execute a group's side effects.
 
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::consensus::vsr::VsrNode;
+use crate::consensus::Replica;
 
 /// A number that identifies the primary behind a side effect.
 ///
@@ -14,16 +14,16 @@ pub struct FencingToken(pub u64);
 notation_newtype!(FencingToken);
 notation_text!(FencingToken);
 
-/// The source of fencing tokens under Viewstamped Replication: the token is the view number.
+/// The source of fencing tokens. The token is the view number, which is Raft's term.
 #[derive(Clone, Copy, Debug)]
-pub struct VsrAuthority;
+pub struct Authority;
 
-impl VsrAuthority {
+impl Authority {
     /// Returns the replica's token, or `None` if it may not execute side effects.
     ///
     /// The replica must be the primary of a durable view and must have applied the log that the
     /// view started with. It then knows every outcome that an earlier view may have committed.
-    pub fn token(replica: &VsrNode) -> Option<FencingToken> {
+    pub fn token(replica: &Replica) -> Option<FencingToken> {
         let (view, _) = replica.views();
         replica.has_applied_the_views_log().then_some(FencingToken(view.get()))
     }

@@ -22,7 +22,9 @@ mod snapshot;
 mod tests;
 
 pub use application::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
-pub use authority::{FencingToken, VsrAuthority};
+/// The former name of [`Authority`].
+pub use authority::Authority as VsrAuthority;
+pub use authority::{Authority, FencingToken};
 pub use command::{Batch, COMMAND_OVERHEAD_BYTES, Command, Outcome, commands};
 pub use dead::{DEAD_BYTES_MAX, DEAD_MAX, Dead, DeadPage, DeadQuery, DeadRow, DeadSideEffects, DeadView};
 pub use executor::{ANSWER_BYTES_MAX, Executed, Executor};

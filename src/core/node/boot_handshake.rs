@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use super::group::Group;
 use super::heartbeat::{GroupBeat, Heard, Heartbeat, LocalState};
 use super::{Effect, Effects, Lifecycle, Message, Node, Running};
-use crate::consensus::vsr::Beat;
+use crate::consensus::Beat;
 use crate::engine::{Amnesia, DiskOut, Engine};
 use crate::kernel::ChrApplication;
 use crate::types::{GroupId, Mark, Marks, NodeId};
@@ -159,7 +159,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     }
 
     /// Activates the replicas that have become voters: see
-    /// [`crate::consensus::vsr::VsrNode::waits_to_vote`].
+    /// [`crate::consensus::Replica::waits_to_vote`].
     pub(super) fn start_new_voters(&mut self, effects: &mut Effects) {
         let Lifecycle::Running(running) = &self.lifecycle else { return };
         let Running { groups, heartbeats, amnesia: None, .. } = running.as_ref() else { return };

@@ -47,7 +47,7 @@ pub use transfer::chunk::{ChunkGone, RequestChunk};
 pub use transfer::snapshot::RequestSnapshot;
 use transfer::snapshot::Transfer;
 
-use crate::consensus::vsr::Beat;
+use crate::consensus::Beat;
 pub use crate::consensus::{Discard, Limits, Timeouts};
 use crate::consensus::{SteadyClock, StepContext, VsrMessage};
 use crate::engine::{

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use super::{Effects, Lifecycle, Node};
 use crate::codec;
-use crate::consensus::vsr::{ReadTicket, VsrNode};
+use crate::consensus::{ReadTicket, Replica};
 use crate::kernel::{ANSWER_BYTES_MAX, ChrApplication, DeadQuery, Executor, Halt};
 use crate::node::io::{About, Effect, Freshness, Query, QueryAnswer, Route};
 use crate::types::{Blob, GroupId, Mark, Marks, Monotonic, Nanos, Op, u64_of};
@@ -79,7 +79,7 @@ impl<A: ChrApplication> Queries<A> {
     /// ready.
     pub(in crate::node) fn settle(
         &mut self,
-        replica: &VsrNode,
+        replica: &Replica,
         executor: &Executor<A>,
         effects: &mut Effects,
         marks: &mut dyn Marks,

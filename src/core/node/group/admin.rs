@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 
 use super::Group;
 use crate::codec;
-use crate::consensus::vsr::{NoHandOver, NotNow};
 use crate::consensus::{Limits, StepContext};
+use crate::consensus::{NoHandOver, NotNow};
 use crate::kernel::{ChrApplication, EventPlace, Outcome, Schema, SideEffectId};
 use crate::node::io::{AdminOp, Answer, Effect, Effects, Reply, Route};
 use crate::types::{

@@ -1,6 +1,6 @@
 //! Finds the op at which the next chunk of a group's archive ends.
 
-use crate::consensus::vsr::VsrNode;
+use crate::consensus::Replica;
 use crate::engine::archived_bytes;
 use crate::types::Op;
 
@@ -28,7 +28,7 @@ enum ChunkState {
 
 impl ChunkCursor {
     /// Returns the op range of the next chunk once it is full. The archive ends at `archived`.
-    pub(in crate::node) fn due(&mut self, replica: &VsrNode, archived: Op) -> Option<(Op, Op)> {
+    pub(in crate::node) fn due(&mut self, replica: &Replica, archived: Op) -> Option<(Op, Op)> {
         let chunk_bytes = replica.init().archive?.chunk_bytes;
         self.advance(replica, archived, chunk_bytes);
         (self.state == ChunkState::Due).then_some((archived.next(), self.to))
@@ -45,7 +45,7 @@ impl ChunkCursor {
         self.state == ChunkState::Lacking
     }
 
-    fn advance(&mut self, replica: &VsrNode, archived: Op, chunk_bytes: u32) {
+    fn advance(&mut self, replica: &Replica, archived: Op, chunk_bytes: u32) {
         let header = |op| replica.committed(op).map(|(header, _)| header);
         // A peer's snapshot may have replaced the entries that were to be sealed.
         let is_gone = self.state == ChunkState::Due && header(archived.next()).is_none();

@@ -13,11 +13,11 @@ use alloc::vec::Vec;
 
 use queue::Queue;
 
-use crate::consensus::vsr::{Beat, VsrNode};
+use crate::consensus::{Beat, Replica};
 use crate::consensus::{Discard, Limits, StepContext};
 use crate::engine::Engine;
 use crate::kernel::{
-    Attempt, ChrApplication, Command, Executed, Executor, Halt, Pace, SideEffectManager, VsrAuthority,
+    Attempt, Authority, ChrApplication, Command, Executed, Executor, Halt, Pace, SideEffectManager,
 };
 use crate::node::digests::{Checkpoint, Comparison};
 use crate::node::group::chunk_cursor::ChunkCursor;
@@ -38,7 +38,7 @@ const SNAPSHOT_FOLLOWS_AFTER: Nanos = Nanos::from_secs(10);
 /// A replica together with the node's other per-group state.
 #[derive(Clone)]
 pub(in crate::node) struct Group<A: ChrApplication> {
-    pub replica: VsrNode,
+    pub replica: Replica,
     /// `Some` until a quorum has recorded this node's boot. It buffers the peers' heartbeats for
     /// this group, because they are not repeated.
     buffered_heartbeats: Option<BTreeMap<NodeId, Beat>>,
@@ -89,7 +89,7 @@ pub(in crate::node) struct Group<A: ChrApplication> {
 impl<A: ChrApplication> Group<A> {
     /// Creates a group that does not participate yet, with the peers' heartbeats received so far.
     pub(in crate::node) fn new(
-        replica: VsrNode,
+        replica: Replica,
         executor: Executor<A>,
         heartbeats: BTreeMap<NodeId, Beat>,
     ) -> Self {
@@ -448,7 +448,7 @@ impl<A: ChrApplication> Group<A> {
         marks: &mut dyn Marks,
     ) {
         let may_act = !is_mute && !self.awaits_handshake();
-        let mut token = VsrAuthority::token(&self.replica).filter(|_| may_act);
+        let mut token = Authority::token(&self.replica).filter(|_| may_act);
         if self.halted.is_some() {
             // The group will resume under the same token. A lease forgotten now would be granted a
             // second time.

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::consensus::vsr::{Beat, VsrNode};
+use crate::consensus::{Beat, Replica};
 use crate::engine::{Opened, RecoveredLog};
 use crate::kernel::{ChrApplication, Executor};
 use crate::node::{Effects, Group, HaltReason, Heartbeats, Lifecycle, Node, Running, Waiting};
@@ -26,7 +26,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             peers.extend(&init.voters);
             let log = opened.logs.remove(&init.group).unwrap_or_default();
             if let Some(at_least) = opened.lost.remove(&init.group) {
-                let last = VsrNode::last_membership(&init, &log);
+                let last = Replica::last_membership(&init, &log);
                 if last.members().all(|member| member == me) {
                     let what = format!(
                         "group {}: its snapshot, which goes up to op {at_least}, is not as it was written, and no other node is a \
@@ -95,7 +95,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         };
         let executor = executor.guarded(self.guard);
         let base = (last, executor.membership().clone());
-        let replica = VsrNode::recover(init.clone(), self.config.node, base, &log, &mut self.marks)
+        let replica = Replica::recover(init.clone(), self.config.node, base, &log, &mut self.marks)
             .map_err(|error| named(&error))?;
         Ok(Group::new(replica, executor, heartbeats))
     }

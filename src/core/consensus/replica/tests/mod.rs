@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::choose::{Choice, choose};
-use super::{Beat, VsrNode};
+use super::vsr::choose::{Choice, choose};
+use super::{Beat, Replica};
 use crate::consensus::{
     ClockSample, ClusterClock, Discard, DoViewChange, Limits, StepContext, SuffixEntry, Timeouts, VsrMessage,
 };
@@ -36,7 +36,7 @@ pub(super) fn init(voters: u64) -> GroupInit {
 
 /// A replica with the resources that a node would lend it.
 pub(super) struct Harness {
-    pub(super) replica: VsrNode,
+    pub(super) replica: Replica,
     pub(super) journal: LogWriter,
     prng: Prng,
     pub(super) heard: BTreeMap<NodeId, Monotonic>,
@@ -68,7 +68,7 @@ impl Harness {
         log: &RecoveredLog,
         last: Ordinal,
     ) -> Self {
-        let replica = VsrNode::recover(init(3), NodeId::new(node), snapshot, log, &mut NoMarks);
+        let replica = Replica::recover(init(3), NodeId::new(node), snapshot, log, &mut NoMarks);
         let replica = replica.expect("it is readable");
         let journal = LogWriter::after(last);
         let prng = Prng::from_key([3; 32]);
@@ -85,7 +85,7 @@ impl Harness {
 
     pub(super) fn step<R>(
         &mut self,
-        act: impl FnOnce(&mut VsrNode, &mut StepContext<'_>) -> R,
+        act: impl FnOnce(&mut Replica, &mut StepContext<'_>) -> R,
     ) -> (R, Vec<(u64, VsrMessage)>) {
         let mut out = Vec::new();
         let (limits, timeouts) = (Limits::default(), Timeouts::default());
@@ -302,7 +302,7 @@ fn a_primary_that_restarts_never_leads_its_view_again() {
         RecoveredLog { hard_state: Some((Ordinal::new(1), hard_state.to_bytes())), ..Default::default() };
     let genesis = init(3).genesis();
     primary.replica =
-        VsrNode::recover(init(3), NodeId::new(1), (genesis, founding()), &recovered, &mut NoMarks)
+        Replica::recover(init(3), NodeId::new(1), (genesis, founding()), &recovered, &mut NoMarks)
             .expect("it is readable");
     let (_, messages) = primary.step(|replica, ctx| replica.begin(ctx));
     assert!(!primary.replica.leads());
@@ -353,7 +353,7 @@ fn consensus_time_rises_although_the_wall_clock_falls() {
 #[test]
 fn a_primary_without_a_clock_quorum_has_no_time_and_steps_down() {
     let mut primary = Harness::begun(1);
-    let no_time = |r: &mut VsrNode, ctx: &mut StepContext<'_>| {
+    let no_time = |r: &mut Replica, ctx: &mut StepContext<'_>| {
         r.next_timestamp(ctx.now, ctx.clock, ctx.timeouts).is_none()
     };
     assert!(primary.step(no_time).0, "the primary has no sample of another clock");
@@ -482,10 +482,10 @@ pub(super) fn log_of(records: Vec<(Ordinal, Record)>) -> RecoveredLog {
 }
 
 /// Recovers a replica as if it had crashed with only the records up to `through` durable.
-fn after_crash(records: &[(Ordinal, Record)], through: Ordinal, node: u64) -> VsrNode {
+fn after_crash(records: &[(Ordinal, Record)], through: Ordinal, node: u64) -> Replica {
     let kept: Vec<_> = records.iter().filter(|(o, _)| *o <= through).cloned().collect();
     let log = log_of(kept);
-    VsrNode::recover(init(3), NodeId::new(node), (init(3).genesis(), founding()), &log, &mut NoMarks)
+    Replica::recover(init(3), NodeId::new(node), (init(3).genesis(), founding()), &log, &mut NoMarks)
         .expect("readable")
 }
 

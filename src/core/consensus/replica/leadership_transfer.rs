@@ -16,7 +16,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Status, VsrNode};
+use super::{Replica, Status};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, NodeId, View, usize_of};
 
@@ -51,7 +51,7 @@ pub enum NoHandOver {
     Rests,
 }
 
-impl VsrNode {
+impl Replica {
     /// Starts a leadership transfer to `node`, which completes once that node holds the entire log.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use crate::types::{EntryHeader, Mark, Marks, Op, Quorums};
 
 /// The decision that the messages received so far allow.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) enum Choice {
+pub(in crate::consensus::replica) enum Choice {
     /// More messages are needed, either for a quorum or to decide about an op without a copy.
     Wait,
     /// The view starts with this log.
@@ -22,7 +22,7 @@ pub(super) enum Choice {
 
 /// The log with which a view starts.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct ChosenLog {
+pub(in crate::consensus::replica) struct ChosenLog {
     /// Every op up to here is committed.
     pub commit: Op,
     /// Headers from a committed op up to the head, ascending.
@@ -32,7 +32,11 @@ pub(super) struct ChosenLog {
 }
 
 /// Chooses the log from the messages of one view. `messages` has one slot per voter.
-pub(super) fn choose(messages: &[Option<DoViewChange>], quorums: Quorums, marks: &mut dyn Marks) -> Choice {
+pub(in crate::consensus::replica) fn choose(
+    messages: &[Option<DoViewChange>],
+    quorums: Quorums,
+    marks: &mut dyn Marks,
+) -> Choice {
     let heard = || messages.iter().enumerate().filter_map(|(replica, m)| m.as_ref().map(|m| (replica, m)));
     let count = u32::try_from(heard().count()).unwrap_or(0);
     if count < quorums.view_change() {
@@ -89,7 +93,7 @@ impl DoViewChange {
 
     /// Returns true if the suffix is a hash chain that starts at the commit, and the log view does
     /// not exceed the view.
-    pub(super) fn is_consistent(&self) -> bool {
+    pub(in crate::consensus::replica) fn is_consistent(&self) -> bool {
         let links = self.suffix.windows(2).all(|pair| match pair {
             [below, above] => chains(&below.header, &above.header),
             _ => true,
@@ -101,6 +105,6 @@ impl DoViewChange {
 }
 
 /// Returns true if `above` directly follows `below` in the hash chain.
-pub(super) fn chains(below: &EntryHeader, above: &EntryHeader) -> bool {
+pub(in crate::consensus::replica) fn chains(below: &EntryHeader, above: &EntryHeader) -> bool {
     above.op() == below.op().next() && above.parent() == below.hash()
 }

@@ -3,60 +3,14 @@
 use alloc::vec::Vec;
 
 use super::choose::{Choice, ChosenLog, chains, choose};
-use super::{Backup, Phase, Primary, Status, ViewChange, ViewChangeRequest, VsrNode};
+use crate::consensus::replica::{Backup, Phase, Primary, Replica, Status, ViewChange, ViewChangeRequest};
 use crate::consensus::{Discard, DoViewChange, StepContext, SuffixEntry, VsrMessage};
-use crate::types::{EntryHeader, Mark, Monotonic, Op, View};
+use crate::types::{EntryHeader, Mark, Op, View};
 
-impl VsrNode {
-    /// Handles the progress timer: a stalled primary steps down, and other replicas ask for a view
-    /// change.
-    pub(super) fn on_progress_timeout(&mut self, ctx: &mut StepContext<'_>) {
-        let now = ctx.now.monotonic;
-        match &self.status {
-            Status::Primary(primary) => {
-                let waits = self.waiting() > 0;
-                if waits && now >= primary.waiting_since.after(ctx.timeouts.abdicate) {
-                    self.step_down(ctx);
-                }
-            }
-            Status::Backup(backup) => {
-                if now.since(self.last_heard(backup, ctx)) >= ctx.timeouts.primary_silence {
-                    self.start_view_change(ctx);
-                }
-            }
-            Status::ViewChange(_) => self.start_view_change(ctx),
-            Status::Outside => {}
-        }
-        self.arm_progress_timer(ctx);
-    }
-
-    /// Arms the progress timer for the replica's current status.
-    pub(super) fn arm_progress_timer(&mut self, ctx: &mut StepContext<'_>) {
-        let now = ctx.now.monotonic;
-        if !self.votes() {
-            self.timers.progress = None;
-            return;
-        }
-        self.timers.progress = match &self.status {
-            Status::Primary(_) if self.waiting() == 0 => None,
-            Status::Primary(primary) => Some(primary.waiting_since.after(ctx.timeouts.abdicate).max(now)),
-            Status::Backup(backup) => {
-                let span = ctx.timeouts.primary_silence;
-                let due = self.last_heard(backup, ctx).after(span);
-                let due = if due > now { due } else { now.after(span) };
-                Some(due.after(ctx.jitter(span)))
-            }
-            Status::ViewChange(_) => {
-                let span = ctx.timeouts.view_change;
-                Some(ctx.jittered(span))
-            }
-            Status::Outside => None,
-        };
-    }
-
+impl Replica {
     /// Asks for the next view. The request is repeated until that view comes or the primary is
     /// heard again.
-    pub(super) fn start_view_change(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn start_view_change(&mut self, ctx: &mut StepContext<'_>) {
         if !self.votes() {
             return self.schedule_resend(ctx);
         }
@@ -95,14 +49,7 @@ impl VsrNode {
         }
     }
 
-    /// Returns the time at which the primary was last heard. Any heartbeat from its node counts
-    /// while it is known to lead.
-    fn last_heard(&self, backup: &Backup, ctx: &StepContext<'_>) -> Monotonic {
-        let pair = ctx.heard.get(&self.primary()).copied().filter(|_| backup.led).unwrap_or_default();
-        pair.max(backup.last_message_at)
-    }
-
-    pub(super) fn on_start_view_change(
+    pub(in crate::consensus::replica) fn on_start_view_change(
         &mut self,
         ctx: &mut StepContext<'_>,
         from: usize,
@@ -177,7 +124,7 @@ impl VsrNode {
 
     /// Enters `view` and leaves all earlier views. The `DoViewChange` is sent once the view is
     /// durable.
-    pub(super) fn enter(&mut self, ctx: &mut StepContext<'_>, view: View) {
+    pub(in crate::consensus::replica) fn enter(&mut self, ctx: &mut StepContext<'_>, view: View) {
         assert!(view > self.view, "views only grow");
         assert!(view.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
         self.view = view;
@@ -189,7 +136,11 @@ impl VsrNode {
     }
 
     /// Builds this view's `DoViewChange` for a log with these `headers`, which start at `commit`.
-    pub(super) fn view_change_message(&self, commit: Op, headers: &[EntryHeader]) -> DoViewChange {
+    pub(in crate::consensus::replica) fn view_change_message(
+        &self,
+        commit: Op,
+        headers: &[EntryHeader],
+    ) -> DoViewChange {
         let suffix = headers.iter().map(|header| {
             let present = self.holds_durably(header);
             // An entry that was never durable was never acknowledged, and will not be in an earlier
@@ -206,7 +157,7 @@ impl VsrNode {
     }
 
     /// Advances the view change after the hard state has become durable or entries were repaired.
-    pub(super) fn advance_view_change(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn advance_view_change(&mut self, ctx: &mut StepContext<'_>) {
         let durable = self.durable == (self.view, self.log_view);
         let Status::ViewChange(change) = &self.status else { return };
         match &change.phase {
@@ -243,7 +194,7 @@ impl VsrNode {
         }
     }
 
-    pub(super) fn on_do_view_change(
+    pub(in crate::consensus::replica) fn on_do_view_change(
         &mut self,
         ctx: &mut StepContext<'_>,
         from: usize,
@@ -296,7 +247,7 @@ impl VsrNode {
         }
     }
 
-    pub(super) fn on_start_view(
+    pub(in crate::consensus::replica) fn on_start_view(
         &mut self,
         ctx: &mut StepContext<'_>,
         from: usize,
@@ -321,7 +272,7 @@ impl VsrNode {
         Ok(())
     }
 
-    pub(super) fn set_phase(&mut self, phase: Phase) {
+    pub(in crate::consensus::replica) fn set_phase(&mut self, phase: Phase) {
         if let Status::ViewChange(change) = &mut self.status {
             change.phase = phase;
         }
@@ -426,7 +377,7 @@ impl VsrNode {
     }
 
     /// Retransmits the requests that are still unanswered.
-    pub(super) fn resend(&mut self, ctx: &mut StepContext<'_>) {
+    pub(in crate::consensus::replica) fn resend(&mut self, ctx: &mut StepContext<'_>) {
         self.resend_start_view_change(ctx);
         match &self.status {
             Status::Primary(_) | Status::Outside => self.request_missing(ctx),
@@ -453,7 +404,7 @@ impl VsrNode {
 
 impl ChosenLog {
     /// Returns the lowest op in `headers`, which is committed.
-    pub(super) fn anchor(&self) -> Option<Op> {
+    pub(in crate::consensus::replica) fn anchor(&self) -> Option<Op> {
         self.headers.first().map(|header| header.op())
     }
 

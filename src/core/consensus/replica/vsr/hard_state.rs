@@ -5,16 +5,16 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::log::{Base, Log};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
+use crate::consensus::replica::log::{Base, Log};
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{EntryHeader, Mark, Marks, Membership, Op, Ordinal, View};
 
 /// The view, the log view, and the headers for that view's `DoViewChange`, written as one record.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub(super) struct HardState {
+pub(in crate::consensus::replica) struct HardState {
     pub view: View,
     pub log_view: View,
     /// The commit index at the time of writing.
@@ -27,7 +27,7 @@ pub(super) struct HardState {
 
 /// The state that a replica recovers after a restart.
 #[derive(Clone, Debug)]
-pub(super) struct Recovered {
+pub(in crate::consensus::replica) struct Recovered {
     /// `None` if the replica never wrote a hard state, and therefore never sent a message.
     pub hard_state: Option<HardState>,
     pub log: Log,
@@ -35,7 +35,7 @@ pub(super) struct Recovered {
 }
 
 impl HardState {
-    pub(super) fn to_bytes(&self) -> Bytes {
+    pub(in crate::consensus::replica) fn to_bytes(&self) -> Bytes {
         Bytes::from(codec::encode(self))
     }
 }
@@ -47,7 +47,7 @@ impl HardState {
 /// # Errors
 /// Fails if the hard state passed its checksum but cannot be decoded, which means that another
 /// build wrote it.
-pub(super) fn recover(
+pub(in crate::consensus::replica) fn recover(
     snapshot: EntryHeader,
     recovered: &RecoveredLog,
     marks: &mut dyn Marks,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::{Harness, follow, init, kinds, log_of, prepare};
 use crate::codec;
-use crate::consensus::vsr::{Beat, NoHandOver, NoOutliving, NotNow, VsrNode};
+use crate::consensus::{Beat, NoHandOver, NoOutliving, NotNow, Replica};
 use crate::consensus::{Discard, DoViewChange, Limits, SuffixEntry, VsrMessage};
 use crate::engine::{Record, RecoveredEntry, RecoveredLog};
 use crate::types::{
@@ -222,7 +222,7 @@ fn a_sole_voter_fetches_missing_entries_from_learners() {
 fn the_membership_is_recovered_from_the_journal_without_a_snapshot() {
     let mut voter = with_a_learner(2);
     let view = voter.replica.views().0;
-    let last = |log: &RecoveredLog| VsrNode::last_membership(&init(3), log);
+    let last = |log: &RecoveredLog| Replica::last_membership(&init(3), log);
     assert_eq!(last(&RecoveredLog::default()), Membership::founding(&init(3)));
     voter.hear(1, VsrMessage::HandOver { view: view.next() }).0.expect("the replica enters the view");
     let staged = usize_of(voter.journal.last().get());

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::members::Members;
-use super::{Backup, Beat, Primary, Status, ViewChangeRequest, VsrNode};
+use super::{Backup, Beat, Primary, Replica, Status, ViewChangeRequest};
 use crate::codec;
 use crate::consensus::{Limits, StepContext, VsrMessage};
 use crate::types::{
@@ -62,7 +62,7 @@ pub enum NotNow {
     Refused(MembershipError),
 }
 
-impl VsrNode {
+impl Replica {
     /// Returns the group's membership as this replica knows it.
     pub fn membership(&self) -> &Membership {
         self.members.membership()

@@ -5,12 +5,12 @@
 
 use alloc::vec::Vec;
 
-use super::{Beat, VsrNode};
+use super::{Beat, Replica};
 use crate::consensus::StepContext;
 use crate::engine::Record;
 use crate::types::{Mark, Marks, NodeId, Op, Ordinal};
 
-impl VsrNode {
+impl Replica {
     /// Returns the op up to which every member has released its journal. No member will request
     /// earlier entries, even if its journal becomes corrupt.
     pub fn floor(&self) -> Op {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Harness, first_entries, founding, init, kinds, log_of, prepare};
 use crate::codec;
 use crate::consensus::VsrMessage;
-use crate::consensus::vsr::{Beat, VsrNode};
+use crate::consensus::{Beat, Replica};
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{CommitIndex, Entry, EntryKind, MembershipChange, NoMarks, NodeId, Op, View, usize_of};
 
@@ -123,14 +123,14 @@ fn entries_covered_by_a_snapshot_are_present_even_if_corrupt() {
     let whole = log.clone();
     lose(&mut log, 2);
     let snapshot = *entries[1].header();
-    let replica = VsrNode::recover(init(3), NodeId::new(3), (snapshot, founding()), &log, &mut NoMarks)
+    let replica = Replica::recover(init(3), NodeId::new(3), (snapshot, founding()), &log, &mut NoMarks)
         .expect("readable");
     assert_eq!(replica.missing(), None, "it is in the snapshot");
     let message = replica.view_change_message(Op::new(2), &replica.suffix_headers());
     assert!(message.suffix.iter().all(|slot| slot.present), "{message:?}");
 
     // After a later snapshot, the log drops the entries that it covers.
-    let mut replica = VsrNode::recover(init(3), NodeId::new(3), (genesis, founding()), &whole, &mut NoMarks)
+    let mut replica = Replica::recover(init(3), NodeId::new(3), (genesis, founding()), &whole, &mut NoMarks)
         .expect("readable");
     replica.log.forget_to(Op::new(2));
     let message = replica.view_change_message(Op::new(2), &replica.suffix_headers());

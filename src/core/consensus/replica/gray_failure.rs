@@ -11,11 +11,11 @@
 //! | its disk completes no operation | `disk_patience` |
 //! | no peer supplies the state that it has lost | `abdicate` |
 
-use super::{Phase, Status, ViewChange, VsrNode};
+use super::{Phase, Replica, Status, ViewChange};
 use crate::consensus::StepContext;
 use crate::types::{Mark, Monotonic};
 
-impl VsrNode {
+impl Replica {
     /// Steps down if this primary has had no clock quorum, or a stalled disk, for too long.
     /// `disk_owes_since` is the time since which the disk has completed no pending operation.
     /// Called at every heartbeat.

@@ -9,11 +9,11 @@
 
 use alloc::vec::Vec;
 
-use super::VsrNode;
+use super::Replica;
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op};
 
-impl VsrNode {
+impl Replica {
     /// Asks a peer for any entries that the archive needs and the log lacks. The archive ends at
     /// `archived`.
     pub fn ask_below(&mut self, ctx: &mut StepContext<'_>, archived: Op) {

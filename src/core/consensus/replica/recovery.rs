@@ -12,17 +12,17 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec;
 
-use super::hard_state::{self, HardState};
 use super::log::Log;
 use super::members::Members;
 use super::reads::ReadRequests;
-use super::{Backup, Phase, Primary, Status, Timers, ViewChange, ViewChangeRequest, VsrNode};
+use super::vsr::hard_state::{self, HardState};
+use super::{Backup, Phase, Primary, Replica, Status, Timers, ViewChange, ViewChangeRequest};
 use crate::codec::{self, CodecError};
 use crate::consensus::StepContext;
 use crate::engine::{RecoveredEntry, RecoveredLog};
 use crate::types::{EntryHeader, EntryKind, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op};
 
-impl VsrNode {
+impl Replica {
     /// Recovers the replica of node `me` from its journal records. `snapshot` is the header of the
     /// snapshot's last entry, or the genesis, and `membership` is the membership at that op.
     ///

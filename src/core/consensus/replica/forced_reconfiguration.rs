@@ -18,7 +18,7 @@
 //! Safety depends on one condition that the code cannot check: the operator must not also tell the
 //! other voter that this one is lost.
 
-use super::{VsrNode, Write};
+use super::{Replica, Write};
 use crate::consensus::StepContext;
 use crate::types::{Mark, Marks, MembershipChange, MembershipError, NodeId, Op};
 
@@ -50,7 +50,7 @@ pub enum NoOutliving {
     },
 }
 
-impl VsrNode {
+impl Replica {
     /// Checks that this voter can continue without `lost`, the only other voter. It must be certain
     /// to hold every committed entry.
     ///

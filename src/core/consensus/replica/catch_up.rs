@@ -4,11 +4,11 @@
 //! A snapshot contains only committed state. Installing one is equivalent to receiving all entries
 //! up to its op through [`super::repair`], so the log view does not change.
 
-use super::{Phase, Status, ViewChange, VsrNode};
+use super::{Phase, Replica, Status, ViewChange};
 use crate::consensus::{Discard, StepContext};
 use crate::types::{CommitIndex, EntryHeader, Mark, Membership, NodeId, Op};
 
-impl VsrNode {
+impl Replica {
     /// Notes that `from` has the entries up to `to` only in its snapshot.
     pub(super) fn on_covered(&mut self, from: NodeId, to: Op) -> Result<(), Discard> {
         if self.lacks_nothing() || to <= self.applied {

@@ -6,12 +6,12 @@
 
 use alloc::vec::Vec;
 
-use super::{Phase, Status, ViewChange, VsrNode};
+use super::{Phase, Replica, Status, ViewChange};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::engine::Record;
 use crate::types::{CommitIndex, Entry, Mark, NodeId, Op, Ordinal, View, u64_of, usize_of};
 
-impl VsrNode {
+impl Replica {
     /// Arms the resend timer unless it is armed. The request is delayed because the missing entries
     /// may still be in flight.
     pub(super) fn schedule_resend(&mut self, ctx: &mut StepContext<'_>) {

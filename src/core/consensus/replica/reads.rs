@@ -20,7 +20,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::{Status, VsrNode};
+use super::{Replica, Status};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, Op, View, u64_of};
 
@@ -65,7 +65,7 @@ struct ReadRequest {
     token: u64,
 }
 
-impl VsrNode {
+impl Replica {
     /// Returns true if the replica leads a durable view and has applied the entire log with which
     /// that view started.
     pub fn has_applied_the_views_log(&self) -> bool {

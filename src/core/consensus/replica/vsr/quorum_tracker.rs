@@ -13,13 +13,13 @@ pub struct QuorumTracker {
 
 impl QuorumTracker {
     /// Creates a tracker in which the ops after `commit`, up to `head`, are unacknowledged.
-    pub(super) fn new(commit: Op, head: Op) -> Self {
+    pub(in crate::consensus::replica) fn new(commit: Op, head: Op) -> Self {
         let waiting = usize_of(head.above(commit));
         Self { commit, acks: core::iter::repeat_n(ReplicaSet::default(), waiting).collect() }
     }
 
     /// Starts tracking the next op.
-    pub(super) fn push(&mut self) {
+    pub(in crate::consensus::replica) fn push(&mut self) {
         self.acks.push_back(ReplicaSet::default());
     }
 
@@ -29,7 +29,7 @@ impl QuorumTracker {
     }
 
     /// Records that `replica` holds the ops `from..=to` durably.
-    pub(super) fn acknowledge(&mut self, replica: usize, from: Op, to: Op) {
+    pub(in crate::consensus::replica) fn acknowledge(&mut self, replica: usize, from: Op, to: Op) {
         let first = usize_of(from.above(self.commit.next()));
         let count = usize_of(to.above(self.commit)).saturating_sub(first);
         for acks in self.acks.iter_mut().skip(first).take(count) {
@@ -40,7 +40,11 @@ impl QuorumTracker {
     /// Commits, in order, the ops that a majority holds, and returns the new commit index. If the
     /// last op changes the membership, `next` is the new voters' majority, which must hold that op
     /// too.
-    pub(super) fn advance(&mut self, majority: Majority, next: Option<Majority>) -> Op {
+    pub(in crate::consensus::replica) fn advance(
+        &mut self,
+        majority: Majority,
+        next: Option<Majority>,
+    ) -> Op {
         while let Some(acks) = self.acks.front() {
             let is_last = self.acks.len() == 1;
             let may_go = next.is_none_or(|next| !is_last || next.is_in(*acks));

@@ -1,84 +1,60 @@
-//! The consensus protocol: Viewstamped Replication Revisited (VRR; Liskov and Cowling 2012).
+//! A replica of one consensus group, under either protocol.
 //!
-//! Unlike in the paper, logs are stored on disk, and view changes account for corrupt entries
-//! (protocol-aware recovery; Alagappan et al., FAST'18).
-//!
-//! ```text
-//! normal        client      primary             backups
-//!               request ->  | Prepare ->        |
-//!                           |      <- PrepareOk |   once durable in the current view
-//!               <- reply    | commits at a quorum of durable copies
-//!
-//! view change   any replica:   on a timeout, sends StartViewChange(v)
-//!               each replica:  at a quorum of those, sets view := v;
-//!                              once durable, sends DoViewChange(log) to the primary of v
-//!               new primary:   at a quorum, chooses the log and sets log view := v;
-//!                              once durable and repaired, sends StartView(log) to all
-//!               backups:       adopt the log and set log view := v; once durable, send PrepareOk
-//! ```
-//!
-//! The log view is the view whose log a replica holds.
+//! This module and its siblings hold what the protocols share: the log, repair, snapshots, reads and
+//! membership. Each protocol has a submodule for its elections, appends, commit rule and hard state.
 //!
 //! Invariants:
-//! * Log view <= view. They are equal in normal operation.
-//! * A replica sends nothing that it authored in a view until that view is durable. `PrepareOk`,
-//!   `DoViewChange` and `StartView` also wait until the log view is durable.
-//! * The log is a gapless hash chain, and changes in only three ways. The view's primary extends
-//!   it. A new view replaces its uncommitted tail. Committed entries or a snapshot from a peer
-//!   replace conflicting entries.
+//! * The log is a gapless hash chain.
 //! * applied <= commit <= head. Applied and commit never decrease.
-//! * An entry that is corrupt on this disk is never nacked, and is not acknowledged until it is
-//!   durable again.
+//! * A replica sends nothing that it authored in a view until that view is durable.
+//! * A corrupt entry keeps its header, and is not acknowledged until it is durable again.
 //! * A primary that restarts or steps down never leads the same view again.
 
+mod appending;
+mod applying;
 mod backfill;
 mod catch_up;
-mod choose;
 mod epochs;
 mod floor;
 mod forced_reconfiguration;
 mod gray_failure;
-mod hard_state;
 mod leadership_transfer;
 mod log;
 mod members;
-mod normal;
-mod quorum_tracker;
+mod progress_timer;
 mod reads;
 mod recovery;
 mod repair;
 #[cfg(test)]
 mod tests;
-mod view_change;
+mod vsr;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
-use choose::ChosenLog;
 pub use epochs::NotNow;
 use epochs::PeerAhead;
 pub use forced_reconfiguration::NoOutliving;
-use hard_state::HardState;
 use leadership_transfer::LeadershipTransfer;
 pub use leadership_transfer::NoHandOver;
 use log::Log;
 use members::Members;
-pub use quorum_tracker::QuorumTracker;
 pub use reads::ReadTicket;
 use reads::{ReadRequests, ReadRounds};
+use vsr::choose::ChosenLog;
+use vsr::hard_state::HardState;
+pub use vsr::quorum_tracker::QuorumTracker;
 
 use crate::consensus::{Discard, DoViewChange, StepContext, VsrMessage};
-use crate::engine::{At, LogLookup, LookupResult, Record, archived_bytes};
+use crate::engine::Record;
 use crate::types::{
-    CommitIndex, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Hash, Mark, Monotonic, NodeId, Op,
-    Ordinal, Timestamp, View, u64_of,
+    CommitIndex, Entry, EntryHeader, GroupId, GroupInit, Mark, Monotonic, NodeId, Op, Ordinal, View, u64_of,
 };
 
 /// A replica of one group.
 #[derive(Clone, Debug)]
-pub struct VsrNode {
+pub struct Replica {
     init: GroupInit,
     members: Members,
     view: View,
@@ -137,7 +113,7 @@ enum Status {
     Backup(Backup),
     ViewChange(ViewChange),
     /// Not a member as far as it knows, or a new voter that is waiting: see
-    /// [`VsrNode::waits_to_vote`].
+    /// [`Replica::waits_to_vote`].
     Outside,
 }
 
@@ -219,7 +195,7 @@ struct Timers {
     resend: Option<Monotonic>,
 }
 
-impl VsrNode {
+impl Replica {
     /// Handles a message from `from`.
     ///
     /// # Errors
@@ -385,39 +361,10 @@ impl VsrNode {
         self.settle(ctx);
     }
 
-    /// Returns the time at which [`VsrNode::on_timeout`] is due.
+    /// Returns the time at which [`Replica::on_timeout`] is due.
     pub fn deadline(&self) -> Option<Monotonic> {
         let timers = Monotonic::sooner(self.timers.progress, self.timers.resend);
         Monotonic::sooner(timers, Monotonic::sooner(self.read_deadline(), self.hand_over_deadline()))
-    }
-
-    /// Returns the next committed entry to apply, if its payload is available.
-    pub fn next_to_apply(&self) -> Option<Entry> {
-        let op = self.applied.next();
-        if op <= self.commit { self.log.entry(op) } else { None }
-    }
-
-    /// Returns the kind of the entry at `op` if it is committed and still in memory.
-    pub fn committed_kind(&self, op: Op) -> Option<EntryKind> {
-        let header = self.log.header(op).filter(|_| op <= self.commit)?;
-        Some(header.kind())
-    }
-
-    /// Returns the hash of the entry at `op` if the log contains that op.
-    pub fn hash_at(&self, op: Op) -> Option<Hash> {
-        self.log.header(op).map(EntryHeader::hash)
-    }
-
-    /// Returns the entry at `op` if it is committed and its payload is available. It need not be
-    /// applied yet.
-    pub fn committed_entry(&self, op: Op) -> Option<Entry> {
-        self.log.entry(op).filter(|_| op <= self.commit)
-    }
-
-    /// Marks the entry from [`VsrNode::next_to_apply`] as applied.
-    pub fn mark_applied(&mut self) {
-        self.applied = self.applied.next();
-        assert!(self.applied <= self.commit, "nothing is applied before it is committed");
     }
 
     /// Returns the group's id.
@@ -468,61 +415,6 @@ impl VsrNode {
     /// Returns the lowest unapplied op whose payload is missing.
     pub fn missing(&self) -> Option<Op> {
         self.log.first_missing_above(self.applied)
-    }
-
-    /// Returns the header of the applied entry at `op`, with its payload if that is available.
-    pub fn committed(&self, op: Op) -> Option<(EntryHeader, Option<Bytes>)> {
-        let is_slot = self.log.base_op() < op && op <= self.applied;
-        let header = self.log.header(op).filter(|_| is_slot)?;
-        Some((*header, self.log.entry(op).map(|entry| entry.payload().clone())))
-    }
-
-    /// Looks up an applied entry in memory. The caller has checked the archive, which ends at
-    /// `archived`. An entry below the log's base is `Gone`. The result includes the applied entries
-    /// that follow, up to `room` bytes.
-    pub fn find(&self, LogLookup { at, room }: LogLookup, archived: Op) -> LookupResult {
-        let base = self.log.base_op();
-        let slots = base.next().get()..=self.applied.get();
-        let op = match at {
-            At::Op(op) if op > self.applied => return LookupResult::Later,
-            At::Op(op) if op <= base => return LookupResult::Gone,
-            At::Op(op) => op,
-            At::Time(time) if base > archived && self.base_time().is_none_or(|base| time <= base) => {
-                return LookupResult::Gone;
-            }
-            At::Time(time) => {
-                let is_later =
-                    |op: &Op| self.log.header(*op).is_some_and(|header| header.timestamp() >= time);
-                match slots.map(Op::new).find(is_later) {
-                    Some(op) => op,
-                    None => return LookupResult::Later,
-                }
-            }
-        };
-        let Some(first) = self.log.entry(op) else { return LookupResult::Unreadable };
-        let mut entries = Vec::from([first]);
-        let mut room = u64::from(room);
-        let behind = (op.next().get()..=self.applied.get()).map_while(|op| self.log.entry(Op::new(op)));
-        for entry in behind {
-            let Some(rest) = room.checked_sub(archived_bytes(entry.header())) else { break };
-            room = rest;
-            entries.push(entry);
-        }
-        LookupResult::Entries(entries)
-    }
-
-    /// Returns an upper bound on the timestamp of the log's base, if one is known.
-    fn base_time(&self) -> Option<Timestamp> {
-        let base = self.log.base_op();
-        let before = |time: Timestamp| Timestamp::from_nanos(time.as_nanos().saturating_sub(1));
-        let above = || self.log.header(base.next()).map(|header| before(header.timestamp()));
-        self.log.header(base).map(EntryHeader::timestamp).or_else(above)
-    }
-
-    /// Returns the header of the last applied entry, if the log is durable up to it.
-    pub fn last_applied(&self) -> Option<EntryHeader> {
-        let durable = self.applied <= self.log.durable_to();
-        if durable { self.log.header(self.applied).copied() } else { None }
     }
 
     /// Rewrites the hard state so that the journal can free its old record.
@@ -580,7 +472,7 @@ impl VsrNode {
     ///
     /// The hard state's headers start at the commit, so they include every header that has no
     /// record. A restart therefore recovers the complete log of its log view. The commit also stops
-    /// at the end of the epoch: see [`VsrNode::advance_epoch`].
+    /// at the end of the epoch: see [`Replica::advance_epoch`].
     fn commit_up_to(&mut self, ctx: &mut StepContext<'_>, op: Op) {
         let op = self.end_of_epoch(self.log.held_to(self.commit, op));
         if op > self.commit {

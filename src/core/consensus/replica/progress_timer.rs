@@ -1,0 +1,61 @@
+//! The progress timer. It detects a silent primary, a stuck election and an entry that stays
+//! uncommitted.
+
+use super::{Backup, Replica, Status};
+use crate::consensus::StepContext;
+use crate::types::Monotonic;
+
+impl Replica {
+    /// Handles the progress timer: a stalled primary steps down, and other replicas ask for a view
+    /// change.
+    pub(super) fn on_progress_timeout(&mut self, ctx: &mut StepContext<'_>) {
+        let now = ctx.now.monotonic;
+        match &self.status {
+            Status::Primary(primary) => {
+                let waits = self.waiting() > 0;
+                if waits && now >= primary.waiting_since.after(ctx.timeouts.abdicate) {
+                    self.step_down(ctx);
+                }
+            }
+            Status::Backup(backup) => {
+                if now.since(self.last_heard(backup, ctx)) >= ctx.timeouts.primary_silence {
+                    self.start_view_change(ctx);
+                }
+            }
+            Status::ViewChange(_) => self.start_view_change(ctx),
+            Status::Outside => {}
+        }
+        self.arm_progress_timer(ctx);
+    }
+
+    /// Arms the progress timer for the replica's current status.
+    pub(super) fn arm_progress_timer(&mut self, ctx: &mut StepContext<'_>) {
+        let now = ctx.now.monotonic;
+        if !self.votes() {
+            self.timers.progress = None;
+            return;
+        }
+        self.timers.progress = match &self.status {
+            Status::Primary(_) if self.waiting() == 0 => None,
+            Status::Primary(primary) => Some(primary.waiting_since.after(ctx.timeouts.abdicate).max(now)),
+            Status::Backup(backup) => {
+                let span = ctx.timeouts.primary_silence;
+                let due = self.last_heard(backup, ctx).after(span);
+                let due = if due > now { due } else { now.after(span) };
+                Some(due.after(ctx.jitter(span)))
+            }
+            Status::ViewChange(_) => {
+                let span = ctx.timeouts.view_change;
+                Some(ctx.jittered(span))
+            }
+            Status::Outside => None,
+        };
+    }
+
+    /// Returns the time at which the primary was last heard. Any heartbeat from its node counts
+    /// while it is known to lead.
+    pub(super) fn last_heard(&self, backup: &Backup, ctx: &StepContext<'_>) -> Monotonic {
+        let pair = ctx.heard.get(&self.primary()).copied().filter(|_| backup.led).unwrap_or_default();
+        pair.max(backup.last_message_at)
+    }
+}
