@@ -42,7 +42,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             if let Some(group) = self.group(id).filter(|_| self.engine.saved(id) == Op::GENESIS) {
                 let init = group.replica.init();
                 let executor = Executor::new(self.application.clone(), init.clone());
-                self.resume_from(id, (executor, init.genesis()), effects);
+                self.resume_from(id, (executor, init.genesis_under(group.replica.protocol())), effects);
             }
             return;
         };

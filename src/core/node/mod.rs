@@ -28,6 +28,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec::Vec;
+use core::num::NonZeroU64;
 
 pub use config::{NodeConfig, NodeConfigError, flush_bytes_least};
 pub use digests::{Checkpoint, Digests};
@@ -56,7 +57,7 @@ use crate::engine::{
 use crate::kernel::{ChrApplication, Guard, Halt, Pace};
 use crate::types::{
     Entry, GroupId, GroupInit, Incarnation, Mark, Marks, Membership, Monotonic, NoMarks, NodeId, Now, Op,
-    Prng, Timestamp,
+    Prng, Protocol, Timestamp,
 };
 
 /// The former name of [`AdminOp`].
@@ -81,6 +82,8 @@ pub struct Node<A: ChrApplication, M = NoMarks> {
     outgoing: Vec<(NodeId, VsrMessage)>,
     /// True while a long read, such as a backup, needs unreferenced archive chunks retained.
     holds_archives: bool,
+    /// Number of applied entries after which a Raft group takes a snapshot.
+    snapshot_threshold: Option<NonZeroU64>,
     marks: M,
 }
 
@@ -164,6 +167,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             disk_ops: Vec::new(),
             outgoing: Vec::new(),
             holds_archives: false,
+            snapshot_threshold: None,
             marks,
         }
     }
@@ -173,6 +177,15 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     #[must_use]
     pub fn guarded(mut self, guard: Guard) -> Self {
         self.guard = guard;
+        self
+    }
+
+    /// Makes each Raft group take a snapshot whenever it has applied `entries` more entries. It
+    /// then retains at most that many earlier entries for lagging members. Without a threshold,
+    /// only the journal's size triggers snapshots.
+    #[must_use]
+    pub fn with_snapshot_threshold(mut self, entries: NonZeroU64) -> Self {
+        self.snapshot_threshold = Some(entries);
         self
     }
 
@@ -317,6 +330,19 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Returns a running group's membership as this node knows it.
     pub fn membership(&self, group: GroupId) -> Option<&Membership> {
         self.group(group).map(|group| group.replica.membership())
+    }
+
+    /// Returns the consensus protocol of a group that runs here or waits for a peer's snapshot.
+    pub fn protocol(&self, group: GroupId) -> Option<Protocol> {
+        let waits =
+            matches!(&self.lifecycle, Lifecycle::Running(running) if running.waiting.contains_key(&group));
+        self.engine.protocol(group).filter(|_| waits || self.group(group).is_some())
+    }
+
+    /// Returns a running group's leader. Under VSR that is the primary of the current view, which
+    /// may not have started. Under Raft it is `None` during an election.
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.group(group)?.replica.leader()
     }
 
     /// Returns the op up to which `member` is known to hold the group's log durably. Returns `None`

@@ -109,6 +109,27 @@ pub enum VsrMessage {
     },
 }
 
+impl VsrMessage {
+    /// Returns true for the messages of reads and repair, which Raft uses too.
+    pub(super) fn is_shared(&self) -> bool {
+        match self {
+            Self::RequestEntries { .. }
+            | Self::Covered { .. }
+            | Self::Entries { .. }
+            | Self::RequestReadIndex { .. }
+            | Self::ConfirmView { .. }
+            | Self::ViewConfirmed { .. }
+            | Self::ReadIndex { .. } => true,
+            Self::Prepare { .. }
+            | Self::PrepareOk { .. }
+            | Self::StartViewChange { .. }
+            | Self::DoViewChange(_)
+            | Self::StartView { .. }
+            | Self::HandOver { .. } => false,
+        }
+    }
+}
+
 notation_enum!(VsrMessage {
     "prepare" => Prepare { view, commit, entry },
     "prepare-ok" => PrepareOk { view, from, to, hash },

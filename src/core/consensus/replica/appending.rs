@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::{Replica, Status};
 use crate::codec;
-use crate::consensus::{ClusterClock, Discard, Limits, StepContext, Timeouts, VsrMessage};
-use crate::types::{Entry, EntryKind, Mark, Membership, Now, Op, Timestamp, View};
+use crate::consensus::{ClusterClock, Discard, Limits, StepContext, Timeouts};
+use crate::types::{Entry, EntryKind, Mark, Membership, Now, Op, Protocol, Timestamp, View};
 
 impl Replica {
     /// Returns true if [`Replica::propose`] may be called. The replica must be the primary of a
@@ -47,22 +47,32 @@ impl Replica {
         payload: Bytes,
     ) -> Op {
         assert!(self.can_propose(ctx.limits), "propose requires can_propose to be true");
+        self.append_own(ctx, timestamp, kind, payload)
+    }
+
+    pub(super) fn append_own(
+        &mut self,
+        ctx: &mut StepContext<'_>,
+        timestamp: Timestamp,
+        kind: EntryKind,
+        payload: Bytes,
+    ) -> Op {
         let Some(head) = self.log.header(self.log.head_op()) else {
             panic!("a primary knows the header of its head");
         };
         let entry = Entry::next(head, kind, self.view, timestamp, payload);
         let ordinal = self.record(ctx, entry.clone());
-        let (view, commit) = (self.view, self.commit());
-        for to in self.members.others() {
-            self.send(ctx, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
+        let was_idle = self.waiting() == 0;
+        if let Status::Primary(primary) = &mut self.status
+            && was_idle
+        {
+            primary.waiting_since = ctx.now.monotonic;
+            self.timers.progress = Some(ctx.now.monotonic.after(ctx.timeouts.abdicate));
         }
-        self.log.append(entry, ordinal);
-        if let Status::Primary(primary) = &mut self.status {
-            if primary.tracker.waiting() == 0 {
-                primary.waiting_since = ctx.now.monotonic;
-                self.timers.progress = Some(ctx.now.monotonic.after(ctx.timeouts.abdicate));
-            }
-            primary.tracker.push();
+        self.log.append(entry.clone(), ordinal);
+        match self.protocol {
+            Protocol::Vsr => self.prepare(ctx, &entry),
+            Protocol::Raft => self.replicate(ctx),
         }
         self.log.head_op()
     }
@@ -71,7 +81,11 @@ impl Replica {
     /// a request for any missing entries.
     pub(super) fn commit_announced(&mut self, ctx: &mut StepContext<'_>) {
         let Status::Backup(backup) = &self.status else { return };
-        let announced_commit = backup.announced_commit;
+        let announced_commit = match self.protocol {
+            Protocol::Vsr => backup.announced_commit,
+            // Above the match, this log may still hold another leader's entries.
+            Protocol::Raft => backup.announced_commit.min(self.term.matched()),
+        };
         self.commit_up_to(ctx, announced_commit);
         if announced_commit > self.commit {
             ctx.marks.hit(Mark::CommitHeldBack);
@@ -83,10 +97,17 @@ impl Replica {
     pub(super) fn check_from_primary(&self, from: usize, view: View) -> Result<(), Discard> {
         if view < self.view {
             Err(Discard::OldView)
-        } else if self.primary_of(view) != from {
+        } else if !self.may_lead(from, view) {
             Err(Discard::NotFromPrimary)
         } else {
             Ok(())
+        }
+    }
+
+    fn may_lead(&self, member: usize, view: View) -> bool {
+        match self.protocol {
+            Protocol::Vsr => self.primary_of(view) == member,
+            Protocol::Raft => self.members.is_voter(member),
         }
     }
 
@@ -122,13 +143,14 @@ impl Replica {
             if !self.log.can_follow(entry.header()) {
                 return Err(Discard::Inconsistent);
             }
-            // No primary prepares an entry after the end of its epoch.
-            if self.ends_epoch() {
+            // No primary prepares an entry after the end of its epoch, except Raft's no-op.
+            if self.ends_epoch() && !(self.is_raft() && entry.header().is_noop()) {
                 return Err(Discard::OutOfPlace);
             }
-            // The hard state must hold every header above the commit. A missing payload therefore
+            // VSR's hard state must hold every header above the commit. A missing payload therefore
             // stops the log from growing past this bound.
-            if self.log.head_op().above(self.commit) >= 2 * u64::from(ctx.limits.pipeline_entries_max) {
+            let bound = 2 * u64::from(ctx.limits.pipeline_entries_max);
+            if !self.is_raft() && self.log.head_op().above(self.commit) >= bound {
                 ctx.marks.hit(Mark::LogStopped);
                 self.schedule_resend(ctx);
                 return Err(Discard::OutOfPlace);

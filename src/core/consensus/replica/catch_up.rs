@@ -32,11 +32,17 @@ impl Replica {
         }
         if matches!(self.status, Status::Primary(_)) {
             ctx.marks.hit(Mark::SilentToCatchUp);
-            self.fall_silent();
+            self.fall_silent(ctx);
         }
         let contradicts = self.contradicts_log_of_view(&last);
         let joins = self.log.install(last);
         ctx.marks.hit(if joins { Mark::SnapshotJoinsLog } else { Mark::SnapshotReplacesLog });
+        if !joins {
+            self.term.unmatch_above(self.commit);
+            if self.is_candidate() {
+                self.fall_silent(ctx);
+            }
+        }
         self.applied = last.op();
         if self.init.archive.is_none() {
             self.set_released(last.op(), ctx.marks);

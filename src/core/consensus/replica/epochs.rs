@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::members::Members;
-use super::{Backup, Beat, Primary, Replica, Status, ViewChangeRequest};
+use super::{Backup, Beat, Election, Primary, Replica, Status, Term, ViewChangeRequest};
 use crate::codec;
 use crate::consensus::{Limits, StepContext, VsrMessage};
 use crate::types::{
@@ -192,20 +192,28 @@ impl Replica {
         self.ahead.is_some_and(|ahead| ahead.view.epoch() > self.view.epoch())
     }
 
-    /// Returns true if the log's head is a membership entry that ends this epoch. Nothing may
-    /// follow it until it is committed.
+    /// Returns true if the log has a membership entry that ends this epoch. Nothing may be proposed
+    /// until it is committed.
     pub(super) fn ends_epoch(&self) -> bool {
-        let head = self.log.header(self.log.head_op());
-        head.is_some_and(|head| head.kind() == EntryKind::Membership && head.op() > self.membership().at)
+        self.pending_membership().is_some()
+    }
+
+    /// Returns the op of the entry that ends this epoch. Only Raft's no-ops may follow it.
+    pub(super) fn pending_membership(&self) -> Option<Op> {
+        let ops = (self.commit.get()..=self.log.head_op().get()).rev().map(Op::new);
+        let last = ops.map_while(|op| self.log.header(op)).find(|header| !header.is_noop())?;
+        (last.kind() == EntryKind::Membership && last.op() > self.membership().at).then(|| last.op())
+    }
+
+    /// Returns the membership of the next epoch, if its entry is in the log and intact.
+    pub(super) fn next_membership(&self) -> Option<Membership> {
+        self.membership_at(self.pending_membership()?)
     }
 
     /// Returns the majority of the next epoch's voters, which must also acknowledge the head if the
     /// head is a membership entry.
     pub(super) fn next_majority(&self) -> Option<Majority> {
-        if !self.ends_epoch() {
-            return None;
-        }
-        let next = self.membership_at(self.log.head_op())?;
+        let next = self.next_membership()?;
         Some(self.members.majority_of(&next))
     }
 
@@ -249,8 +257,8 @@ impl Replica {
     /// that commit.
     fn broadcast_epoch_end(&self, ctx: &mut StepContext<'_>) {
         let Some(entry) = self.log.entry(self.commit).filter(|_| self.leads()) else { return };
-        let message =
-            VsrMessage::Entries { log_view: self.log_view, commit: self.commit(), entries: vec![entry] };
+        let log_view = if self.is_raft() { View::default() } else { self.log_view };
+        let message = VsrMessage::Entries { log_view, commit: self.commit(), entries: vec![entry] };
         self.send_to_others(ctx, &message);
     }
 
@@ -262,6 +270,8 @@ impl Replica {
         self.waits_to_vote = self.votes() && !has_voted;
         let view = self.membership().first_view;
         (self.view, self.log_view) = (view, view);
+        self.term = Term::led_by(self.primary_of(view));
+        let cut = self.drop_stale_noops(ctx);
         self.apply_later_heartbeats(ctx.marks);
         self.status = if self.waits_to_vote {
             Status::Outside
@@ -271,7 +281,7 @@ impl Replica {
             ctx.marks.hit(Mark::LeftOut);
             Status::Outside
         };
-        self.write_hard_state(ctx, None);
+        self.write_hard_state(ctx, cut);
         self.timers.resend = None;
         self.arm_progress_timer(ctx);
         self.follow(ctx);
@@ -308,8 +318,11 @@ impl Replica {
         }
     }
 
-    fn status_in_first_view(&self, now: Monotonic) -> Status {
-        if self.primary_of(self.view) == self.members.me() {
+    pub(super) fn status_in_first_view(&self, now: Monotonic) -> Status {
+        // Committed entries may have brought a waiting Raft voter into a later term.
+        if self.is_raft() && self.view > self.membership().first_view {
+            Status::Election(Election::Waiting)
+        } else if self.primary_of(self.view) == self.members.me() {
             Status::Primary(Primary::new(self.commit, self.log.head_op(), self.members.len(), now))
         } else {
             Status::Backup(Backup::new(now))
@@ -333,9 +346,8 @@ impl Replica {
         }
         self.status = self.status_in_first_view(ctx.now.monotonic);
         self.arm_progress_timer(ctx);
-        if let Some(beat) = self.last_heartbeat.filter(|beat| beat.view >= self.view) {
+        if let Some((from, beat)) = self.last_heartbeat.filter(|(_, beat)| beat.view >= self.view) {
             ctx.marks.hit(Mark::NewVoterIsLate);
-            let from = self.members.node(self.primary_of(beat.view));
             self.handle_heartbeat(ctx, from, beat);
         }
         self.resume_repair(ctx);

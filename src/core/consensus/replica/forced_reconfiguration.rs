@@ -18,7 +18,7 @@
 //! Safety depends on one condition that the code cannot check: the operator must not also tell the
 //! other voter that this one is lost.
 
-use super::{Replica, Write};
+use super::{Election, Replica, Status, Write};
 use crate::consensus::StepContext;
 use crate::types::{Mark, Marks, MembershipChange, MembershipError, NodeId, Op};
 
@@ -64,7 +64,7 @@ impl Replica {
         }
         // A pending change was committed if both voters held it. Other nodes may then be running
         // the new membership.
-        let next = self.membership_at(self.head()).filter(|_| self.ends_epoch());
+        let next = self.next_membership();
         if self.is_behind() || next.is_some_and(|next| !next.voters.contains(&me)) {
             return Err(NoOutliving::MayHaveLeft { node: lost.get() });
         }
@@ -85,7 +85,10 @@ impl Replica {
         self.members.become_sole_quorum();
         // No other voter is left to record this node's boot.
         self.take_part(ctx);
-        if self.leads() {
+        if self.is_raft() {
+            self.count_votes(ctx);
+            self.on_raft_durable(ctx);
+        } else if self.leads() {
             self.acknowledge_own(ctx);
         } else {
             self.enter(ctx, self.next_view_of(self.members.me()));
@@ -117,7 +120,9 @@ impl Replica {
         };
         // A pending change may have started another epoch with the same two voters.
         self.members.become_sole_quorum();
-        if self.primary_of(self.view) != me {
+        if self.is_raft() && (self.follows() || matches!(self.status, Status::Election(Election::Waiting))) {
+            self.campaign(ctx, false);
+        } else if !self.is_raft() && self.primary_of(self.view) != me {
             self.enter(ctx, self.next_view_of(me));
         } else if self.can_change(ctx.limits)
             && let Some(time) = self.next_timestamp(ctx.now, ctx.clock, ctx.timeouts)

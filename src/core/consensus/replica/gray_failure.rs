@@ -11,7 +11,7 @@
 //! | its disk completes no operation | `disk_patience` |
 //! | no peer supplies the state that it has lost | `abdicate` |
 
-use super::{Phase, Replica, Status, ViewChange};
+use super::{Election, Phase, Replica, Status, ViewChange};
 use crate::consensus::StepContext;
 use crate::types::{Mark, Monotonic};
 
@@ -25,6 +25,9 @@ impl Replica {
         knows_time: bool,
         disk_owes_since: Option<Monotonic>,
     ) {
+        if self.is_raft() {
+            self.check_quorum(ctx);
+        }
         let now = ctx.now.monotonic;
         let Status::Primary(primary) = &mut self.status else { return };
         primary.no_clock_quorum_since =
@@ -54,15 +57,22 @@ impl Replica {
         }
     }
 
-    /// Steps down as primary and asks for the next view.
+    /// Steps down as primary. Under VSR it asks for the next view. A Raft leader would win its own
+    /// election, so it lets the followers stand first.
     pub(super) fn step_down(&mut self, ctx: &mut StepContext<'_>) {
         ctx.marks.hit(Mark::Resigned);
-        self.fall_silent();
-        self.start_view_change(ctx);
+        self.fall_silent(ctx);
+        if !self.is_raft() {
+            self.start_view_change(ctx);
+        }
     }
 
-    /// Stops participating in the current view.
-    pub(super) fn fall_silent(&mut self) {
+    /// Stops participating in the current view. A Raft replica stops leading or campaigning.
+    pub(super) fn fall_silent(&mut self, ctx: &mut StepContext<'_>) {
+        if self.is_raft() {
+            self.status = Status::Election(Election::Waiting);
+            return self.arm_progress_timer(ctx);
+        }
         let message = self.view_change_message(self.commit, &self.suffix_headers());
         self.status = Status::ViewChange(ViewChange { message, phase: Phase::Silent });
     }

@@ -13,10 +13,14 @@
 //! `StartViewChange` messages, and the target chooses the log from a quorum like any new primary.
 //! The view change is short because the target already holds the old primary's entire log. If the
 //! target does not catch up in time, the primary resumes normal operation.
+//!
+//! A Raft leader sends `TimeoutNow` to the target instead, and leads until the target asks for its
+//! vote.
 
 use alloc::vec::Vec;
 
-use super::{Replica, Status};
+use super::{Primary, Replica, Status};
+use crate::consensus::raft::RaftMessage;
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{Mark, Monotonic, NodeId, View, usize_of};
 
@@ -29,6 +33,8 @@ pub(super) struct LeadershipTransfer {
     /// End of the backoff after the target failed to catch up in time. It keeps repeated operator
     /// requests from blocking the group.
     backoff_until: Option<Monotonic>,
+    /// True once `TimeoutNow` was sent.
+    is_told: bool,
 }
 
 /// The reason a leadership transfer was not started.
@@ -83,7 +89,8 @@ impl Replica {
             Some(LeadershipTransfer { to: known, backoff_until: None, .. }) if known == to => {}
             _ => {
                 let until = now.after(ctx.timeouts.view_change);
-                primary.transfer = Some(LeadershipTransfer { to, until, backoff_until: None });
+                primary.transfer =
+                    Some(LeadershipTransfer { to, until, backoff_until: None, is_told: false });
                 self.prepare_head_again(ctx, to);
             }
         }
@@ -107,7 +114,10 @@ impl Replica {
 
     /// Resends the head's `Prepare`. Its acknowledgement may have been lost, and once everything is
     /// committed only a `Prepare` makes the backup repeat it.
-    fn prepare_head_again(&self, ctx: &mut StepContext<'_>, to: usize) {
+    fn prepare_head_again(&mut self, ctx: &mut StepContext<'_>, to: usize) {
+        if self.is_raft() {
+            return self.probe(ctx, to);
+        }
         let Some(entry) = self.log.entry(self.log.head_op()) else { return };
         let (view, commit) = (self.view, self.commit());
         self.send(ctx, to, VsrMessage::Prepare { view, commit, entry });
@@ -123,9 +133,14 @@ impl Replica {
     pub(super) fn advance_leadership_transfer(&mut self, ctx: &mut StepContext<'_>) {
         let now = ctx.now.monotonic;
         let Status::Primary(primary) = &self.status else { return };
-        let Some(LeadershipTransfer { to, until, backoff_until: None }) = primary.transfer else { return };
-        if self.leads() && primary.acknowledged[to] >= self.head() {
+        let Some(LeadershipTransfer { to, until, backoff_until: None, is_told }) = primary.transfer else {
+            return;
+        };
+        if self.leads() && primary.acknowledged[to] >= self.head() && !is_told {
             ctx.marks.hit(Mark::HandedOver);
+            if self.is_raft() {
+                return self.send_timeout_now(ctx, to);
+            }
             let view = self.next_view_of(to);
             for voter in self.members.others().filter(|index| self.members.is_voter(*index)) {
                 self.send(ctx, voter, VsrMessage::HandOver { view });
@@ -135,8 +150,16 @@ impl Replica {
             ctx.marks.hit(Mark::HandOverGivenUp);
             let backoff_until = Some(now.after(ctx.timeouts.view_change.times(BACKOFF_FACTOR)));
             if let Status::Primary(primary) = &mut self.status {
-                primary.transfer = Some(LeadershipTransfer { to, until, backoff_until });
+                primary.transfer = Some(LeadershipTransfer { to, until, backoff_until, is_told });
             }
+        }
+    }
+
+    fn send_timeout_now(&mut self, ctx: &mut StepContext<'_>, to: usize) {
+        self.send(ctx, to, RaftMessage::TimeoutNow { term: self.view }.into());
+        if let Status::Primary(Primary { transfer: Some(transfer), .. }) = &mut self.status {
+            transfer.is_told = true;
+            transfer.until = transfer.until.max(ctx.now.monotonic.after(ctx.timeouts.resend));
         }
     }
 

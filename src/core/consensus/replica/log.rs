@@ -115,6 +115,11 @@ impl Log {
         if op == self.base.op { self.base.header.as_ref() } else { self.slot(op).map(|slot| &slot.header) }
     }
 
+    /// Returns the hash of the entry at `op`. It is known for the base even without a header.
+    pub(super) fn hash(&self, op: Op) -> Option<Hash> {
+        if op == self.base.op { Some(self.base.hash) } else { self.header(op).map(EntryHeader::hash) }
+    }
+
     /// Returns true if the log's chain contains the entry with this op and hash.
     pub(super) fn contains(&self, op: Op, hash: Hash) -> bool {
         if op == self.base.op {

@@ -39,6 +39,11 @@ impl Members {
         self.is_alone = true;
     }
 
+    /// Returns the voters of which a quorum needs a majority.
+    pub(super) fn quorum_voters(&self) -> &[NodeId] {
+        if self.is_alone { &self.list[self.me..=self.me] } else { self.voters() }
+    }
+
     pub(super) fn quorums(&self) -> Quorums {
         Quorums::of(if self.is_alone { 1 } else { self.voters().len() })
     }
@@ -79,7 +84,7 @@ impl Members {
     }
 
     /// Returns the indexes of all voters and learners except this node.
-    pub(super) fn others(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn others(&self) -> impl Iterator<Item = usize> + use<> {
         let (me, count) = (self.me, self.taking_part());
         (0..count).filter(move |index| *index != me)
     }

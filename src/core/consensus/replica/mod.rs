@@ -18,10 +18,12 @@ mod epochs;
 mod floor;
 mod forced_reconfiguration;
 mod gray_failure;
+mod hard_state;
 mod leadership_transfer;
 mod log;
 mod members;
 mod progress_timer;
+mod raft;
 mod reads;
 mod recovery;
 mod repair;
@@ -33,29 +35,36 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 pub use epochs::NotNow;
 use epochs::PeerAhead;
 pub use forced_reconfiguration::NoOutliving;
+use hard_state::HardState;
 use leadership_transfer::LeadershipTransfer;
 pub use leadership_transfer::NoHandOver;
 use log::Log;
 use members::Members;
+use raft::{Election, Term};
 pub use reads::ReadTicket;
 use reads::{ReadRequests, ReadRounds};
 use vsr::choose::ChosenLog;
-use vsr::hard_state::HardState;
 pub use vsr::quorum_tracker::QuorumTracker;
 
+use crate::consensus::raft::RaftMessage;
 use crate::consensus::{Discard, DoViewChange, StepContext, VsrMessage};
 use crate::engine::Record;
 use crate::types::{
-    CommitIndex, Entry, EntryHeader, GroupId, GroupInit, Mark, Monotonic, NodeId, Op, Ordinal, View, u64_of,
+    CommitIndex, Entry, EntryHeader, GroupId, GroupInit, Mark, Monotonic, NodeId, Op, Ordinal, Protocol,
+    View, u64_of,
 };
 
 /// A replica of one group.
 #[derive(Clone, Debug)]
 pub struct Replica {
     init: GroupInit,
+    protocol: Protocol,
+    /// Raft's state for the current view. VSR does not use it.
+    term: Term,
     members: Members,
     view: View,
     log_view: View,
@@ -77,7 +86,7 @@ pub struct Replica {
     view_change_requests: Vec<ViewChangeRequest>,
     /// The latest heartbeat from a primary. Heartbeats do not repeat their contents, so it is kept
     /// in case its view starts here later.
-    last_heartbeat: Option<Beat>,
+    last_heartbeat: Option<(NodeId, Beat)>,
     /// Staged records that are not durable yet, in order.
     writes: VecDeque<Write>,
     timers: Timers,
@@ -111,7 +120,10 @@ enum Status {
     Primary(Primary),
     /// Follows the view's primary. Learners have this status too.
     Backup(Backup),
+    /// VSR only.
     ViewChange(ViewChange),
+    /// Raft only.
+    Election(Election),
     /// Not a member as far as it knows, or a new voter that is waiting: see
     /// [`Replica::waits_to_vote`].
     Outside,
@@ -119,6 +131,7 @@ enum Status {
 
 #[derive(Clone, Debug)]
 struct Primary {
+    /// VSR only. Raft counts `acknowledged`, which is cumulative there.
     tracker: QuorumTracker,
     /// For each member, the highest op that it acknowledged in this view.
     acknowledged: Vec<Op>,
@@ -139,7 +152,8 @@ struct Backup {
     early: BTreeMap<Op, Entry>,
     /// The highest op acknowledged in this view.
     acknowledged: Op,
-    /// The highest op that the primary is known to have prepared.
+    /// The highest op that the primary is known to have prepared. Under Raft, the op up to which the
+    /// leader asked this replica to fetch entries.
     prepared: Op,
     /// True if the primary reported that it leads and has not withdrawn that.
     led: bool,
@@ -217,6 +231,12 @@ impl Replica {
         node: NodeId,
         message: VsrMessage,
     ) -> Result<(), Discard> {
+        match (self.protocol, RaftMessage::open(&message)) {
+            (Protocol::Raft, Some(message)) => return self.on_raft_message(ctx, node, message),
+            (Protocol::Raft, None) if message.is_shared() => {}
+            (Protocol::Vsr, None) => {}
+            (Protocol::Raft, None) | (Protocol::Vsr, Some(_)) => return Err(Discard::Inconsistent),
+        }
         if let Some(view) = message.view().filter(|view| view.epoch() > self.view.epoch()) {
             self.on_later_epoch(ctx, node, (view, None));
             return Ok(());
@@ -286,11 +306,14 @@ impl Replica {
         let Some(from) = self.members.index(from) else { return };
         self.note_released(from, beat.released, ctx.marks);
         self.note_complete(from, &beat);
-        if beat.leads && self.last_heartbeat.is_none_or(|last| last.view <= beat.view) {
-            self.last_heartbeat = Some(beat);
+        if beat.leads && self.last_heartbeat.is_none_or(|(_, last)| last.view <= beat.view) {
+            self.last_heartbeat = Some((self.members.node(from), beat));
         }
         if matches!(self.status, Status::Outside) {
             return;
+        }
+        if self.is_raft() {
+            return self.on_raft_heartbeat(ctx, from, beat);
         }
         if beat.leads && beat.view > self.view {
             ctx.marks.hit(Mark::EnteredByBeat);
@@ -304,8 +327,10 @@ impl Replica {
 
     /// Notes that the node `from` has restarted, and so no longer leads any view that it led.
     pub fn on_peer_restarted(&mut self, ctx: &mut StepContext<'_>, from: NodeId) {
-        if self.primary() == from {
-            self.on_primary_lost(ctx);
+        match self.protocol {
+            _ if self.primary() != from => {}
+            Protocol::Vsr => self.on_primary_lost(ctx),
+            Protocol::Raft => self.on_not_leading(ctx, self.primary_index()),
         }
     }
 
@@ -318,6 +343,9 @@ impl Replica {
     /// Advances pending epoch changes and leadership transfers. Runs at the end of every input.
     fn settle(&mut self, ctx: &mut StepContext<'_>) {
         self.advance_epoch(ctx);
+        if self.is_raft() {
+            self.settle_raft(ctx);
+        }
         self.advance_forced_reconfiguration(ctx);
         self.advance_leadership_transfer(ctx);
     }
@@ -335,6 +363,9 @@ impl Replica {
             }
             self.writes.pop_front();
         }
+        if self.is_raft() {
+            return self.on_raft_durable(ctx);
+        }
         if self.durable != (self.view, self.log_view) {
             return;
         }
@@ -342,7 +373,7 @@ impl Replica {
             Status::Primary(_) => self.acknowledge_own(ctx),
             Status::Backup(_) => self.acknowledge(ctx),
             Status::ViewChange(_) => self.advance_view_change(ctx),
-            Status::Outside => {}
+            Status::Election(_) | Status::Outside => {}
         }
     }
 
@@ -355,7 +386,10 @@ impl Replica {
         }
         if self.timers.resend.is_some_and(|at| at <= now) {
             self.timers.resend = None;
-            self.resend(ctx);
+            match self.protocol {
+                Protocol::Vsr => self.resend(ctx),
+                Protocol::Raft => self.resend_raft(ctx),
+            }
         }
         self.resend_read_request(ctx);
         self.settle(ctx);
@@ -392,9 +426,25 @@ impl Replica {
         matches!(self.status, Status::Backup(_))
     }
 
-    /// Returns the primary of the current view.
+    /// Returns the primary of the current view. During a Raft election it is a guess.
     pub fn primary(&self) -> NodeId {
-        self.members.membership().primary_of(self.view)
+        self.members.node(self.primary_index())
+    }
+
+    /// Returns the primary of the current view, or `None` if a Raft replica knows of no leader.
+    pub fn leader(&self) -> Option<NodeId> {
+        (!self.is_raft() || self.leads() || self.follows()).then(|| self.primary())
+    }
+
+    /// Returns the group's consensus protocol.
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    /// Returns true for a Raft replica that has voted for itself, and has neither lost nor begun to
+    /// lead.
+    pub fn is_candidate(&self) -> bool {
+        matches!(self.status, Status::Election(Election::Candidate { .. } | Election::Winner { .. }))
     }
 
     /// Returns the commit index.
@@ -431,6 +481,16 @@ impl Replica {
         }
     }
 
+    fn is_raft(&self) -> bool {
+        self.protocol == Protocol::Raft
+    }
+
+    fn primary_index(&self) -> usize {
+        let elected = if self.is_raft() { self.likely_leader() } else { None };
+        elected.unwrap_or_else(|| self.primary_of(self.view))
+    }
+
+    /// Returns the primary of a VSR view, or of an epoch's first view.
     fn primary_of(&self, view: View) -> usize {
         self.members.primary_of(view)
     }
@@ -441,17 +501,22 @@ impl Replica {
 
     /// Stages the hard state, atomically with the truncation above `cut_above` if there is one.
     fn write_hard_state(&mut self, ctx: &mut StepContext<'_>, cut_above: Option<Op>) {
+        let state = if self.is_raft() { self.raft_hard_state() } else { self.vsr_hard_state() };
+        let group = self.init.group;
+        let mut records = Vec::with_capacity(2);
+        records.extend(cut_above.map(|above| Record::Truncation { group, above }));
+        records.push(Record::HardState { group, state });
+        let ordinal = ctx.journal.append_together(records);
+        self.writes.push_back(Write::HardState(ordinal, self.view, self.log_view));
+        self.hard_state_commit = self.commit;
+    }
+
+    fn vsr_hard_state(&self) -> Bytes {
         let suffix = self.suffix_headers();
         let membership = self.membership().clone();
         let state =
             HardState { view: self.view, log_view: self.log_view, commit: self.commit, suffix, membership };
-        let group = self.init.group;
-        let mut records = Vec::with_capacity(2);
-        records.extend(cut_above.map(|above| Record::Truncation { group, above }));
-        records.push(Record::HardState { group, state: state.to_bytes() });
-        let ordinal = ctx.journal.append_together(records);
-        self.writes.push_back(Write::HardState(ordinal, self.view, self.log_view));
-        self.hard_state_commit = self.commit;
+        state.to_bytes()
     }
 
     /// Stages an entry in the journal and returns its record's ordinal.
@@ -493,8 +558,9 @@ impl Replica {
 
     fn waiting(&self) -> u64 {
         match &self.status {
+            Status::Primary(_) if self.is_raft() => self.log.head_op().above(self.commit),
             Status::Primary(primary) => u64_of(primary.tracker.waiting()),
-            Status::Backup(_) | Status::ViewChange(_) | Status::Outside => 0,
+            Status::Backup(_) | Status::ViewChange(_) | Status::Election(_) | Status::Outside => 0,
         }
     }
 }

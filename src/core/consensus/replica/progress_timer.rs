@@ -3,7 +3,7 @@
 
 use super::{Backup, Replica, Status};
 use crate::consensus::StepContext;
-use crate::types::Monotonic;
+use crate::types::{Monotonic, Protocol};
 
 impl Replica {
     /// Handles the progress timer: a stalled primary steps down, and other replicas ask for a view
@@ -19,10 +19,14 @@ impl Replica {
             }
             Status::Backup(backup) => {
                 if now.since(self.last_heard(backup, ctx)) >= ctx.timeouts.primary_silence {
-                    self.start_view_change(ctx);
+                    match self.protocol {
+                        Protocol::Vsr => self.start_view_change(ctx),
+                        Protocol::Raft => self.start_pre_vote(ctx),
+                    }
                 }
             }
             Status::ViewChange(_) => self.start_view_change(ctx),
+            Status::Election(_) => self.start_pre_vote(ctx),
             Status::Outside => {}
         }
         self.arm_progress_timer(ctx);
@@ -44,7 +48,7 @@ impl Replica {
                 let due = if due > now { due } else { now.after(span) };
                 Some(due.after(ctx.jitter(span)))
             }
-            Status::ViewChange(_) => {
+            Status::ViewChange(_) | Status::Election(_) => {
                 let span = ctx.timeouts.view_change;
                 Some(ctx.jittered(span))
             }

@@ -22,7 +22,7 @@ use alloc::vec::Vec;
 
 use super::{Replica, Status};
 use crate::consensus::{Discard, StepContext, VsrMessage};
-use crate::types::{Mark, Monotonic, Op, View, u64_of};
+use crate::types::{Mark, Monotonic, Op, RaftMark, View, u64_of};
 
 /// Identifies the read index request that a read waits for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]
@@ -102,7 +102,7 @@ impl Replica {
         let Some(token) = self.read_requests.token else { return };
         let span = ctx.timeouts.resend;
         self.read_requests.resend = Some(ctx.jittered(span));
-        let primary = self.primary_of(self.view);
+        let primary = self.primary_index();
         if primary == self.members.me() {
             // This replica may not lead yet. The resend timer then retries.
             let _ = self.on_request_read_index(ctx, primary, token);
@@ -151,7 +151,24 @@ impl Replica {
         Ok(())
     }
 
+    /// Starts a round for the requests that waited for the leader's first commit.
+    pub(super) fn resume_reads(&mut self, ctx: &mut StepContext<'_>) {
+        if matches!(&self.status, Status::Primary(primary) if primary.read_rounds.waiting.is_empty()) {
+            self.begin_round(ctx);
+        }
+    }
+
+    /// Returns true for a Raft leader that has not committed its no-op. It may not know the latest
+    /// commit, and its no-op may be dropped at the end of an epoch.
+    fn awaits_first_commit(&self) -> bool {
+        self.is_raft()
+            && matches!(&self.status, Status::Primary(primary) if self.commit < primary.read_rounds.began_with)
+    }
+
     fn begin_round(&mut self, ctx: &mut StepContext<'_>) {
+        if self.awaits_first_commit() {
+            return ctx.marks.hit_raft(RaftMark::ReadWaitsForNoop);
+        }
         let (commit, me) = (self.commit, self.members.me());
         let Status::Primary(primary) = &mut self.status else { return };
         let read_rounds = &mut primary.read_rounds;
@@ -170,7 +187,9 @@ impl Replica {
     }
 
     fn send_confirm_view(&self, ctx: &mut StepContext<'_>) {
-        if let Status::Primary(primary) = &self.status {
+        if let Status::Primary(primary) = &self.status
+            && primary.read_rounds.round > 0
+        {
             let message = VsrMessage::ConfirmView { view: self.view, round: primary.read_rounds.round };
             self.send_to_others(ctx, &message);
         }

@@ -1,6 +1,6 @@
 //! Crash recovery: derives a replica's state from its disk after a restart.
 //!
-//! A silent replica does not participate in its view and asks for the next one.
+//! The table is for VSR. A silent replica does not participate in its view and asks for the next.
 //!
 //! | State on disk | Action |
 //! |---|---|
@@ -12,30 +12,47 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec;
 
+use super::hard_state::{self, HardState};
 use super::log::Log;
 use super::members::Members;
 use super::reads::ReadRequests;
-use super::vsr::hard_state::{self, HardState};
-use super::{Backup, Phase, Primary, Replica, Status, Timers, ViewChange, ViewChangeRequest};
+use super::{Backup, Phase, Primary, Replica, Status, Term, Timers, ViewChange, ViewChangeRequest};
 use crate::codec::{self, CodecError};
 use crate::consensus::StepContext;
 use crate::engine::{RecoveredEntry, RecoveredLog};
-use crate::types::{EntryHeader, EntryKind, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op};
+use crate::types::{
+    EntryHeader, EntryKind, GroupInit, Mark, Marks, Membership, Monotonic, NodeId, Op, Protocol,
+};
 
 impl Replica {
-    /// Recovers the replica of node `me` from its journal records. `snapshot` is the header of the
-    /// snapshot's last entry, or the genesis, and `membership` is the membership at that op.
+    /// Recovers a VSR replica: see [`Replica::recover_under`].
     ///
     /// # Errors
     /// Fails if the hard state in the journal cannot be decoded.
     pub fn recover(
         init: GroupInit,
         me: NodeId,
+        snapshot: (EntryHeader, Membership),
+        recovered: &RecoveredLog,
+        marks: &mut dyn Marks,
+    ) -> Result<Self, CodecError> {
+        Self::recover_under(Protocol::Vsr, init, me, snapshot, recovered, marks)
+    }
+
+    /// Recovers the replica of node `me` from its journal records. `snapshot` is the header of the
+    /// snapshot's last entry, or the genesis, and `membership` is the membership at that op.
+    ///
+    /// # Errors
+    /// Fails if the hard state in the journal cannot be decoded.
+    pub fn recover_under(
+        protocol: Protocol,
+        init: GroupInit,
+        me: NodeId,
         (snapshot, membership): (EntryHeader, Membership),
         recovered: &RecoveredLog,
         marks: &mut dyn Marks,
     ) -> Result<Self, CodecError> {
-        let recovered = hard_state::recover(snapshot, recovered, marks)?;
+        let recovered = hard_state::recover(protocol, snapshot, recovered, marks)?;
         let hard_state = recovered.hard_state;
         let stored = hard_state.as_ref().map(|hard_state| hard_state.membership.clone());
         let newest = stored.filter(|stored| stored.epoch > membership.epoch).unwrap_or(membership);
@@ -56,6 +73,8 @@ impl Replica {
         released[members.me()] = if init.archive.is_none() { snapshot.op() } else { Op::GENESIS };
         let complete = vec![Op::GENESIS; members.len()];
         let mut replica = Self {
+            protocol,
+            term: Term::default(),
             view,
             log_view,
             durable,
@@ -85,15 +104,29 @@ impl Replica {
             members,
             init,
         };
-        replica.status = replica.status_after_restart(hard_state, is_fresh);
+        replica.status = match protocol {
+            Protocol::Vsr => replica.status_after_restart(hard_state, is_fresh),
+            Protocol::Raft => replica.restart_raft(recovered.vote.filter(|_| !is_behind), is_fresh),
+        };
         Ok(replica)
+    }
+
+    /// Like [`Replica::last_membership_under`], for a VSR group.
+    pub fn last_membership(init: &GroupInit, recovered: &RecoveredLog) -> Membership {
+        Self::last_membership_under(Protocol::Vsr, init, recovered)
     }
 
     /// Returns the latest membership in the journal, committed or not. A node that has lost its
     /// snapshot has no other record of the members.
-    pub fn last_membership(init: &GroupInit, recovered: &RecoveredLog) -> Membership {
-        let state =
-            recovered.hard_state.as_ref().and_then(|(_, state)| codec::decode::<HardState>(state).ok());
+    pub fn last_membership_under(
+        protocol: Protocol,
+        init: &GroupInit,
+        recovered: &RecoveredLog,
+    ) -> Membership {
+        let state = recovered
+            .hard_state
+            .as_ref()
+            .and_then(|(_, state)| Some(HardState::from_bytes(protocol, state).ok()?.0));
         let stored = state.map_or_else(|| Membership::founding(init), |state| state.membership);
         let behind = recovered.entries.range(stored.at.next()..).filter_map(|(_, (_, entry))| match entry {
             RecoveredEntry::Whole(entry) if entry.header().kind() == EntryKind::Membership => {
@@ -154,12 +187,16 @@ impl Replica {
     /// Starts the recovered replica. This must be its first input.
     pub fn begin(&mut self, ctx: &mut StepContext<'_>) {
         if self.durable != (self.view, self.log_view) {
-            self.write_hard_state(ctx, None);
+            let cut = self.drop_stale_noops(ctx);
+            self.write_hard_state(ctx, cut);
+        }
+        if self.is_raft() {
+            self.begin_raft(ctx);
         }
         match &mut self.status {
             Status::Backup(backup) => backup.last_message_at = ctx.now.monotonic,
             Status::Primary(primary) => primary.waiting_since = ctx.now.monotonic,
-            Status::ViewChange(_) | Status::Outside => {}
+            Status::ViewChange(_) | Status::Election(_) | Status::Outside => {}
         }
         if self.missing().is_some() {
             self.schedule_resend(ctx);

@@ -68,7 +68,14 @@ impl Replica {
                 let faulty = self.log.first_faulty_above(self.applied)?;
                 Some((faulty, self.log.head_op().min(faulty.plus(most))))
             }
-            Status::Primary(_) | Status::ViewChange(_) | Status::Outside => self.wanted_payloads(most),
+            Status::Primary(_) | Status::ViewChange(_) | Status::Election(_) | Status::Outside => {
+                self.wanted_payloads(most)
+            }
+            // A Raft follower's entries above the commit may conflict with those that it must fetch.
+            Status::Backup(backup) if self.is_raft() && backup.prepared > self.commit => {
+                let from = self.missing().unwrap_or(backup.prepared).min(self.commit.next());
+                Some((from, backup.prepared.min(from.plus(most))))
+            }
             Status::Backup(backup) => self.wanted_payloads(most).or_else(|| {
                 let from = self.log.head_op().next();
                 (from <= backup.prepared).then(|| (from, backup.prepared.min(from.plus(most))))
@@ -139,6 +146,8 @@ impl Replica {
             ctx.marks.hit(Mark::AnswerForNoView);
         }
         let log_view = if durable_log_view == self.log_view { self.log_view } else { View::default() };
+        // A Raft replica's log need not be its leader's.
+        let log_view = if self.is_raft() { View::default() } else { log_view };
         self.send(ctx, from, VsrMessage::Entries { log_view, commit: self.commit(), entries });
     }
 
@@ -174,21 +183,21 @@ impl Replica {
         let is_log_frozen = matches!(
             &self.status,
             Status::ViewChange(ViewChange { phase: Phase::Collecting(_) | Phase::Silent, .. })
-        );
+        ) || self.is_candidate();
         if is_log_frozen && !leaves_epoch {
             return self.take_faulty(ctx, entries).inspect(|()| self.helper = Some(from));
         }
         if is_log_frozen || matches!(self.status, Status::Primary(_)) {
             // The group has moved past this view, so this replica's DoViewChange no longer holds.
             ctx.marks.hit(Mark::SilentToCatchUp);
-            self.fall_silent();
+            self.fall_silent(ctx);
         }
         let same_log = self.follows() && log_view == self.log_view;
         let mut useful = false;
         for entry in entries {
             let op = entry.op();
             self.check_entry(&entry)?;
-            if op > self.log.head_op() && self.ends_epoch() {
+            if self.pending_membership().is_some_and(|at| op > at) {
                 // The remaining entries are requested once this replica has entered their epoch.
                 ctx.marks.hit(Mark::EntryOfTheNextEpoch);
                 break;
@@ -241,7 +250,7 @@ impl Replica {
         let contradicts = op <= self.log.head_op() && !self.log.contains(op, entry.hash());
         if contradicts {
             assert!(op > self.commit, "two entries are committed at op {op}");
-            if self.log_view == self.view && !self.is_behind() {
+            if !self.is_raft() && self.log_view == self.view && !self.is_behind() {
                 // A later view, which this replica does not know of yet, committed the entry.
                 ctx.marks.hit(Mark::ContradictionOfLaterView);
                 return Ok(false);
@@ -251,6 +260,7 @@ impl Replica {
                 ctx.marks.hit(Mark::ContradictionWithoutParent);
                 return Ok(false);
             }
+            self.term.unmatch_above(below);
             ctx.marks.hit(Mark::ContradictionReplaced);
             self.log.truncate_above(below);
             ctx.journal.append(Record::Truncation { group: self.init.group, above: below });
@@ -265,13 +275,16 @@ impl Replica {
 
     /// Continues the view change or the repair after missing entries have arrived.
     fn continue_after_repair(&mut self, ctx: &mut StepContext<'_>) {
-        self.timers.resend = None;
+        // Under Raft the timer may also serve a pre-vote.
+        if !self.is_raft() {
+            self.timers.resend = None;
+        }
         if self.is_behind() {
             return self.request_missing(ctx);
         }
         match &self.status {
             Status::ViewChange(_) => self.advance_view_change(ctx),
-            Status::Backup(_) | Status::Outside => self.request_missing(ctx),
+            Status::Backup(_) | Status::Election(_) | Status::Outside => self.request_missing(ctx),
             Status::Primary(_) => {}
         }
     }

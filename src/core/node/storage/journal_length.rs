@@ -4,11 +4,13 @@
 //! segment to the journal's end. A group that retains too much of the journal rejects new commands.
 
 use alloc::vec::Vec;
+use core::num::NonZeroU64;
 
+use crate::consensus::Replica;
 use crate::engine::DiskOut;
 use crate::kernel::ChrApplication;
 use crate::node::{Effects, Lifecycle, Node};
-use crate::types::{GroupId, Mark, Marks};
+use crate::types::{GroupId, Mark, Marks, Op, Protocol};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Frees the journal segments that are no longer needed. To unpin the oldest segment, it
@@ -16,6 +18,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     pub(in crate::node) fn shorten_journal(&mut self, effects: &mut Effects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let is_too_long = self.engine.is_too_long();
+        let snapshot_threshold = self.snapshot_threshold.map(NonZeroU64::get);
+        let threshold =
+            |replica: &Replica| snapshot_threshold.filter(|_| replica.protocol() == Protocol::Raft);
         let mut floors = Vec::with_capacity(running.groups.len());
         for group in &mut running.groups {
             let replica = &mut group.replica;
@@ -23,6 +28,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             let released = self.engine.released(replica.group()).min(replica.applied());
             replica.set_released(released, &mut self.marks);
             let floor = if is_too_long { replica.released() } else { replica.floor() };
+            let retained = threshold(replica).map(|entries| replica.released().get().saturating_sub(entries));
+            let floor = floor.max(Op::new(retained.unwrap_or(0)));
             if floor > replica.floor() {
                 self.marks.hit(Mark::LaggardsLeft);
             }
@@ -44,6 +51,12 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
                 (follows && lags).then(|| group.id())
             })
             .collect();
+        let over_threshold =
+            running.groups.iter().filter(|group| group.halted().is_none()).filter_map(|group| {
+                let unsaved = group.replica.applied().above(self.engine.saved(group.id()));
+                (unsaved >= threshold(&group.replica)?).then(|| (unsaved, group.id()))
+            });
+        let over_threshold = over_threshold.max();
         if let Some(pins) = self.engine.pins() {
             for id in pins.promises {
                 self.with_group(id, effects, |group, ctx| group.replica.renew_promise(ctx));
@@ -55,6 +68,9 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         for id in follows {
             self.marks.hit(Mark::SnapshotFollows);
+            self.save_snapshot(id);
+        }
+        if let Some((_, id)) = over_threshold {
             self.save_snapshot(id);
         }
         self.emit_disk_ops(effects);

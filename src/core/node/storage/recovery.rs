@@ -12,7 +12,7 @@ use crate::consensus::{Beat, Replica};
 use crate::engine::{Opened, RecoveredLog};
 use crate::kernel::{ChrApplication, Executor};
 use crate::node::{Effects, Group, HaltReason, Heartbeats, Lifecycle, Node, Running, Waiting};
-use crate::types::{GroupInit, Mark, Marks, NodeId};
+use crate::types::{GroupInit, Mark, Marks, NodeId, Protocol};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Recovers all groups after the engine has read the disk, and moves the node to the running
@@ -26,7 +26,7 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             peers.extend(&init.voters);
             let log = opened.logs.remove(&init.group).unwrap_or_default();
             if let Some(at_least) = opened.lost.remove(&init.group) {
-                let last = Replica::last_membership(&init, &log);
+                let last = Replica::last_membership_under(self.stored_protocol(&init), &init, &log);
                 if last.members().all(|member| member == me) {
                     let what = format!(
                         "group {}: its snapshot, which goes up to op {at_least}, is not as it was written, and no other node is a \
@@ -85,19 +85,28 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         heartbeats: BTreeMap<NodeId, Beat>,
     ) -> Result<Group<A>, String> {
         let named = |error: &dyn ToString| format!("group {}: {}", init.group, error.to_string());
+        let protocol = self.stored_protocol(&init);
         let application = self.application.clone();
         let (executor, last) = match snapshot {
             Some(bytes) => {
                 self.marks.hit(Mark::SnapshotRestored);
                 Executor::restore(application, init.clone(), &bytes).map_err(|error| named(&error))?
             }
-            None => (Executor::new(application, init.clone()), init.genesis()),
+            None => (Executor::new(application, init.clone()), init.genesis_under(protocol)),
         };
         let executor = executor.guarded(self.guard);
         let base = (last, executor.membership().clone());
-        let replica = Replica::recover(init.clone(), self.config.node, base, &log, &mut self.marks)
-            .map_err(|error| named(&error))?;
+        let replica =
+            Replica::recover_under(protocol, init.clone(), self.config.node, base, &log, &mut self.marks)
+                .map_err(|error| named(&error))?;
         Ok(Group::new(replica, executor, heartbeats))
+    }
+
+    fn stored_protocol(&self, init: &GroupInit) -> Protocol {
+        let Some(protocol) = self.engine.protocol(init.group) else {
+            panic!("groups are recovered while the engine runs");
+        };
+        protocol
     }
 
     /// Adds a group whose lost snapshot was replaced by a peer's.

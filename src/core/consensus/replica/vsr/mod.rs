@@ -29,7 +29,6 @@
 //! * An entry that is corrupt on this disk is never nacked.
 
 pub(super) mod choose;
-pub(super) mod hard_state;
 mod normal;
 pub(super) mod quorum_tracker;
 mod view_change;

@@ -6,6 +6,17 @@ use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::types::{CommitIndex, Entry, Hash, Mark, Op, View};
 
 impl Replica {
+    /// Sends the primary's new entry to the backups, and starts to count acknowledgements for it.
+    pub(in crate::consensus::replica) fn prepare(&mut self, ctx: &mut StepContext<'_>, entry: &Entry) {
+        let (view, commit) = (self.view, self.commit());
+        for to in self.members.others() {
+            self.send(ctx, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
+        }
+        if let Status::Primary(primary) = &mut self.status {
+            primary.tracker.push();
+        }
+    }
+
     pub(in crate::consensus::replica) fn on_prepare(
         &mut self,
         ctx: &mut StepContext<'_>,

@@ -306,7 +306,7 @@ impl Replica {
             self.status = Status::Backup(backup);
             self.view_change_requests.fill(ViewChangeRequest::default());
             self.request_missing(ctx);
-            if let Some(beat) = self.last_heartbeat.filter(|beat| beat.view == self.view) {
+            if let Some((_, beat)) = self.last_heartbeat.filter(|(_, beat)| beat.view == self.view) {
                 ctx.marks.hit(Mark::EarlyBeatTaken);
                 self.on_primary_heartbeat(ctx, beat);
             }
@@ -380,7 +380,7 @@ impl Replica {
     pub(in crate::consensus::replica) fn resend(&mut self, ctx: &mut StepContext<'_>) {
         self.resend_start_view_change(ctx);
         match &self.status {
-            Status::Primary(_) | Status::Outside => self.request_missing(ctx),
+            Status::Primary(_) | Status::Election(_) | Status::Outside => self.request_missing(ctx),
             Status::Backup(_) => {
                 if self.view_change_requests[self.members.me()].view > self.view {
                     self.schedule_resend(ctx);

@@ -5,16 +5,17 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::log::{Base, Log};
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::codec::{self, CodecError};
-use crate::consensus::replica::log::{Base, Log};
+use crate::consensus::raft;
 use crate::engine::{RecoveredEntry, RecoveredLog};
-use crate::types::{EntryHeader, Mark, Marks, Membership, Op, Ordinal, View};
+use crate::types::{EntryHeader, Mark, Marks, Membership, NodeId, Op, Ordinal, Protocol, View};
 
 /// The view, the log view, and the headers for that view's `DoViewChange`, written as one record.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-pub(in crate::consensus::replica) struct HardState {
+pub(super) struct HardState {
     pub view: View,
     pub log_view: View,
     /// The commit index at the time of writing.
@@ -27,15 +28,28 @@ pub(in crate::consensus::replica) struct HardState {
 
 /// The state that a replica recovers after a restart.
 #[derive(Clone, Debug)]
-pub(in crate::consensus::replica) struct Recovered {
+pub(super) struct Recovered {
     /// `None` if the replica never wrote a hard state, and therefore never sent a message.
     pub hard_state: Option<HardState>,
+    /// Raft's vote in the hard state's view.
+    pub vote: Option<NodeId>,
     pub log: Log,
     pub commit: Op,
 }
 
 impl HardState {
-    pub(in crate::consensus::replica) fn to_bytes(&self) -> Bytes {
+    /// Decodes the record of either protocol. Raft's has a vote, and no headers.
+    pub(super) fn from_bytes(protocol: Protocol, bytes: &[u8]) -> Result<(Self, Option<NodeId>), CodecError> {
+        match protocol {
+            Protocol::Vsr => Ok((codec::decode(bytes)?, None)),
+            Protocol::Raft => {
+                let raft::HardState { term, vote, commit, membership } = codec::decode(bytes)?;
+                Ok((Self { view: term, log_view: term, commit, suffix: Vec::new(), membership }, vote))
+            }
+        }
+    }
+
+    pub(super) fn to_bytes(&self) -> Bytes {
         Bytes::from(codec::encode(self))
     }
 }
@@ -47,14 +61,18 @@ impl HardState {
 /// # Errors
 /// Fails if the hard state passed its checksum but cannot be decoded, which means that another
 /// build wrote it.
-pub(in crate::consensus::replica) fn recover(
+pub(super) fn recover(
+    protocol: Protocol,
     snapshot: EntryHeader,
     recovered: &RecoveredLog,
     marks: &mut dyn Marks,
 ) -> Result<Recovered, CodecError> {
-    let hard_state: Option<(Ordinal, HardState)> = match &recovered.hard_state {
-        Some((ordinal, bytes)) => Some((*ordinal, codec::decode(bytes)?)),
-        None => None,
+    let (hard_state, vote) = match &recovered.hard_state {
+        Some((ordinal, bytes)) => {
+            let (state, vote) = HardState::from_bytes(protocol, bytes)?;
+            (Some((*ordinal, state)), vote)
+        }
+        None => (None, None),
     };
     let mut log = rebuild(lowest_base(&snapshot, recovered), hard_state.as_ref(), recovered);
     if !log.contains(snapshot.op(), snapshot.hash()) {
@@ -72,7 +90,7 @@ pub(in crate::consensus::replica) fn recover(
     let hard_state_commit = hard_state.as_ref().map_or(Op::GENESIS, |state| state.commit);
     let commit =
         hard_state_commit.max(recovered.commit.op_or_genesis()).min(log.head_op()).max(snapshot.op());
-    Ok(Recovered { hard_state, log, commit })
+    Ok(Recovered { hard_state, vote, log, commit })
 }
 
 /// Returns the lowest base from which the journal's entries chain up to the snapshot.
