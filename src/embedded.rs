@@ -29,13 +29,14 @@ use std::time::Duration;
 
 use chronon_core::engine::EngineConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
+pub use chronon_core::types::Protocol;
 use tokio::sync::oneshot;
 
 use chronon_client::events::{Events, EventsError};
 use chronon_frontend::grpc::{NodeHandle, Serving};
 use chronon_server::allowed::Allowed;
 use chronon_server::any_runtime::{RuntimeParts, start_builtin};
-use chronon_server::bootstrap::{FoundingError, lone_node};
+use chronon_server::bootstrap::{FoundingError, lone_node_with};
 use chronon_server::broker::ClusterMap;
 use chronon_server::disk::backend::Backend;
 use chronon_server::disk::usage::DiskUsage;
@@ -92,8 +93,19 @@ impl Embedded {
     /// # Errors
     /// [`EmbeddedError`].
     pub async fn open(data_dir: impl AsRef<Path>) -> Result<Self, EmbeddedError> {
-        let data_dir: PathBuf = data_dir.as_ref().to_owned();
-        let identity = lone_node(&data_dir, &GROUPS)?;
+        Self::start(data_dir.as_ref().to_owned(), None).await
+    }
+
+    /// Like [`Embedded::open`], with the consensus protocol of a new directory.
+    ///
+    /// # Errors
+    /// [`EmbeddedError`], also if the directory was created with another protocol.
+    pub async fn open_with(data_dir: impl AsRef<Path>, protocol: Protocol) -> Result<Self, EmbeddedError> {
+        Self::start(data_dir.as_ref().to_owned(), Some(protocol)).await
+    }
+
+    async fn start(data_dir: PathBuf, protocol: Option<Protocol>) -> Result<Self, EmbeddedError> {
+        let identity = lone_node_with(&data_dir, &GROUPS, protocol)?;
         let directory = DataDirectory::open_to_serve(&data_dir)?;
         let listener = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
         let (listeners, grpc) = (Listeners { requests: listener()?, peers: listener()? }, listener()?);

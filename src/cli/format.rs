@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use chronon_core::types::{ARCHIVE_CHUNK_BYTES, Archiving, ClusterId, GroupId, NodeId};
+use chronon_core::types::{ARCHIVE_CHUNK_BYTES, Archiving, ClusterId, GroupId, NodeId, Protocol, Protocols};
 use clap::{Args, Command};
 use serde_json::json;
 
@@ -19,6 +19,8 @@ use chronon_server::disk::sync_disk;
 #[command(after_help = "\
     chronon format --config /etc/chronon/chronon.toml\n\
     chronon format --data-dir /var/lib/chronon --cluster prod --node 1 --voters 1,2,3\n\
+    # Run Raft in every group\n\
+    chronon format --config /etc/chronon/chronon.toml --consensus raft\n\
     # Prepare a fourth node for `chronon cluster add`\n\
     chronon format --data-dir /var/lib/chronon --cluster prod --node 4 --voters 1,2,3 --join")]
 pub(super) struct FormatArgs {
@@ -41,13 +43,19 @@ pub(super) struct FormatArgs {
     #[arg(long, value_delimiter = ',', value_name = "ID,...", required_unless_present = "config", value_parser = parse_node_id)]
     voters: Vec<NodeId>,
     /// Prepare the node to join an existing cluster through `chronon cluster add`. Give the same
-    /// --voters, --consensus-group, --sessions-max and --archive as for the initial nodes.
+    /// --voters, --consensus, --consensus-group, --sessions-max and --archive as for the initial
+    /// nodes.
     #[arg(long)]
     join: bool,
-    /// A consensus group and its application, as in 4:events; may be repeated. A topic has up to
+    /// The consensus protocol of the groups that name none: vsr or raft. It must be the same on all
+    /// nodes, and cannot be changed later.
+    #[arg(long, value_name = "PROTOCOL", default_value_t)]
+    consensus: Protocol,
+    /// A consensus group, its application and optionally its protocol, as in 4:events or
+    /// 3:catalog:raft. Repeat it for every group: it replaces the default list. A topic has up to
     /// one partition in each `events` group.
-    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER:KIND", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
-    groups: Vec<(GroupId, String)>,
+    #[arg(long = "consensus-group", alias = "group", value_name = "NUMBER:KIND[:PROTOCOL]", default_values = texts(GROUPS), value_parser = parser(GROUPS))]
+    groups: Vec<GroupArg>,
     /// Keep at most this many client sessions per group. Beyond that, or beyond 256 MiB of cached
     /// replies, the session that has been idle longest is evicted.
     #[arg(long, value_name = "N", default_value_t = SESSIONS_MAX, value_parser = clap::value_parser!(u32).range(1..))]
@@ -57,6 +65,14 @@ pub(super) struct FormatArgs {
     /// entries still in the journal.
     #[arg(long, value_name = "CHUNK_BYTES:CHUNKS", value_parser = archive)]
     archive: Option<Archiving>,
+}
+
+/// One value of `--consensus-group`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct GroupArg {
+    id: GroupId,
+    kind: String,
+    protocol: Option<Protocol>,
 }
 
 /// The default groups. There are three `events` groups, so that each of three nodes can lead one.
@@ -81,17 +97,25 @@ pub(super) fn run(args: &FormatArgs) -> anyhow::Result<Answer> {
         !(is_voter && args.join),
         "node {node} is one of --voters, but has --join: list only the cluster's initial nodes in --voters"
     );
-    let identity = identity(cluster, node, &voters, &args.groups, args.sessions_max, args.archive);
-    sync_disk::format(&data_dir, &identity)?;
+    let kinds = Vec::from_iter(args.groups.iter().map(|group| (group.id, group.kind.clone())));
+    let identity = identity(cluster, node, &voters, &kinds, args.sessions_max, args.archive);
+    let protocols = args.protocols();
+    sync_disk::format_with(&data_dir, &identity, &protocols)?;
     let (path, cluster) = (data_dir.display().to_string(), format!("{:032x}", cluster.get()));
     let voters: Vec<u64> = voters.iter().map(|voter| voter.get()).collect();
     let mut text = format!("{path}: formatted for node {node} of cluster {cluster}");
     if args.voters.is_empty() {
         text += &format!(", with voters {}", Vec::from_iter(voters.iter().map(u64::to_string)).join(","));
     }
+    if !protocols.are_all_vsr() {
+        text += &format!("; format every other node with {}", args.consensus_flags());
+    }
+    let groups = Vec::from_iter(identity.groups.iter().map(|init| {
+        json!({ "group": init.group.get(), "kind": init.kind, "protocol": protocols.of(init.group).name() })
+    }));
     Ok(Answer::line(
         text,
-        json!({ "data_dir": path, "cluster": cluster, "node": node.get(), "voters": voters }),
+        json!({ "data_dir": path, "cluster": cluster, "node": node.get(), "voters": voters, "groups": groups }),
     ))
 }
 
@@ -105,6 +129,21 @@ struct Member {
 }
 
 impl FormatArgs {
+    fn protocols(&self) -> Protocols {
+        self.groups.iter().map(|group| (group.id, group.protocol.unwrap_or(self.consensus))).collect()
+    }
+
+    /// Returns flags that select the same protocols.
+    fn consensus_flags(&self) -> String {
+        if self.groups.iter().all(|group| group.protocol.is_none()) {
+            return format!("--consensus {}", self.consensus);
+        }
+        let protocols = self.protocols();
+        let flag =
+            |GroupArg { id, kind, .. }: &GroupArg| format!("--group {id}:{kind}:{}", protocols.of(*id));
+        Vec::from_iter(self.groups.iter().map(flag)).join(" ")
+    }
+
     fn member(&self) -> anyhow::Result<Member> {
         let flags = [
             ("data_dir", self.data_dir.as_ref().map(|dir| dir.display().to_string())),
@@ -162,21 +201,29 @@ fn texts(groups: Groups) -> impl Iterator<Item = String> {
     groups.iter().map(|(group, kind)| format!("{group}:{kind}"))
 }
 
-/// Returns a parser for `NUMBER:KIND` that accepts only the kinds in `groups`.
-fn parser(groups: Groups) -> impl Fn(&str) -> Result<(GroupId, String), String> + Clone {
+/// Returns a parser for `NUMBER:KIND[:PROTOCOL]` that accepts only the kinds in `groups`.
+fn parser(groups: Groups) -> impl Fn(&str) -> Result<GroupArg, String> + Clone {
     move |text| {
         let allowed = || {
             let kinds: BTreeSet<&str> = groups.iter().map(|(_, kind)| *kind).collect();
             let (kinds, example) =
                 (Vec::from_iter(kinds).join(", "), texts(groups).next().unwrap_or_default());
-            format!("a group is a number and one of {kinds}, as in {example}")
+            format!(
+                "a group is a number and one of {kinds}, as in {example}, or {example}:raft with its protocol"
+            )
         };
         let (number, kind) = text.split_once(':').ok_or_else(allowed)?;
         let number = number.parse().map_err(|_| allowed())?;
-        if !groups.iter().any(|(_, known)| *known == kind) {
-            return Err(allowed());
-        }
-        Ok((GroupId::new(number), kind.to_owned()))
+        let is_known = |kind| groups.iter().any(|(_, known)| *known == kind);
+        // A custom application's kind may itself contain a colon.
+        let (kind, protocol) = match kind.rsplit_once(':') {
+            _ if is_known(kind) => (kind, None),
+            Some((kind, protocol)) if is_known(kind) => {
+                (kind, Some(protocol.parse::<Protocol>().map_err(|error| error.to_string())?))
+            }
+            _ => return Err(allowed()),
+        };
+        Ok(GroupArg { id: GroupId::new(number), kind: kind.to_owned(), protocol })
     }
 }
 
@@ -184,15 +231,18 @@ fn parser(groups: Groups) -> impl Fn(&str) -> Result<(GroupId, String), String> 
 mod tests {
     use clap::{Command, FromArgMatches as _};
 
-    use super::{FormatArgs, command_of};
+    use super::{FormatArgs, GroupArg, command_of, parser};
 
-    fn groups(more: &[&str]) -> Result<Vec<(u32, String)>, String> {
+    fn parse(more: &[&str]) -> Result<FormatArgs, String> {
         let command = command_of(Command::new("own"), &[(0, "seats"), (3, "halls")]);
         let words =
             "own --data-dir d --cluster c1 --node 1 --voters 1,2,3".split(' ').chain(more.iter().copied());
         let given = command.try_get_matches_from(words).map_err(|error| error.to_string())?;
-        let args = FormatArgs::from_arg_matches(&given).map_err(|error| error.to_string())?;
-        Ok(args.groups.into_iter().map(|(group, kind)| (group.get(), kind)).collect())
+        FormatArgs::from_arg_matches(&given).map_err(|error| error.to_string())
+    }
+
+    fn groups(more: &[&str]) -> Result<Vec<(u32, String)>, String> {
+        Ok(parse(more)?.groups.into_iter().map(|group| (group.id.get(), group.kind)).collect())
     }
 
     /// Returns the directory, cluster, node and voters for a configuration file and flags.
@@ -217,6 +267,41 @@ mod tests {
         assert_eq!(configured(all, "--data-dir e --cluster c2 --node 1 --voters 1").unwrap(), "e c2 1 [1]");
         assert!(configured("", "").unwrap_err().contains("--voters 2"));
         assert!(configured("peers = 'x'", "").unwrap_err().contains(":4:9: key `peers`"));
+    }
+
+    #[test]
+    fn a_groups_protocol_overrides_the_default_and_the_hint_selects_the_same() {
+        let parse = |flags: &str| parse(&Vec::from_iter(flags.split_whitespace()));
+        for (flags, raft) in [
+            ("", &[][..]),
+            ("--consensus Raft", &[0, 3]),
+            ("--group 1:seats --group 2:halls:RAFT", &[2]),
+            ("--consensus raft --group 1:seats --group 2:halls:vsr", &[1]),
+        ] {
+            let args = parse(flags).unwrap();
+            assert_eq!(Vec::from_iter(args.protocols().raft_groups().map(|group| group.get())), raft);
+            assert_eq!(parse(&args.consensus_flags()).unwrap().protocols(), args.protocols());
+        }
+        for flags in ["--consensus paxos", "--group 1:seats:paxos", "--group 1:seats:"] {
+            assert!(parse(flags).unwrap_err().contains("use vsr or raft"), "{flags}");
+        }
+    }
+
+    #[test]
+    fn every_accepted_group_prints_as_it_was_given() {
+        let parse = parser(&[(0, "a"), (1, "a:b")]);
+        let pieces = ["7", "a", "b", "raft", "vsr", "", "-1", "é"];
+        let (mut texts, mut accepted) = (Vec::from(pieces.map(str::to_owned)), 0);
+        for _ in 0..4 {
+            texts = texts.iter().flat_map(|text| pieces.map(|piece| format!("{text}:{piece}"))).collect();
+            for text in &texts {
+                let Ok(GroupArg { id, kind, protocol }) = parse(text) else { continue };
+                let protocol = protocol.map(|protocol| format!(":{protocol}")).unwrap_or_default();
+                assert_eq!(*text, format!("{id}:{kind}{protocol}"));
+                accepted += 1;
+            }
+        }
+        assert_eq!(accepted, 6, "two kinds, each with no protocol or one of two");
     }
 
     #[test]

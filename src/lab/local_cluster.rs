@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use chronon_client;
+use chronon_core::types::Protocol;
 use chronon_server::disk::backend::Backend;
 use chronon_wire::status::StatusReport;
 
@@ -27,9 +28,12 @@ pub struct LocalCluster {
     disk: Backend,
     /// The number of initial voters. The remaining nodes are formatted to join later.
     founders: usize,
-    /// Additional arguments for `chronon format`.
+    /// The arguments of `chronon format` that select the groups.
     format: &'static [&'static str],
     archive: Option<&'static str>,
+    protocol: Protocol,
+    /// Additional arguments for `chronon format`.
+    format_flags: Vec<String>,
     nodes: Vec<LocalNode>,
 }
 
@@ -41,6 +45,9 @@ pub struct LocalNode {
     peers: SocketAddr,
     http: SocketAddr,
     grpc: SocketAddr,
+    raft: SocketAddr,
+    /// Additional arguments for `chronon serve`.
+    serve_flags: Vec<String>,
     process: Option<Child>,
 }
 
@@ -102,19 +109,31 @@ impl LocalCluster {
     /// # Errors
     /// [`LocalClusterError`] if no ports are free.
     pub fn at(program: &Path, folder: &Path, size: u16) -> Result<Self, LocalClusterError> {
-        let first = adjacent_ports(4 * size)?;
+        let first = adjacent_ports(5 * size)?;
         let address = |offset| SocketAddr::from((Ipv4Addr::LOCALHOST, first + offset));
         let node = |number| LocalNode {
             number,
-            requests: address(4 * number - 4),
-            peers: address(4 * number - 3),
-            http: address(4 * number - 2),
-            grpc: address(4 * number - 1),
+            requests: address(5 * number - 5),
+            peers: address(5 * number - 4),
+            http: address(5 * number - 3),
+            grpc: address(5 * number - 2),
+            raft: address(5 * number - 1),
+            serve_flags: Vec::new(),
             process: None,
         };
         let nodes: Vec<LocalNode> = (1..=size).map(node).collect();
         let (program, folder, disk) = (program.to_owned(), folder.to_owned(), Backend::default());
-        Ok(Self { program, folder, disk, founders: nodes.len(), format: &PLAIN, archive: None, nodes })
+        Ok(Self {
+            program,
+            folder,
+            disk,
+            founders: nodes.len(),
+            format: &PLAIN,
+            archive: None,
+            protocol: Protocol::default(),
+            format_flags: Vec::new(),
+            nodes,
+        })
     }
 
     /// Makes only the first `founders` nodes initial voters. They do not know the other nodes,
@@ -144,6 +163,34 @@ impl LocalCluster {
     pub fn with_archive(mut self, archive: &'static str) -> Self {
         self.archive = Some(archive);
         self
+    }
+
+    /// Selects the consensus protocol of the nodes that are formatted from now on.
+    #[must_use]
+    pub fn with_consensus(mut self, protocol: Protocol) -> Self {
+        self.protocol = protocol;
+        self
+    }
+
+    /// Adds arguments to `chronon format`.
+    #[must_use]
+    pub fn with_format_flags(mut self, flags: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.format_flags.extend(flags.into_iter().map(Into::into));
+        self
+    }
+
+    /// Makes every node serve `RaftService` at its [`LocalCluster::raft_address`].
+    #[must_use]
+    pub fn with_raft_service(mut self) -> Self {
+        for node in &mut self.nodes {
+            node.serve_flags.push(format!("--raft-listen={}", node.raft));
+        }
+        self
+    }
+
+    /// Adds arguments to a node's `chronon serve`, from its next start on.
+    pub fn add_serve_flags(&mut self, index: usize, flags: impl IntoIterator<Item = impl Into<String>>) {
+        self.nodes[index].serve_flags.extend(flags.into_iter().map(Into::into));
     }
 
     /// Selects the disk backend.
@@ -176,6 +223,11 @@ impl LocalCluster {
     /// Returns a node's gRPC address.
     pub fn grpc_address(&self, index: usize) -> SocketAddr {
         self.nodes[index].grpc
+    }
+
+    /// Returns the address that is reserved for a node's `RaftService`.
+    pub fn raft_address(&self, index: usize) -> SocketAddr {
+        self.nodes[index].raft
     }
 
     /// Returns a node's data directory.
@@ -211,6 +263,7 @@ impl LocalCluster {
             .args(["--requests", &node.requests.to_string(), "--peers-listen", &node.peers.to_string()])
             .args(["--http", &node.http.to_string(), "--peers", &peers.join(","), "--disk", &disk])
             .args(["--grpc", &node.grpc.to_string(), "--webhooks", "http://127.0.0.1:*/"])
+            .args(&node.serve_flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
@@ -308,6 +361,9 @@ impl LocalCluster {
             ])
             .args(join)
             .args(self.format)
+            // The program may be of a release that lacks the flag.
+            .args((self.protocol != Protocol::Vsr).then(|| format!("--consensus={}", self.protocol)))
+            .args(&self.format_flags)
             .args(self.archive.map(|archive| format!("--archive={archive}")))
             .arg("--data-dir")
             .arg(self.folder.join(format!("node-{}", node.number)))
@@ -384,7 +440,7 @@ fn listen(port: u16) -> io::Result<TcpListener> {
 static HELD_BLOCKS: Mutex<Vec<PortBlock>> = Mutex::new(Vec::new());
 
 /// The number of ports in a block. A cluster's ports are consecutive within one block.
-const BLOCK_PORTS: u16 = 100;
+const BLOCK_PORTS: u16 = 125;
 /// The range from which ports are reserved.
 const PORTS: Range<u16> = 20_000..30_000;
 /// The cluster id of every local cluster, in hex.

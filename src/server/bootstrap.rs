@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use chronon_core::engine::Identity;
-use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId};
+use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, Protocol};
 
-use super::disk::{self, InspectError};
+use super::disk::{self, DataDirectory, InspectError};
 use crate::disk::sync_disk::{self, FormatError};
 
 /// The default limit on client sessions per group.
@@ -55,12 +55,32 @@ pub enum FoundingError {
 ///
 /// [`FoundingError`].
 pub fn lone_node(data_dir: &Path, groups: &[(u32, &str)]) -> Result<Identity, FoundingError> {
-    lone_node_named(data_dir, groups, ClusterId::new)
+    lone_node_with(data_dir, groups, None)
 }
 
-/// Like [`lone_node`], but a new cluster gets an id that passes [`is_for_chronosdb`].
-pub fn lone_chronosdb_node(data_dir: &Path, groups: &[(u32, &str)]) -> Result<Identity, FoundingError> {
-    lone_node_named(data_dir, groups, |random| ClusterId::new(CHRONOSDB_PREFIX << 64 | random >> 64))
+/// Like [`lone_node`], with a consensus protocol for all groups. `None` formats for VSR, and opens
+/// a directory with any protocols.
+///
+/// # Errors
+///
+/// [`FoundingError`], also if the directory was formatted for another protocol.
+pub fn lone_node_with(
+    data_dir: &Path,
+    groups: &[(u32, &str)],
+    protocol: Option<Protocol>,
+) -> Result<Identity, FoundingError> {
+    lone_node_named(data_dir, groups, protocol, ClusterId::new)
+}
+
+/// Like [`lone_node_with`], but a new cluster gets an id that passes [`is_for_chronosdb`].
+pub fn lone_chronosdb_node(
+    data_dir: &Path,
+    groups: &[(u32, &str)],
+    protocol: Option<Protocol>,
+) -> Result<Identity, FoundingError> {
+    lone_node_named(data_dir, groups, protocol, |random| {
+        ClusterId::new(CHRONOSDB_PREFIX << 64 | random >> 64)
+    })
 }
 
 /// Returns true if the cluster hashes keys to partitions as ChronosDB does.
@@ -77,10 +97,14 @@ const CHRONOSDB_PREFIX: u128 = 0x6372_6f6e_6f73_6462;
 fn lone_node_named(
     data_dir: &Path,
     groups: &[(u32, &str)],
+    protocol: Option<Protocol>,
     name: impl FnOnce(u128) -> ClusterId,
 ) -> Result<Identity, FoundingError> {
     let holds_anything = disk::contents(data_dir).is_ok_and(|mut entries| entries.next().is_some());
     if holds_anything {
+        if let Some(protocol) = protocol {
+            require_protocol(data_dir, protocol)?;
+        }
         return Ok(disk::inspect(data_dir)?.identity);
     }
     // A random cluster id keeps the side-effect ids of different clusters distinct.
@@ -90,15 +114,34 @@ fn lone_node_named(
     let groups: Vec<_> =
         groups.iter().map(|(group, kind)| (GroupId::new(*group), (*kind).to_owned())).collect();
     let identity = identity(cluster, node, &[node], &groups, SESSIONS_MAX, None);
-    sync_disk::format(data_dir, &identity)?;
+    let protocols = groups.iter().map(|(group, _)| (*group, protocol.unwrap_or_default())).collect();
+    sync_disk::format_with(data_dir, &identity, &protocols)?;
     Ok(identity)
+}
+
+/// Checks that every group of a formatted directory runs `wanted`.
+///
+/// # Errors
+///
+/// [`InspectError`] if a group runs another protocol, or the directory cannot be read.
+pub fn require_protocol(data_dir: &Path, wanted: Protocol) -> Result<(), InspectError> {
+    let directory = DataDirectory::open(data_dir)?;
+    let protocols = directory.protocols()?;
+    let mut groups = directory.identity()?.groups.into_iter().map(|init| init.group);
+    let Some(group) = groups.find(|group| protocols.of(*group) != wanted) else { return Ok(()) };
+    let what = format!(
+        "group {group} was formatted for {}, and cannot change to {wanted}; leave the consensus option out, or \
+         restore a backup into a new directory",
+        protocols.of(group)
+    );
+    Err(InspectError::Storage { path: data_dir.to_owned(), what })
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use super::{is_for_chronosdb, lone_chronosdb_node, lone_node};
+    use super::{Protocol, is_for_chronosdb, lone_chronosdb_node, lone_node, lone_node_with};
 
     const GROUPS: [(u32, &str); 2] = [(0, "catalog"), (1, "events")];
 
@@ -109,8 +152,21 @@ mod tests {
         let founded = lone_node(volume.path(), &GROUPS).unwrap();
         assert!(volume.path().join("lost+found").is_dir());
         assert!(!is_for_chronosdb(founded.cluster));
-        let again = lone_chronosdb_node(volume.path(), &GROUPS).unwrap();
+        let again = lone_chronosdb_node(volume.path(), &GROUPS, None).unwrap();
         assert_eq!(again.cluster, founded.cluster, "a second start formats nothing");
+    }
+
+    #[test]
+    fn a_directory_keeps_its_protocol() {
+        for (first, other) in [(Protocol::Raft, Protocol::Vsr), (Protocol::Vsr, Protocol::Raft)] {
+            let folder = tempfile::tempdir().unwrap();
+            let open = |protocol| lone_node_with(folder.path(), &GROUPS, protocol);
+            let cluster = open(Some(first)).unwrap().cluster;
+            let refused = open(Some(other)).unwrap_err().to_string();
+            assert!(refused.contains(&format!("for {first}, and cannot change to {other}")), "{refused}");
+            assert_eq!(open(None).unwrap().cluster, cluster);
+            assert_eq!(open(Some(first)).unwrap().cluster, cluster);
+        }
     }
 
     #[test]

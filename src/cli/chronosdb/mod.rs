@@ -73,7 +73,8 @@ fn serve(plan: Plan) -> anyhow::Result<Answer> {
             );
         }
     }
-    let launch = Launch { settings, dev: false, partitions: plan.partitions, topics: plan.topics };
+    let launch =
+        Launch { settings, dev: false, consensus: None, partitions: plan.partitions, topics: plan.topics };
     serve::launch(serve::builtin(), launch, Format::Text)
 }
 

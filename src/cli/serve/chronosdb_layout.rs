@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use chronon_core::engine::Identity;
-use chronon_core::types::GroupInit;
+use chronon_core::types::{GroupInit, Protocol};
 use chronon_server::bootstrap::{is_for_chronosdb, lone_chronosdb_node};
 
 use crate::args::Groups;
@@ -14,6 +14,7 @@ pub(crate) fn open_or_format(
     data_dir: &Path,
     groups: Groups,
     partitions: Option<u32>,
+    protocol: Option<Protocol>,
 ) -> anyhow::Result<Identity> {
     anyhow::ensure!(
         !data_dir.join("partitions").is_dir() || data_dir.join("manifest").exists(),
@@ -26,7 +27,7 @@ pub(crate) fn open_or_format(
         let first = all.iter().map(|(group, _)| group + 1).max().unwrap_or_default();
         all.extend((first..first + partitions.unwrap_or(1)).map(|group| (group, EVENTS)));
     }
-    Ok(lone_chronosdb_node(data_dir, &all)?)
+    Ok(lone_chronosdb_node(data_dir, &all, protocol)?)
 }
 
 /// Checks that a formatted directory has the groups that ChronosDB's clients and flags expect.

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use chronon_core::events::TopicConfig;
 use chronon_core::node::{Limits, NodeConfig, Timeouts};
-use chronon_core::types::{GroupInit, NodeId};
+use chronon_core::types::{GroupInit, NodeId, Protocol};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use serde_json::json;
@@ -28,7 +28,7 @@ use chronon_frontend::grpc::{self, NodeHandle};
 use chronon_frontend::http;
 use chronon_frontend::tls::ServerTls;
 use chronon_server::any_runtime::{RuntimeParts, Started, start_builtin};
-use chronon_server::bootstrap::{lone_chronosdb_node, lone_node};
+use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
     Given, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
@@ -62,6 +62,10 @@ pub(super) struct ServeArgs {
     /// unless you give --data-dir, which is formatted on first use.
     #[arg(long, conflicts_with_all = ["config", "cluster", "node", "peers", "peers_listen"])]
     dev: bool,
+    /// The consensus protocol of a node that formats itself, as with --dev: vsr or raft [default:
+    /// vsr]. A directory that was formatted for another protocol is refused.
+    #[arg(long, value_name = "PROTOCOL")]
+    consensus: Option<Protocol>,
     /// Serve ChronosDB clients: number partitions from 0 and create topics on first use. Without
     /// --cluster, --node and --peers, run a single node and format --data-dir on first use.
     #[arg(
@@ -161,6 +165,8 @@ pub(super) struct Launch {
     /// Flags, variables and the configuration file, merged.
     pub settings: Settings,
     pub dev: bool,
+    /// The protocol that every group must run.
+    pub consensus: Option<Protocol>,
     /// The number of partitions that ChronosDB's `-partition-count` asks for.
     pub partitions: Option<u32>,
     /// The limits of topics that are created on first use.
@@ -179,7 +185,7 @@ pub(super) fn run(
         args.dev || args.config.is_some() || !settings.is_empty(),
         "no configuration was given: use --dev to try things out, --config FILE, or flags (see `chronon serve --help`)"
     );
-    launch(served, Launch { settings, dev: args.dev, ..Launch::default() }, output)
+    launch(served, Launch { settings, dev: args.dev, consensus: args.consensus, ..Launch::default() }, output)
 }
 
 /// Like [`run`], after the command line has been read.
@@ -201,6 +207,9 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     } else {
         ServeConfig::resolve(launch.settings.clone(), Settings::new())?
     };
+    if let Some(protocol) = launch.consensus.filter(|_| !is_alone) {
+        require_protocol(&config.data_dir, protocol)?;
+    }
     let tls =
         config.grpc_tls.as_ref().map(ServerTls::read).transpose().context("cannot serve gRPC over TLS")?;
     let mut webhooks = Receivers::new(config.webhooks);
@@ -358,9 +367,11 @@ fn lone_config(launch: &Launch, groups: Groups, for_chronosdb: bool) -> anyhow::
     }
     let mut config = ServeConfig::resolve(settings, rest)?;
     let identity = match (for_chronosdb, launch.dev) {
-        (false, _) => lone_node(&config.data_dir, groups)?,
-        (true, true) => lone_chronosdb_node(&config.data_dir, groups)?,
-        (true, false) => chronosdb_layout::open_or_format(&config.data_dir, groups, launch.partitions)?,
+        (false, _) => lone_node_with(&config.data_dir, groups, launch.consensus)?,
+        (true, true) => lone_chronosdb_node(&config.data_dir, groups, launch.consensus)?,
+        (true, false) => {
+            chronosdb_layout::open_or_format(&config.data_dir, groups, launch.partitions, launch.consensus)?
+        }
     };
     config.cluster = identity.cluster;
     Ok(config)

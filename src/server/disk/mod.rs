@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::engine::{BLOCK_BYTES, FileId, Identity, Inspection, ReadFile};
 use chronon_core::types::GroupId;
+use chronon_core::types::Protocols;
 pub(super) use new_files::{Pace, Unfinished};
 use rustix::fs::{Access, OFlags};
 
@@ -190,6 +191,16 @@ impl DataDirectory {
         let manifest = self.read_best_effort(FileId::Manifest);
         let identity = chronon_core::engine::identity_of(manifest);
         identity.map_err(|what| InspectError::Storage { path: self.path.clone(), what })
+    }
+
+    /// Returns the consensus protocol of each group.
+    ///
+    /// # Errors
+    ///
+    /// [`InspectError`] if the manifest cannot be read.
+    pub fn protocols(&self) -> Result<Protocols, InspectError> {
+        let protocols = chronon_core::engine::protocols_of(self.read_best_effort(FileId::Manifest));
+        protocols.map_err(|what| InspectError::Storage { path: self.path.clone(), what })
     }
 
     /// Returns the file that holds the lock.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use chronon_core::engine::{self, DiskDone, DiskOp, DiskOutcome, Identity, VirtualDisk};
+use chronon_core::types::Protocols;
 
 use super::durability_worker::{
     DurabilityWorker, OPERATIONS_IN_FLIGHT_MAX, OpenFiles, Worker, yield_to_reader,
@@ -120,7 +121,16 @@ impl VirtualDisk for SyncDisk {
 ///
 /// [`FormatError`]. No node can start from a partly formatted directory.
 pub fn format(path: &Path, identity: &Identity) -> Result<(), FormatError> {
-    let ops = engine::format(identity)?;
+    format_with(path, identity, &Protocols::default())
+}
+
+/// Like [`format()`], with a consensus protocol for each group.
+///
+/// # Errors
+///
+/// As for [`format()`].
+pub fn format_with(path: &Path, identity: &Identity, protocols: &Protocols) -> Result<(), FormatError> {
+    let ops = engine::format_with(identity, protocols)?;
     let mut disk = SyncDisk::start(Arc::new(DataDirectory::create(path)?), Wake::new()?)?;
     for op in ops {
         let operation = op.to_string();
