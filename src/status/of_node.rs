@@ -21,7 +21,7 @@ impl StatusReport {
         let status = node.status();
         let groups: Vec<GroupReport> =
             status.groups.iter().map(|group| GroupReport::of(group, node, &status.halted)).collect();
-        let led = status.waiting.is_empty() && status.groups.iter().all(has_primary);
+        let led = status.waiting.is_empty() && groups.iter().all(|group| group.primary.is_some());
         let stateless = status.groups.iter().filter_map(|group| Some((group.group, group.lost_snapshot?)));
         let waiting = status.waiting.iter().copied().chain(stateless);
         let waiting = waiting.map(|(group, op)| WaitingReport { group: group.get(), at_least: op.get() });
@@ -63,9 +63,7 @@ impl GroupReport {
         Self {
             group: status.group.get(),
             role: role(status.role).to_owned(),
-            primary: membership
-                .filter(|_| has_primary(status))
-                .map(|known| known.primary_of(status.view).get()),
+            primary: node.leader(status.group).filter(|_| has_primary(status)).map(NodeId::get),
             epoch: membership.map_or(0, |membership| membership.epoch.get()),
             members: membership.map(|known| members(status.group, known, node)).unwrap_or_default(),
             view: status.view.get(),
