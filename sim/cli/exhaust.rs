@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
+use chronon_core::types::Protocol;
 use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
 use super::{print, print_record};
+use crate::config::Setup;
 use crate::run::{ALL_HELD, NOTHING_COMPARED, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::search::exhaust::{Crashes, Explored, Scope, explore_setup, little_to_do, run_with_setup};
@@ -31,6 +33,9 @@ use crate::workload::Workload;
 pub(super) struct ExhaustArgs {
     /// A scenario file [default: a small cluster with one client].
     file: Option<PathBuf>,
+    /// Run all groups under this protocol [default: as the file says, else vsr].
+    #[arg(long, value_name = "vsr|raft")]
+    consensus: Option<Protocol>,
     /// Do not crash before this simulated time, such as 1.5s.
     #[arg(long, value_name = "SPAN", default_value = "0s", value_parser = parse_span)]
     from: u64,
@@ -73,14 +78,18 @@ where
             let scenario = Scenario::load(file, simulation.kinds())?;
             // The scenario must pass without crashes. Its expectations do not apply to the runs
             // with crashes.
-            let report = scenario.judge(simulation.run_setup(scenario.setup(), None));
+            let report = scenario.judge(simulation.run_setup(scenario.setup_under(args.consensus), None));
             if report.cause.is_some() {
-                print_record(&Record::of_scenario(&report, &scenario.name, &args.of()), json);
+                print_record(
+                    &Record::of_scenario(&report, &scenario.name, &args.of()).under(args.consensus),
+                    json,
+                );
                 return Ok(report.exit_code());
             }
-            scenario.setup()
+            scenario.setup_under(args.consensus)
         }
-        None => little_to_do(args.nodes, args.requests, simulation.kinds()).into(),
+        None => Setup::from(little_to_do(args.nodes, args.requests, simulation.kinds()))
+            .under(args.consensus.unwrap_or_default()),
     };
     let from = WorldTime::from_nanos(args.from);
     if args.from >= config.faults_ns {
@@ -131,6 +140,7 @@ where
             "{}",
             serde_json::json!({
                 "type": "exhausted", "of": args.of(), "crashes_max": scope.crashes,
+                "consensus": scope.config.common_consensus().map(Protocol::name),
                 "states": states, "cut_short": cut_short, "wall_secs": wall, "exit": exit,
             })
         );
@@ -163,6 +173,6 @@ impl ExhaustArgs {
     fn record(&self, report: &Report, crashes: &Crashes) -> Record {
         let mut record = Record::of_scenario(report, &format!("crashes {crashes}"), "");
         record.replay = format!("{} exhaust {} --only {crashes} --trace", program(), self.of());
-        record
+        record.under(self.consensus)
     }
 }

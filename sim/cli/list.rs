@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use chronon_core::types::Mark;
+use chronon_core::types::Protocol;
 
-use crate::env::net::MessageKind;
+use crate::env::net::{MessageKind, RaftKind};
 use crate::faults;
 use crate::oracle;
+use crate::record::marks::AnyMark;
 use crate::run::ALL_HELD;
 use crate::scenario::{self, Key, Scenario, Table};
 
@@ -43,16 +44,19 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
             (file.display().to_string(), name)
         })
         .collect();
-    let marks: Vec<&str> = Mark::ALL.iter().map(|mark| mark.text()).collect();
+    let marks: Vec<&str> = AnyMark::all().map(AnyMark::text).collect();
+    let protocols: Vec<&str> = Protocol::ALL.iter().map(|protocol| protocol.name()).collect();
+    let mut messages = MessageKind::WORDS.map(|(_, word)| word).to_vec();
+    messages.extend(RaftKind::WORDS.iter().map(|(_, word)| word));
     if json {
         println!(
             "{}",
             serde_json::json!({
                 "type": "list",
-                "protocols": ["vsr"],
+                "protocols": protocols,
                 "workloads": kinds,
                 "faults": faults::words().map(|(word, _)| word).collect::<Vec<_>>(),
-                "messages": MessageKind::WORDS.map(|(_, word)| word),
+                "messages": messages,
                 "oracles": oracles.iter().chain(&world_oracles).collect::<Vec<_>>(),
                 "marks": marks,
                 "scenarios": scenarios,
@@ -60,7 +64,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
         );
         return ALL_HELD;
     }
-    println!("protocols: vsr");
+    println!("protocols: {}", protocols.join(", "));
     println!("workloads: {}", kinds.join(", "));
     println!("faults:");
     for (word, meaning) in faults::words() {
@@ -68,7 +72,7 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
         let alias = if key == word { String::new() } else { format!(" (`{word}` in results)") };
         println!("  {key:<21}{meaning}{alias}");
     }
-    println!("messages: {}", MessageKind::WORDS.map(|(_, word)| word).join(", "));
+    println!("messages: {}", messages.join(", "));
     println!("oracles: {}", oracles.iter().chain(&world_oracles).copied().collect::<Vec<_>>().join(", "));
     println!("marks:");
     for text in marks {

@@ -21,6 +21,7 @@ mod man;
 mod merge;
 mod mutants;
 mod progress;
+mod scenarios;
 mod shrink;
 mod subject;
 mod swarm;
@@ -34,8 +35,8 @@ use chronon_core::kernel::ChrApplication;
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::faults::staged::Staged;
-use crate::run::{ALL_HELD, Cause, Simulation, WRONG_USAGE, gravest};
-use crate::scenario::{self, Scenario};
+use crate::run::{Cause, Simulation, WRONG_USAGE};
+use crate::scenario;
 use crate::search::swarm::record::{self, Record};
 use crate::standard;
 use crate::time::WorldTime;
@@ -69,12 +70,7 @@ enum Command {
 /// The commands that custom applications get too.
 #[derive(Debug, Subcommand)]
 enum SharedCommand {
-    /// Run scenario files.
-    Run {
-        /// Scenario files, or directories that contain them.
-        #[arg(required = true, value_name = "FILE|DIR")]
-        paths: Vec<PathBuf>,
-    },
+    Run(scenarios::RunArgs),
     /// Run one seed or scenario file again.
     Replay {
         #[command(flatten)]
@@ -221,7 +217,7 @@ where
     Simulation<A, W>: Sync,
 {
     match command {
-        SharedCommand::Run { paths } => run(simulation, &paths, json),
+        SharedCommand::Run(args) => scenarios::run(simulation, &args, json),
         SharedCommand::Replay { what, forks, .. } if let Some(fork) = what.fork_at.zip(forks) => {
             forks::run(simulation, &what, fork, json)
         }
@@ -243,31 +239,6 @@ where
         SharedCommand::List { keys: true } => Ok(list::print_keys(json)),
         SharedCommand::List { keys: false } => Ok(list::print(simulation.kinds(), json)),
     }
-}
-
-fn run<A: ChrApplication, W: Workload<A>>(
-    simulation: &Simulation<A, W>,
-    paths: &[PathBuf],
-    json: bool,
-) -> Result<u8, String> {
-    let mut files = Vec::new();
-    for path in paths {
-        files.extend(scenario::files_of(path)?);
-    }
-    // Load all files before the first run, so that a mistake in the last one is reported at once.
-    let load = |file| Scenario::load(file, simulation.kinds());
-    let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
-    let mut codes = Vec::new();
-    for (file, scenario) in files.iter().zip(&scenarios) {
-        let report = scenario.judge(simulation.run_and_confirm_setup(scenario.setup()));
-        print_record(&Record::of_scenario(&report, &scenario.name, &file.display().to_string()), json);
-        codes.push(report.exit_code());
-    }
-    let failed = codes.iter().filter(|code| **code != ALL_HELD).count();
-    if !json {
-        println!("{}, {failed} failed", plural(codes.len(), "scenario"));
-    }
-    Ok(gravest(codes))
 }
 
 fn replay<A: ChrApplication, W: Workload<A>>(
@@ -325,8 +296,9 @@ fn print_record(record: &Record, json: bool) {
         (None, None) => "held",
     };
     let name = chronon_text::escape_line(&name);
+    let protocol = record.consensus.map_or_else(String::new, |protocol| format!("{protocol}, "));
     print::verdicts(&format!(
-        "{verdict} {name}: {}, {}, {:.1} s simulated in {wall:.3} s, {}, {}, {}, trace {trace:.8}",
+        "{verdict} {name}: {protocol}{}, {}, {:.1} s simulated in {wall:.3} s, {}, {}, {}, trace {trace:.8}",
         plural(nodes, "node"),
         plural(groups, "group"),
         simulated.as_secs_f64(),

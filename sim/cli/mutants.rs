@@ -3,11 +3,13 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use chronon_core::types::Protocol;
 use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
 use super::progress::Progress;
 use crate::run::ALL_HELD;
+use crate::search::consensus_text;
 use crate::search::mutants::{
     Budget, Ended, Mutant, MutantsHeader, Outcome, Programs, Score, Shrinking, Tree, Trial, Verdict,
 };
@@ -37,6 +39,11 @@ pub(super) struct MutantsArgs {
     /// The root of the source tree.
     #[arg(long, value_name = "DIR", default_value = ".")]
     root: PathBuf,
+    /// Test the named mutants under this protocol [default: as each file says, else vsr].
+    ///
+    /// Without names, test only the mutants that are written for this protocol.
+    #[arg(long, value_name = "vsr|raft")]
+    consensus: Option<Protocol>,
     /// Maximum number of seeds per mutant.
     #[arg(long, value_name = "N", default_value = "300", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
@@ -66,6 +73,10 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
     // Validate all mutants before the first build.
     mutants.iter().try_for_each(|mutant| mutant.planted(&root).map(drop))?;
     mutants.retain(|mutant| !args.exhaust || mutant.exhaust.is_some());
+    if let Some(protocol) = args.consensus {
+        mutants.retain(|mutant| !args.names.is_empty() || mutant.consensus.unwrap_or_default() == protocol);
+        mutants.iter_mut().for_each(|mutant| mutant.consensus = Some(protocol));
+    }
     mutants.sort_by_key(|mutant| mutant.equivalent.is_some());
     let tree = Tree::copy(&root, &root.join(WORK))?;
     let (mut results, known) = open(args, &tree)?;
@@ -102,7 +113,8 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
 fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict>), String> {
     let Some(dir) = &args.out else { return Ok((None, Vec::new())) };
     let told = |error: ResultsError| error.to_string();
-    let header = MutantsHeader::new(tree.hash(), args.seeds, args.time, args.shrink, args.exhaust);
+    let mut header = MutantsHeader::new(tree.hash(), args.seeds, args.time, args.shrink, args.exhaust);
+    header.consensus = args.consensus;
     let (mut results, past) =
         Results::open(&dir.join(VERDICTS), MutantsHeader::read, Verdict::read).map_err(told)?;
     let Some(past) = past else {
@@ -115,12 +127,13 @@ fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict
     if past.header != header {
         return Err(format!(
             "{}: these mutant verdicts are from another source tree or budget (--seeds {}, --for \
-             {}{}{}); use another --out directory",
+             {}{}{}{}); use another --out directory",
             past.path.display(),
             past.header.seeds,
             show_span(past.header.time_ns),
             past.header.shrink_ns.map_or_else(String::new, |ns| format!(", --shrink {}", show_span(ns))),
             if past.header.exhaust { ", --exhaust" } else { "" },
+            consensus_text::option(past.header.consensus),
         ));
     }
     results.go_on(&past).map_err(told)?;

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use chronon_core::kernel::ChrApplication;
+use chronon_core::types::Protocol;
 use clap::Args;
 
 use crate::config::{Ahead, Setup};
@@ -21,6 +22,9 @@ pub(super) struct SubjectArgs {
     /// A seed (decimal or 0x hex) or a scenario file.
     #[arg(value_name = "SEED|FILE")]
     what: String,
+    /// Run all groups under this protocol [default: as the seed draws or the file says, else vsr].
+    #[arg(long, value_name = "vsr|raft")]
+    consensus: Option<Protocol>,
     /// Fork the run after STEP node steps.
     ///
     /// From there on all random choices differ, and so do the remaining faults of a seed. A
@@ -41,6 +45,7 @@ pub(super) struct Subject {
     /// Its configuration.
     pub(super) config: Setup,
     what: String,
+    consensus: Option<Protocol>,
     future: Option<Future>,
     scenario: Option<Scenario>,
 }
@@ -73,18 +78,19 @@ impl SubjectArgs {
         &self,
         simulation: &Simulation<A, W>,
     ) -> Result<Subject, String> {
-        let Self { what, fork_at, branch } = self;
+        let Self { ref what, consensus, fork_at, branch } = *self;
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
-            let (name, config) = (scenario.name.clone(), scenario.setup());
-            Subject { name, config, what: what.clone(), future: None, scenario: Some(scenario) }
+            let (name, config) = (scenario.name.clone(), scenario.setup_under(consensus));
+            Subject { name, config, what: what.clone(), consensus, future: None, scenario: Some(scenario) }
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
-            let (name, config) = (format!("seed {seed}"), simulation.setup_of_seed(seed));
-            Subject { name, config, what: what.clone(), future: None, scenario: None }
+            let (name, config) =
+                (format!("seed {seed}"), simulation.with_consensus(consensus).setup_of_seed(seed));
+            Subject { name, config, what: what.clone(), consensus, future: None, scenario: None }
         };
-        if let (Some(step), Some(branch)) = (*fork_at, *branch) {
+        if let (Some(step), Some(branch)) = (fork_at, branch) {
             let future = Future { step, branch };
             let config = simulation.setup_of_future(subject.config.clone(), future, subject.ahead());
             subject.config = config.map_err(|report| fork_past_end(step, &report))?;
@@ -124,10 +130,11 @@ impl Subject {
 
     /// Converts a report that [`Self::judge`] returned into a result record.
     pub(super) fn record(&self, report: &Report) -> Record {
-        match &self.scenario {
+        let record = match &self.scenario {
             Some(_) => Record::of_scenario(report, &self.name, &self.what),
             None => Record::of_seed(report),
-        }
+        };
+        record.under(self.consensus)
     }
 }
 

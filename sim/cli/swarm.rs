@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
+use chronon_core::types::Protocol;
 use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
@@ -42,6 +43,9 @@ pub(super) struct SwarmArgs {
     /// seeds begin at 0xbad0000000000000, and --start counts from there.
     #[arg(long)]
     beyond_budget: bool,
+    /// Run all groups under this protocol [default: each seed draws one, or one per group].
+    #[arg(long, value_name = "vsr|raft")]
+    consensus: Option<Protocol>,
     /// Number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
@@ -53,8 +57,8 @@ pub(super) struct SwarmArgs {
     out: Option<PathBuf>,
     /// Skip the seeds that already have a result in DIR.
     ///
-    /// If given, --start, --seeds, --shard and --check-determinism must match the earlier swarm. If
-    /// DIR has no results, a new swarm starts.
+    /// If given, --start, --seeds, --shard, --consensus and --check-determinism must match the
+    /// earlier swarm. If DIR has no results, a new swarm starts.
     #[arg(long, requires = "out")]
     resume: bool,
     /// Run every seed twice and report the first difference.
@@ -90,6 +94,7 @@ where
     let plan = plan_of(args, &header, past.as_ref(), &mut summary)?;
     let stop = interrupt::flag()?;
     let began = Instant::now();
+    let simulation = &simulation.with_consensus(header.consensus);
     let broken = run_plan(simulation, &plan, &stop, results.as_mut(), &mut summary, json);
     let wall = began.elapsed().as_secs_f64();
     if json {
@@ -127,10 +132,12 @@ fn open(args: &SwarmArgs) -> Result<(Option<Results>, Option<Past>), ResultsErro
 
 /// Builds the swarm's header. Options that are not given keep their values from `past`.
 fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
-    let header = |start, seeds, shard, check_determinism| {
-        Header::new(start, seeds, shard, check_determinism).map_err(|error| {
+    let header = |start, seeds, shard, check_determinism| -> Result<Header, String> {
+        let mut header = Header::new(start, seeds, shard, check_determinism).map_err(|error| {
             format!("cannot read this executable, whose hash identifies its results: {error}")
-        })
+        })?;
+        header.consensus = args.consensus.or(past.and_then(|past| past.header.consensus));
+        Ok(header)
     };
     let start = if args.beyond_budget { Some(beyond_budget(args)?) } else { args.start };
     let Some(Past { header: was, path, .. }) = past else {
@@ -218,7 +225,7 @@ where
     let began = Instant::now();
     let mut broken = None;
     swarm(simulation, plan, stop, |report| {
-        let record = Record::of_seed(report);
+        let record = Record::of_seed(report).under(simulation.consensus());
         if let Some(results) = &mut results
             && broken.is_none()
             && let Err(error) = results.add(&record)

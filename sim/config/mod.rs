@@ -4,6 +4,7 @@
 
 mod brokers;
 mod changes;
+mod consensus;
 mod cron;
 mod forks;
 mod habits;

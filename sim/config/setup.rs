@@ -11,7 +11,10 @@
 //! | `search/shrink/candidates.rs`: `resets` | Its removal from a failing run |
 //! | `search/edit.rs` | Its adjustment when a node, group or client is removed, if it names one |
 
+use std::num::NonZeroU64;
 use std::ops::{Deref, DerefMut};
+
+use chronon_core::types::Protocols;
 
 use super::staged::draw_staged;
 use super::{BrokerSetup, Habits, TopicModel, WorldConfig};
@@ -35,6 +38,10 @@ pub struct Setup {
     pub habits: Habits,
     /// The configuration of topics and consumer groups.
     pub topics: TopicModel,
+    /// The consensus protocol of each group.
+    pub consensus: Protocols,
+    /// Number of applied entries after which a Raft group takes a snapshot.
+    pub snapshot_threshold: Option<NonZeroU64>,
 }
 
 impl Setup {
@@ -43,10 +50,12 @@ impl Setup {
     /// # Panics
     /// If `kinds` is empty.
     pub fn of_seed(seed: u64, kinds: &[&str]) -> Self {
-        Self::drawn(WorldConfig::of_seed(seed, kinds))
+        let mut setup = Self::drawn(WorldConfig::of_seed(seed, kinds));
+        setup.draw_consensus(None);
+        setup
     }
 
-    /// Completes the configuration of a seed by drawing the other fields.
+    /// Completes the configuration of a seed by drawing the other fields, except brokers and protocols.
     pub(crate) fn drawn(world: WorldConfig) -> Self {
         let randomness = Randomness::new(world.seed, 0);
         let draw = |key| randomness.draw(Purpose::Config, 0, &[key]);
@@ -98,6 +107,8 @@ impl From<WorldConfig> for Setup {
             staged: Vec::new(),
             habits: Habits::default(),
             topics: TopicModel::default(),
+            consensus: Protocols::default(),
+            snapshot_threshold: None,
         }
     }
 }

@@ -8,6 +8,7 @@ use std::fmt;
 
 use chronon_core::types::NodeId;
 
+use crate::env::net::{DropRule, Endpoint, RaftKind};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -55,6 +56,15 @@ pub enum Staged {
         /// The duration, or the downtime.
         for_ns: u64,
     },
+    /// A `drop` fault for one kind of Raft's messages, which a [`DropRule`] cannot name.
+    DropRaft {
+        /// The kind to drop.
+        kind: RaftKind,
+        /// The further conditions.
+        rule: DropRule,
+        /// The duration.
+        for_ns: u64,
+    },
 }
 
 /// A moment of the protocol, at which one node, the actor, addresses another, its peer.
@@ -69,9 +79,9 @@ pub enum Moment {
     Promotion,
     /// A primary prepares any other entry that adds or removes a node.
     Reconfiguration,
-    /// A replica sends its log to the primary of the next view.
+    /// A replica sends its log to the primary of the next view, or grants a candidate its vote.
     ViewChange,
-    /// A new primary announces its view to a replica.
+    /// A new primary announces its view to a replica, or sends it the no-op of its term.
     ViewStart,
     /// A node sends a chunk of a snapshot to a replica that installs it.
     Snapshot,
@@ -161,6 +171,7 @@ impl Staged {
             Self::Kill { .. } => "kill",
             Self::Rerun { .. } => "message_rerun",
             Self::Aimed { .. } => "aimed",
+            Self::DropRaft { .. } => "drop",
         }
     }
 
@@ -169,15 +180,24 @@ impl Staged {
         match *self {
             Self::Kill { node, .. } => Some(node),
             Self::Rerun { node, .. } => node,
-            Self::Aimed { .. } => None,
+            Self::Aimed { .. } | Self::DropRaft { .. } => None,
         }
+    }
+
+    /// Returns true if the fault names no endpoint other than `nodes`.
+    pub(crate) fn is_among(&self, nodes: &[NodeId]) -> bool {
+        let ends = match self {
+            Self::DropRaft { rule, .. } => [rule.from, rule.to],
+            _ => [self.node().map(Endpoint::Node), None],
+        };
+        ends.iter().flatten().all(|end| matches!(end, Endpoint::Node(node) if nodes.contains(node)))
     }
 
     /// Returns the fault's duration, or the downtime of the process that it kills.
     pub fn span_mut(&mut self) -> &mut u64 {
         match self {
             Self::Kill { down_ns, .. } => down_ns,
-            Self::Rerun { for_ns, .. } | Self::Aimed { for_ns, .. } => for_ns,
+            Self::Rerun { for_ns, .. } | Self::Aimed { for_ns, .. } | Self::DropRaft { for_ns, .. } => for_ns,
         }
     }
 }
@@ -194,6 +214,11 @@ impl fmt::Display for Staged {
             Self::Rerun { node, for_ns, after_ns } => {
                 let to = node.map_or_else(|| "every node".to_owned(), |node| format!("node {node}"));
                 write!(f, "{word} to {to} of the next {}, {} later", show_span(for_ns), show_span(after_ns))
+            }
+            Self::DropRaft { kind, rule, for_ns } => {
+                write!(f, "{word} {}", kind.word())?;
+                rule.write_conditions(f)?;
+                write!(f, " for {}", show_span(for_ns))
             }
             Self::Aimed { moment, target, strike, for_ns } => write!(
                 f,

@@ -31,6 +31,23 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          prefix",
     ),
     ("Codec", "decoding an encoded message gives the original message"),
+    (
+        "CommitWithinMatch",
+        "a Raft follower adopts its leader's commit index only as far as their logs are known to match",
+    ),
+    (
+        "CutOnlyAtConflict",
+        "a Raft replica truncates its log only at a conflicting entry, or at one that cannot be committed",
+    ),
+    ("ElectedByQuorum", "a Raft node starts to lead a term once, with the votes of a majority"),
+    (
+        "OwnTermCommit",
+        "a Raft leader commits and serves reads only after a majority holds an entry of its own term",
+    ),
+    ("PreVoteChangesNothing", "a Raft pre-vote changes no term and no vote"),
+    ("VoteDurable", "a Raft vote is durable before another node learns of it"),
+    ("VoteOnce", "a Raft voter votes for at most one candidate in a term, and never forgets that vote"),
+    ("VoteUpToDate", "a Raft voter votes only for a log that is at least as up to date as its own"),
     ("CommittedImmutable", "the entry committed at an op never changes"),
     ("CommittedOnQuorum", "an entry is committed only once a quorum has held it durably"),
     (

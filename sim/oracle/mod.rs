@@ -30,7 +30,7 @@ use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, FileId};
 use chronon_core::kernel::{Attempt, AttemptResult, Command, DeadPage};
 use chronon_core::node::{Answer, Effect, Freshness, GroupStatus, Input, Limits, NodeStatus, Timeouts};
-use chronon_core::types::{Blob, Entry, GroupId, GroupInit, Membership, NodeId, Now, Op, View};
+use chronon_core::types::{Blob, Entry, GroupId, GroupInit, Membership, NodeId, Now, Op, Protocols, View};
 use serde::{Deserialize, Serialize};
 
 pub use consensus::abdication::AbdicateQuiet;
@@ -488,6 +488,11 @@ pub trait Oracle: Send {
     /// Processes `seen` and appends any violations to `found`. The run ends at the first violation.
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>);
 
+    /// Records the consensus protocol of each group. Called once, before [`Observed::Begin`].
+    fn observe_protocols(&mut self, protocols: &Protocols) {
+        let _ = protocols;
+    }
+
     /// Records that the committed log of `group`, executed up to `op`, needs no entry below
     /// `needed`. Called only for applications that keep no history.
     fn observe_references(&mut self, group: GroupId, op: Op, needed: Op) {
@@ -586,6 +591,10 @@ impl OracleSet {
         if let Observed::DiskLost { node } = seen {
             self.lost.push(*node);
         }
+    }
+
+    pub(crate) fn see_protocols(&mut self, protocols: &Protocols) {
+        self.oracles.iter_mut().for_each(|oracle| oracle.observe_protocols(protocols));
     }
 
     pub(crate) fn see_references(&mut self, group: GroupId, op: Op, needed: Op) {

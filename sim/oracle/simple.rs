@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::Outcome;
 use chronon_core::node::{Answer, Effect, GroupStatus, HaltReason, Input, Limits, Message, Role};
@@ -11,6 +10,7 @@ use chronon_core::types::{GroupId, NodeId, Op, View};
 
 use super::small_map::SmallMap;
 use super::{Counts, Kind, Observed, Oracle, Violation};
+use crate::oracle::decode::messages::Act;
 use crate::oracle::summary;
 use crate::time::WorldTime;
 
@@ -299,29 +299,24 @@ const EFFECTS_MAX: usize = 65_536;
 impl Bounded {
     fn message(&mut self, message: &Message) -> Option<String> {
         let Message::Group { body, .. } = message else { return None };
-        match body {
-            VsrMessage::Prepare { entry, .. } => {
-                self.compared += 1;
-                let (bytes, max) = (entry.payload().len() as u64, u64::from(self.limits.batch_bytes_max));
-                (bytes > max).then(|| {
-                    format!("expected log entries of at most {max} bytes, but op {} has {bytes}", entry.op())
-                })
-            }
-            VsrMessage::Entries { entries, .. } => {
-                self.compared += 1;
-                let (count, max) = (entries.len() as u64, u64::from(self.limits.repair_entries_max));
-                if count > max {
-                    return Some(format!(
-                        "expected at most {max} entries per repair message, but one has {count}"
-                    ));
-                }
-                let bytes: u64 = entries.iter().map(|entry| entry.payload().len() as u64).sum();
-                let max = u64::from(self.limits.repair_bytes_max);
-                (count > 1 && bytes > max)
-                    .then(|| format!("expected at most {max} bytes per repair message, but one has {bytes}"))
-            }
-            _ => None,
+        let entries = match Act::of(body) {
+            Act::Proposed { entries, .. } | Act::Supplied { entries } => entries,
+            _ => return None,
+        };
+        self.compared += 1;
+        let max = self.limits.batch_bytes_max as usize;
+        if let Some(entry) = entries.iter().find(|entry| entry.payload().len() > max) {
+            let (op, bytes) = (entry.op(), entry.payload().len());
+            return Some(format!("expected log entries of at most {max} bytes, but op {op} has {bytes}"));
         }
+        let (count, max) = (entries.len(), self.limits.repair_entries_max as usize);
+        if count > max {
+            return Some(format!("expected at most {max} entries per message, but one has {count}"));
+        }
+        let bytes: usize = entries.iter().map(|entry| entry.payload().len()).sum();
+        let max = self.limits.repair_bytes_max as usize;
+        (count > 1 && bytes > max)
+            .then(|| format!("expected at most {max} bytes of entries per message, but one has {bytes}"))
     }
 }
 

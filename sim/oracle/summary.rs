@@ -7,7 +7,7 @@ use chronon_core::kernel::{AttemptResult, Outcome};
 use chronon_core::node::{Effect, Message};
 use chronon_core::types::{Blob, Hash, NodeId};
 
-use crate::env::net::Subject;
+use crate::env::net::Label;
 
 /// Describes an effect of `node` by its kind, sender and receiver.
 pub(crate) fn effect(node: NodeId, effect: &Effect) -> String {
@@ -31,7 +31,7 @@ pub(crate) fn effect(node: NodeId, effect: &Effect) -> String {
 
 /// Describes a message between nodes by its kind.
 pub(crate) fn message(message: &Message) -> String {
-    let kind = Subject::of_message(message).kind.word();
+    let kind = Label::of(message).word();
     let article = if kind.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
     format!("{article} {kind} message")
 }

@@ -7,11 +7,34 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronon_core::types::{Mark, Marks};
+use chronon_core::types::{Mark, Marks, RaftMark};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-const COUNT: usize = Mark::ALL.len();
+const COUNT: usize = Mark::ALL.len() + RaftMark::ALL.len();
+
+/// A [`Mark`] or a [`RaftMark`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct AnyMark(usize);
+
+impl AnyMark {
+    pub(crate) fn all() -> impl ExactSizeIterator<Item = Self> {
+        (0..COUNT).map(Self)
+    }
+
+    pub(crate) fn named(text: &str) -> Option<Self> {
+        Self::all().find(|mark| mark.text() == text)
+    }
+
+    pub(crate) fn text(self) -> &'static str {
+        self.plain().map_or_else(|| RaftMark::ALL[self.0 - Mark::ALL.len()].text(), Mark::text)
+    }
+
+    /// Returns the mark unless it is Raft's.
+    pub(crate) fn plain(self) -> Option<Mark> {
+        Mark::ALL.get(self.0).copied()
+    }
+}
 
 /// The hit count of each mark. The counts are stored inline, so a clone allocates nothing.
 #[derive(Clone, Debug, Eq, PartialEq, Deserialize, Serialize)]
@@ -43,6 +66,11 @@ impl Marks for MarkCounts {
     fn hit(&mut self, mark: Mark) {
         self.0[mark as usize] += 1;
     }
+
+    #[inline]
+    fn hit_raft(&mut self, mark: RaftMark) {
+        self.0[Mark::ALL.len() + mark as usize] += 1;
+    }
 }
 
 impl MarkCounts {
@@ -58,21 +86,38 @@ impl MarkCounts {
         self.0[mark as usize]
     }
 
-    /// Returns the marks that were hit, with their counts.
+    /// Returns the hit count of one of Raft's marks.
+    pub fn of_raft(&self, mark: RaftMark) -> u64 {
+        self.0[Mark::ALL.len() + mark as usize]
+    }
+
+    pub(crate) fn of_any(&self, mark: AnyMark) -> u64 {
+        self.0[mark.0]
+    }
+
+    /// Adds one hit for each mark that `run` reached.
+    pub(crate) fn count_run(&mut self, run: &Self) {
+        for (own, hits) in self.0.iter_mut().zip(&run.0) {
+            *own += u64::from(*hits > 0);
+        }
+    }
+
+    /// Returns the marks that were hit, with their counts. Raft's marks are left out.
     pub fn reached(&self) -> impl Iterator<Item = (Mark, u64)> {
         Mark::ALL.iter().map(|mark| (*mark, self.of(*mark))).filter(|(_, count)| *count > 0)
     }
 
     /// Returns an object that maps the text of each hit mark to its count.
     fn to_json(&self) -> Value {
-        self.reached().map(|(mark, count)| (mark.text().to_owned(), Value::from(count))).collect()
+        let reached = AnyMark::all().filter(|mark| self.of_any(*mark) > 0);
+        reached.map(|mark| (mark.text().to_owned(), Value::from(self.of_any(mark)))).collect()
     }
 
     /// Parses the output of [`MarkCounts::to_json`]. Fails on an unknown mark or an invalid count.
     fn from_json(value: &Value) -> Result<Self, String> {
         let mut counts = Self::default();
         for (mark, count) in entries(value)? {
-            counts.0[mark as usize] = count;
+            counts.0[mark.0] = count;
         }
         Ok(counts)
     }
@@ -89,19 +134,22 @@ impl MarkTally {
     /// Adds a run.
     pub fn add(&mut self, run: &MarkCounts) {
         self.runs += 1;
-        for (mark, _) in run.reached() {
-            self.seeds.hit(mark);
-        }
+        self.seeds.count_run(run);
     }
 
-    /// Returns the marks that no run reached.
+    /// Returns the marks that no run reached. Raft's marks are left out.
     pub fn never_reached(&self) -> impl Iterator<Item = Mark> {
-        Mark::ALL.iter().copied().filter(|mark| self.seeds.of(*mark) == 0)
+        self.unreached().filter_map(AnyMark::plain)
+    }
+
+    /// Returns all marks that no run reached.
+    pub(crate) fn unreached(&self) -> impl Iterator<Item = AnyMark> {
+        AnyMark::all().filter(|mark| self.seeds.of_any(*mark) == 0)
     }
 
     /// Returns the totals, the number of runs per mark, and the unreached marks as JSON.
     pub fn to_json(&self) -> Value {
-        let never: Vec<&str> = self.never_reached().map(Mark::text).collect();
+        let never: Vec<&str> = self.unreached().map(AnyMark::text).collect();
         serde_json::json!({
             "all": COUNT,
             "reached": COUNT - never.len(),
@@ -114,14 +162,14 @@ impl MarkTally {
 
 impl fmt::Display for MarkTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let never: Vec<&str> = self.never_reached().map(Mark::text).collect();
+        let never: Vec<&str> = self.unreached().map(AnyMark::text).collect();
         write!(f, "marks: {} of {COUNT} reached", COUNT - never.len())?;
         never.iter().try_for_each(|text| write!(f, "\n  never reached: {text}"))
     }
 }
 
-fn entries(value: &Value) -> Result<Vec<(Mark, u64)>, String> {
-    let known: BTreeMap<&str, Mark> = Mark::ALL.iter().map(|mark| (mark.text(), *mark)).collect();
+fn entries(value: &Value) -> Result<Vec<(AnyMark, u64)>, String> {
+    let known: BTreeMap<&str, AnyMark> = AnyMark::all().map(|mark| (mark.text(), mark)).collect();
     let object: &Map<String, Value> =
         value.as_object().ok_or("the coverage marks are not an object of counts")?;
     let entry = |(text, count): (&String, &Value)| {
@@ -138,7 +186,7 @@ fn entries(value: &Value) -> Result<Vec<(Mark, u64)>, String> {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::types::{Mark, Marks};
+    use chronon_core::types::{Mark, Marks, RaftMark};
 
     use super::{MarkCounts, MarkTally};
 
@@ -160,7 +208,7 @@ mod tests {
         tally.add(&passed(&[Mark::TailCut]));
         assert_eq!(tally.never_reached().count(), Mark::ALL.len() - 2);
         let text = tally.to_string();
-        assert!(text.starts_with(&format!("marks: 2 of {} reached\n", Mark::ALL.len())), "{text}");
+        assert!(text.starts_with(&format!("marks: 2 of {} reached\n", super::COUNT)), "{text}");
         assert!(text.contains("\n  never reached: vsr: nack truncation"), "{text}");
         assert!(!text.contains(Mark::TailCut.text()), "{text}");
         assert_eq!(tally.to_json()["seeds"][Mark::TailCut.text()], 2);
@@ -168,9 +216,10 @@ mod tests {
 
     #[test]
     fn mark_counts_round_trip() {
-        let run = passed(&[Mark::NackTruncation, Mark::NackTruncation]);
+        let mut run = passed(&[Mark::NackTruncation, Mark::NackTruncation]);
+        run.hit_raft(RaftMark::ElectionWon);
         let text = serde_json::to_string(&run).expect("plain data is always JSON");
-        assert_eq!(text, r#"{"vsr: nack truncation":2}"#);
+        assert_eq!(text, r#"{"raft: election won":1,"vsr: nack truncation":2}"#);
         assert_eq!(serde_json::from_str::<MarkCounts>(&text).expect("serialized counts parse"), run);
     }
 

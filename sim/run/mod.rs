@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use chronon_core::engine::FormatError;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::types::Hash;
+use chronon_core::types::{Hash, Protocol};
 
 use crate::config::{Setup, WorldConfig};
 use crate::oracle::{self, Counts, Oracle, Violation};
@@ -33,6 +33,8 @@ pub struct Simulation<A, W> {
     workload: W,
     kinds: Vec<&'static str>,
     oracles: fn() -> Vec<Box<dyn Oracle>>,
+    /// The protocol of all groups of a seed, or `None` if the seed draws them.
+    consensus: Option<Protocol>,
 }
 
 /// The identity of one fork of a run.
@@ -303,7 +305,23 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates a simulation that checks `application` with all oracles.
     pub fn new(application: A, workload: W) -> Self {
         let kinds = workload.kinds().iter().copied().chain(workload.rare_kind()).collect();
-        Self { application, workload, kinds, oracles: oracle::all }
+        Self { application, workload, kinds, oracles: oracle::all, consensus: None }
+    }
+
+    /// Returns a simulation whose seeds run all groups under `consensus`. With `None`, which is the
+    /// default, each seed draws its protocols.
+    #[must_use]
+    pub fn with_consensus(&self, consensus: Option<Protocol>) -> Self {
+        Self {
+            consensus,
+            oracles: self.oracles,
+            ..Self::new(self.application.clone(), self.workload.clone())
+        }
+    }
+
+    /// Returns the protocol that [`Self::with_consensus`] has set.
+    pub fn consensus(&self) -> Option<Protocol> {
+        self.consensus
     }
 
     /// Returns the group kinds that the workload supports.
@@ -317,6 +335,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         if self.workload.has_brokers() {
             setup.draw_brokers();
         }
+        setup.draw_consensus(self.consensus);
         setup
     }
 

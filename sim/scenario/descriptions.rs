@@ -89,6 +89,12 @@ const FILE: &[Description] = &[
     ("name", "text", "", "the scenario's title"),
     ("seed", "number or \"0x..\"", "1", "the seed of all random draws"),
     ("length", "span", "", "duration of the fault phase; faults that would last longer end with it"),
+    (
+        "consensus",
+        "vsr, raft or both",
+        "(by what the file names)",
+        "the protocol of all groups; `run` tries both unless the file names the messages or marks of one",
+    ),
     ("heal", "span", "\"60s\"", "time allowed for the cluster to converge after the fault phase"),
     ("operations_min", "count", "0", "clients continue until this many operations are acknowledged"),
     (
@@ -119,6 +125,12 @@ const FILE: &[Description] = &[
 ];
 
 const CLUSTER: &[Description] = &[
+    (
+        "snapshot_threshold",
+        "count",
+        "(none)",
+        "a Raft group takes a snapshot after this many applied entries",
+    ),
     ("nodes", "3 or [1, 2, 4]", "", "node count, or a list of node ids"),
     ("id", "number or \"0x..\"", "1", "the cluster id"),
     ("bytes_on_the_wire", "bool", "false", "encodes and decodes every message with the wire codec"),
@@ -246,6 +258,7 @@ const CLUSTER: &[Description] = &[
 const GROUP: &[Description] = &[
     ("id", "number", "(the next one)", "the group id, from 1"),
     ("kind", "text", "", "the application; `chronon-sim list` shows the kinds as workloads"),
+    ("consensus", "vsr or raft", "(that of the file, or vsr)", "the group's consensus protocol"),
     ("voters", "[1, 2, 3]", "(all nodes)", "the initial voters"),
     ("sessions_max", "count", "1024", "maximum client sessions"),
     (

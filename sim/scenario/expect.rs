@@ -3,13 +3,14 @@
 
 use std::fmt;
 
-use chronon_core::types::Mark;
+use chronon_core::types::Protocol;
 use toml::Spanned;
 
 use super::error::Located;
 use super::shape::ExpectShape;
 use crate::env::sink::Verdict;
 use crate::oracle::EventFate;
+use crate::record::marks::AnyMark;
 use crate::run::{Report, Unmet};
 
 /// The validated expectations of a scenario.
@@ -77,6 +78,11 @@ impl Expect {
         })
     }
 
+    /// Returns true if the table names a coverage mark of `protocol`.
+    pub(super) fn names_marks_of(&self, protocol: Protocol) -> bool {
+        self.marks.iter().chain(&self.never).any(|text| text.split(':').next() == Some(protocol.name()))
+    }
+
     /// Returns every unmet expectation with its key.
     ///
     /// The keys become the failure's `site`, which lists of known failures match on. So
@@ -138,7 +144,8 @@ impl Expect {
                 note(&format!("fates_min.{word}"), what);
             }
         }
-        let is_reached = |text: &&&str| report.marks.reached().any(|(mark, _)| mark.text() == **text);
+        let is_reached =
+            |text: &&&str| AnyMark::named(text).is_some_and(|mark| report.marks.of_any(mark) > 0);
         for text in self.marks.iter().filter(|text| !is_reached(text)) {
             note(text, format!("no node reached the coverage mark `{text}`, which the scenario expects"));
         }
@@ -185,8 +192,7 @@ impl fmt::Display for Expect {
 
 /// Looks up a coverage mark by its text.
 fn mark(text: &Spanned<String>) -> Result<&'static str, Located> {
-    let known = Mark::ALL.iter().find(|mark| mark.text() == text.get_ref());
-    known.map(|mark| mark.text()).ok_or_else(|| {
+    AnyMark::named(text.get_ref()).map(AnyMark::text).ok_or_else(|| {
         let what = format!("there is no mark `{}`; `chronon-sim list` shows all marks", text.get_ref());
         Located::at(text.span(), what)
     })

@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
-use super::value::{EndpointShape, Ns};
+use super::value::{Dropped, EndpointShape, Ns};
 use super::within;
 use crate::config::Setup;
 use crate::env::net::{DropRule, Endpoint};
@@ -91,14 +91,21 @@ impl FaultScope {
             FaultShape::Drop(drop) => {
                 let one =
                     |end: &Option<Spanned<EndpointShape>>| end.as_ref().map(|end| self.one(end)).transpose();
-                let rule = DropRule {
-                    kind: drop.kind.map(|kind| kind.0),
+                let mut rule = DropRule {
+                    kind: None,
                     from: one(&drop.from)?,
                     to: one(&drop.to)?,
                     attempts: drop.attempts.unwrap_or(u32::MAX),
                     bytes_min: drop.bytes_min.unwrap_or(0),
                     count: drop.count.unwrap_or(u32::MAX),
                 };
+                match drop.kind {
+                    Some(Dropped::Raft(kind)) => {
+                        return staged(&drop.at, Staged::DropRaft { kind, rule, for_ns: drop.span.0 });
+                    }
+                    Some(Dropped::Plain(kind)) => rule.kind = Some(kind),
+                    None => {}
+                }
                 (&drop.at, FaultKind::Drop { rule, for_ns: drop.span.0 })
             }
             FaultShape::DiskStall(stall) => {

@@ -4,8 +4,7 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::staged::{AimedShape, KillShape, RerunShape};
-use super::value::{EndpointShape, Lasting, LinkShape, Ns, Protocol, Share, SpanText, Word};
-use crate::env::net::MessageKind;
+use super::value::{Dropped, EndpointShape, Lasting, LinkShape, Ns, Protocol, Share, SpanText, Word};
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::units::parse_span;
 
@@ -213,7 +212,7 @@ pub(super) struct DropShape {
     pub(super) at: Spanned<Ns>,
     #[serde(rename = "for")]
     pub(super) span: Lasting,
-    pub(super) kind: Option<Word<MessageKind>>,
+    pub(super) kind: Option<Dropped>,
     pub(super) from: Option<Spanned<EndpointShape>>,
     pub(super) to: Option<Spanned<EndpointShape>>,
     pub(super) attempts: Option<u32>,

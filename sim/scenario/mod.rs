@@ -32,6 +32,7 @@
 pub(crate) mod aliases;
 mod brokers;
 mod changes;
+mod consensus;
 mod descriptions;
 pub(crate) mod error;
 mod expect;
@@ -48,7 +49,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId};
+use chronon_core::types::{Archiving, ClusterId, GroupId, GroupInit, NodeId, Protocol};
 use toml::Spanned;
 
 use crate::config::{Asks, CLIENTS_MAX, ClockModel, Fork, GROUPS_MAX, NODES_MAX, Setup, WorldConfig};
@@ -74,6 +75,7 @@ pub struct Scenario {
     /// The run as it was parsed. `config` takes the place of its `world`.
     parsed: Setup,
     expect: Expect,
+    is_for_both: bool,
 }
 
 impl Scenario {
@@ -92,7 +94,7 @@ impl Scenario {
     }
 
     pub(crate) fn parse(text: &str, kinds: &[&str]) -> Result<Self, Located> {
-        let file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
+        let mut file: File = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let nodes = nodes(&file.cluster.nodes)?;
         let mut config = Setup::from(quiet_config(&nodes, &[]));
         config.seed = file.seed.unwrap_or(1);
@@ -134,13 +136,29 @@ impl Scenario {
         let checked = config.check_changes();
         checked.map_err(|(place, what)| Located::at(file.change[place].span(), what))?;
         config.steps_max = config.steps_max.max(config.faults_ns / SECOND * STEPS_A_SECOND_MAX);
-        let expect = Expect::read(file.expect, file.beyond_budget)?;
-        Ok(Self { name: file.name, config: config.world.clone(), parsed: config, expect })
+        let expect = Expect::read(std::mem::take(&mut file.expect), file.beyond_budget)?;
+        let is_for_both = consensus::apply(&file, &expect, &mut config)?;
+        Ok(Self { name: file.name, config: config.world.clone(), parsed: config, expect, is_for_both })
     }
 
     /// Returns the run that the file describes, with any changes made to [`Self::config`].
     pub fn setup(&self) -> Setup {
-        self.parsed.with_world(self.config.clone())
+        self.setup_under(None)
+    }
+
+    /// Like [`Self::setup`], with all groups under `consensus` if that is given.
+    pub fn setup_under(&self, consensus: Option<Protocol>) -> Setup {
+        let setup = self.parsed.with_world(self.config.clone());
+        match consensus.or(self.is_for_both.then_some(Protocol::Vsr)) {
+            Some(protocol) => setup.under(protocol),
+            None => setup,
+        }
+    }
+
+    /// Returns true if the scenario is meant for both protocols: it says so, or it names no protocol
+    /// and none of a protocol's messages or marks. [`Self::setup`] then runs VSR.
+    pub fn is_for_both_protocols(&self) -> bool {
+        self.is_for_both
     }
 
     /// Returns the scenario's `[expect]` table as TOML, to append to the output of [`text_of`].

@@ -9,13 +9,13 @@ use chronon_core::types::{Archiving, GroupId, GroupInit, MembershipChange};
 
 use super::aliases::current_name;
 use super::quiet_config;
-use super::staged::write_staged;
 use super::value::span;
 use crate::config::{Asks, EventsModel, Fork, Habits, OperatorModel, Setup, TopicModel, WorldConfig};
 use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::staged::{Moment, Staged, StagedFault, Strike, Target, word_of};
 use crate::units::show_span;
 
 /// Like [`text_of_setup`], for a configuration without later settings.
@@ -40,6 +40,10 @@ impl fmt::Display for ScenarioText<'_> {
         // Let the TOML formatter quote and escape the name.
         writeln!(f, "name = {}", toml::Value::from(self.name))?;
         writeln!(f, "seed = \"{:#x}\"\nlength = {}", config.seed, span(config.faults_ns))?;
+        // Without the key, `run` would try both protocols.
+        if let Some(protocol) = config.common_consensus() {
+            writeln!(f, "consensus = \"{protocol}\"")?;
+        }
         put(f, "heal", config.heal_ns, usual.heal_ns, span)?;
         put(f, "operations_min", config.operations_min, usual.operations_min, plain)?;
         put(f, "beyond_budget", config.beyond_budget, usual.beyond_budget, plain)?;
@@ -124,6 +128,7 @@ fn write_node(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fmt:
     put(f, "sealed_segments", engine.sealed_segments_target, u.sealed_segments_target, plain)?;
     put(f, "sealed_segments_max", engine.sealed_segments_max, u.sealed_segments_max, plain)?;
     put(f, "snapshot_chunk_bytes", engine.snapshot_chunk_bytes, u.snapshot_chunk_bytes, plain)?;
+    put(f, "snapshot_threshold", config.snapshot_threshold.map_or(0, u64::from), 0, plain)?;
     put(f, "idle_mark", engine.idle_mark_after.as_nanos(), u.idle_mark_after.as_nanos(), span)?;
     put(f, "scrub_every", engine.scrub_every.as_nanos(), u.scrub_every.as_nanos(), span)?;
     put(f, "scrub_bytes", engine.scrub_bytes_per_second, u.scrub_bytes_per_second, plain)?;
@@ -160,6 +165,9 @@ fn write_groups(f: &mut fmt::Formatter<'_>, config: &Setup, usual: &Setup) -> fm
         writeln!(f, "\n[[group]]\nkind = \"{}\"", group.kind)?;
         put(f, "id", group.group.get(), next, plain)?;
         next = group.group.get() + 1;
+        if config.common_consensus().is_none() {
+            writeln!(f, "consensus = \"{}\"", config.consensus.of(group.group))?;
+        }
         put(f, "voters", &group.voters, &config.nodes, |voters| format!("[{}]", listed(voters)))?;
         put(f, "sessions_max", group.sessions_max, *sessions_max, plain)?;
         if let Some(Archiving { chunk_bytes, chunks_max }) = group.archive {
@@ -346,6 +354,29 @@ fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
             let sign = if *by_ns < 0 { "-" } else { "" };
             write!(f, ", node = {node}, by = \"{sign}{}\"", show_span(by_ns.unsigned_abs()))?;
         }
+    }
+    writeln!(f, " }}")
+}
+
+fn write_staged(f: &mut fmt::Formatter<'_>, fault: &StagedFault) -> fmt::Result {
+    write!(f, "\n[[fault]]\n{} = {{ at = {}", fault.what.word(), span(fault.at.as_nanos()))?;
+    fault.what.node().map_or(Ok(()), |node| write!(f, ", node = {node}"))?;
+    match fault.what {
+        Staged::Kill { down_ns, nth, .. } => write!(f, ", nth = {nth}, down = {}", span(down_ns))?,
+        Staged::Rerun { for_ns, after_ns, .. } => {
+            write!(f, ", for = {}, after = {}", span(for_ns), span(after_ns))?;
+        }
+        Staged::DropRaft { kind, rule, for_ns } => {
+            write!(f, ", for = {}, kind = \"{}\"{}", span(for_ns), kind.word(), drop_of(&rule))?;
+        }
+        Staged::Aimed { moment, target, strike, for_ns } => write!(
+            f,
+            ", moment = \"{}\", target = \"{}\", strike = \"{}\", for = {}",
+            word_of(Moment::WORDS, moment),
+            word_of(Target::WORDS, target),
+            word_of(Strike::WORDS, strike),
+            span(for_ns)
+        )?,
     }
     writeln!(f, " }}")
 }

@@ -26,6 +26,7 @@ pub(super) struct File {
     #[serde(default, deserialize_with = "seed")]
     pub(super) seed: Option<u64>,
     pub(super) length: Ns,
+    pub(super) consensus: Option<Spanned<String>>,
     pub(super) heal: Option<Ns>,
     pub(super) operations_min: Option<u64>,
     #[serde(default)]
@@ -92,6 +93,7 @@ pub(super) struct ClusterShape {
     sealed_segments: Option<u32>,
     sealed_segments_max: Option<u32>,
     snapshot_chunk_bytes: Option<u32>,
+    pub(super) snapshot_threshold: Option<Count>,
     idle_mark: Option<Ns>,
     scrub_every: Option<Ns>,
     scrub_bytes: Option<u64>,
@@ -122,6 +124,7 @@ pub(super) struct ClusterShape {
 pub(super) struct GroupShape {
     pub(super) id: Option<Spanned<i64>>,
     pub(super) kind: Spanned<String>,
+    pub(super) consensus: Option<Spanned<String>>,
     pub(super) voters: Option<Vec<Spanned<i64>>>,
     pub(super) sessions_max: Option<u32>,
     pub(super) archive: Option<ArchiveShape>,

@@ -1,12 +1,10 @@
-//! Reads and writes the `[[fault]]` tables of staged faults.
-
-use std::fmt;
+//! Reads the `[[fault]]` tables of staged faults.
 
 use toml::Spanned;
 
 use super::error::Located;
 use super::value::{Count, Lasting, Ns, Word, span};
-use crate::faults::staged::{Moment, Staged, StagedFault, Strike, Target, word_of};
+use crate::faults::staged::{Moment, Strike, Target};
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -54,24 +52,4 @@ impl RerunShape {
         );
         Err(Located::at(self.at.span(), what))
     }
-}
-
-pub(super) fn write_staged(f: &mut fmt::Formatter<'_>, fault: &StagedFault) -> fmt::Result {
-    write!(f, "\n[[fault]]\n{} = {{ at = {}", fault.what.word(), span(fault.at.as_nanos()))?;
-    fault.what.node().map_or(Ok(()), |node| write!(f, ", node = {node}"))?;
-    match fault.what {
-        Staged::Kill { down_ns, nth, .. } => write!(f, ", nth = {nth}, down = {}", span(down_ns))?,
-        Staged::Rerun { for_ns, after_ns, .. } => {
-            write!(f, ", for = {}, after = {}", span(for_ns), span(after_ns))?;
-        }
-        Staged::Aimed { moment, target, strike, for_ns } => write!(
-            f,
-            ", moment = \"{}\", target = \"{}\", strike = \"{}\", for = {}",
-            word_of(Moment::WORDS, moment),
-            word_of(Target::WORDS, target),
-            word_of(Strike::WORDS, strike),
-            span(for_ns)
-        )?,
-    }
-    writeln!(f, " }}")
 }

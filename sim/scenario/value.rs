@@ -7,7 +7,7 @@ use chronon_core::types::Nanos;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
 use crate::config::SimZone;
-use crate::env::net::MessageKind;
+use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::faults::staged::{Moment, Strike, Target};
@@ -151,10 +151,6 @@ pub(super) trait Words: Copy + 'static {
     const WORDS: &'static [(Self, &'static str)];
 }
 
-impl Words for MessageKind {
-    const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
-}
-
 impl Words for SimZone {
     const WORDS: &'static [(Self, &'static str)] = &Self::WORDS;
 }
@@ -193,13 +189,36 @@ impl Words for Misread {
 
 impl<'de, T: Words> Deserialize<'de> for Word<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let found = String::deserialize(deserializer)?;
-        let known = T::WORDS.iter().find(|(_, word)| *word == found);
-        known.map(|(what, _)| Self(*what)).ok_or_else(|| {
-            let allowed: Vec<_> = T::WORDS.iter().map(|(_, word)| format!("`{word}`")).collect();
-            de::Error::custom(format!("unknown variant `{found}`, expected one of {}", allowed.join(", ")))
-        })
+        keyword(deserializer, T::WORDS.iter().copied()).map(Self)
     }
+}
+
+/// The kind of message that a `drop` fault names.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Dropped {
+    Plain(MessageKind),
+    Raft(RaftKind),
+}
+
+impl<'de> Deserialize<'de> for Dropped {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let plain = MessageKind::WORDS.iter().map(|(kind, word)| (Self::Plain(*kind), *word));
+        let raft = RaftKind::WORDS.iter().map(|(kind, word)| (Self::Raft(*kind), *word));
+        keyword(deserializer, plain.chain(raft))
+    }
+}
+
+/// Reads one of `words` and returns its value.
+fn keyword<'de, D: Deserializer<'de>, T>(
+    deserializer: D,
+    words: impl Iterator<Item = (T, &'static str)> + Clone,
+) -> Result<T, D::Error> {
+    let found = String::deserialize(deserializer)?;
+    let known = words.clone().find(|(_, word)| *word == found);
+    known.map(|(what, _)| what).ok_or_else(|| {
+        let allowed: Vec<_> = words.map(|(_, word)| format!("`{word}`")).collect();
+        de::Error::custom(format!("unknown variant `{found}`, expected one of {}", allowed.join(", ")))
+    })
 }
 
 /// The cluster's nodes: a count, or a list of ids.

@@ -42,9 +42,8 @@ impl Setup {
     fn within(&self, world: WorldConfig) -> Self {
         let broker = self.broker.as_ref().and_then(|broker| broker.within(&world));
         let mut smaller = Self { broker, ..self.with_world(world) };
-        smaller
-            .staged
-            .retain(|fault| fault.what.node().is_none_or(|node| smaller.world.nodes.contains(&node)));
+        smaller.staged.retain(|fault| fault.what.is_among(&smaller.world.nodes));
+        smaller.forget_unused_consensus();
         if !smaller.has_kind("events") {
             smaller.topics = TopicModel::default();
         }

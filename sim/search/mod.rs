@@ -1,5 +1,6 @@
 //! Searches over many runs: swarms, exhaustive crashes, forks, shrinking and mutants.
 
+pub(crate) mod consensus_text;
 pub mod edit;
 pub mod exhaust;
 pub mod forks;

@@ -10,7 +10,7 @@ use chronon_core::node::{Input, Message};
 use chronon_core::types::NodeId;
 
 use super::{Item, Packet, World};
-use crate::env::net::{Endpoint, Fate, Subject};
+use crate::env::net::{Endpoint, Fate, Label};
 use crate::oracle::Violation;
 use crate::oracle::summary;
 use crate::workload::Workload;
@@ -34,7 +34,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         self.tally.messages += 1;
         let in_bytes = self.config.bytes_on_the_wire || protocol < ProtocolVersion::LATEST;
-        self.carry(ends, Subject::of_message(&message), || {
+        self.carry(ends, Label::of(&message), || {
             let packet = if in_bytes {
                 Packet::Bytes(protocol, Bytes::from(codec::encode(&Worded(protocol, &message))))
             } else {
@@ -49,16 +49,17 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn carry(
         &mut self,
         (from, to): (Endpoint, Endpoint),
-        subject: Subject,
+        label: impl Into<Label>,
         item: impl FnOnce() -> Item,
     ) {
-        let Fate { arrivals: [first, second], sending } = self.net.fate(self.now, from, to, subject);
+        let label = label.into();
+        let Fate { arrivals: [first, second], sending } = self.net.fate_of(self.now, from, to, label);
         if first.is_none() && !self.echoes.remembers(from, to) && !self.is_recording() {
             return;
         }
         let item = item();
         self.record_for_reruns(to, &item);
-        let older = self.echoes.sent(from, to, subject.kind, sending, &item);
+        let older = self.echoes.sent(from, to, label.subject.kind, sending, &item);
         let Some(first) = first else { return };
         if let Some(older) = older {
             self.agenda.put(first, older);

@@ -8,7 +8,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Input, Message, Node, NodeStatus, Phase};
 use chronon_core::types::{GroupId, NodeId, Op};
 
-use crate::config::WorldConfig;
+use crate::config::{Setup, WorldConfig};
 use crate::env::clock::SimClock;
 use crate::env::disk::{DiskImage, SimDisk};
 use crate::faults::plan::{Aim, Misread};
@@ -286,9 +286,12 @@ pub(super) fn concerned(input: &Input) -> Option<GroupId> {
 }
 
 impl<A: ChrApplication> Process<A> {
-    pub(super) fn new(config: &WorldConfig, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
+    pub(super) fn new(config: &Setup, application: A, node: NodeId, entropy: [u8; 32]) -> Self {
         let node = Node::with_marks(config.node(node), application, entropy, MarkCounts::default());
-        let node = node.guarded(GUARD);
+        let mut node = node.guarded(GUARD);
+        if let Some(entries) = config.snapshot_threshold {
+            node = node.with_snapshot_threshold(entries);
+        }
         Self { node, status: NodeStatus::default() }
     }
 

@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::engine::{DiskOpId, FormatError, Identity, format};
+use chronon_core::engine::{DiskOpId, FormatError, Identity, format_with};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Effects, GroupStatus, Message, Reply, Request, Route};
 use chronon_core::types::{GroupId, GroupInit, Hash, NodeId, View};
@@ -433,6 +433,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             limits: &config.limits,
             timeouts: &config.timeouts,
         };
+        self.oracles.see_protocols(&config.consensus);
         self.oracles.see(self.now, &begin);
         for (group, init) in config.groups.iter().enumerate() {
             if let Some(at) = self.workload.activates_at(init) {
@@ -484,7 +485,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let node = self.machines[index].node;
         let groups: Vec<GroupInit> = config.hosted_by(node).cloned().collect();
         let identity = Identity { cluster: config.groups[0].cluster, node, groups };
-        for op in format(&identity)? {
+        for op in format_with(&identity, &config.consensus)? {
             self.oracles.see(self.now, &Observed::DiskSubmitted { node, op: &op });
             let id = op.id();
             let disk = &mut self.machines[index].disk;

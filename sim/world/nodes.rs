@@ -2,7 +2,6 @@
 
 use chronon_broker::io::NodeReply;
 use chronon_core::codec::frame::ProtocolVersion;
-use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::{ChrApplication, Halt, Schema};
 use chronon_core::node::{
@@ -17,6 +16,7 @@ use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
 use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
 use crate::oracle::decode::journal;
+use crate::oracle::decode::messages::Act;
 use crate::oracle::{Observed, Violation};
 use crate::random::Purpose;
 use crate::record::trace::Entity;
@@ -146,11 +146,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     fn carry_out(&mut self, index: usize, effect: Effect) {
         match effect {
             Effect::Send { to, message } => {
-                if let Message::Group { body: VsrMessage::Prepare { entry, .. }, .. } = &message
-                    && entry.header().kind() == EntryKind::Commands
+                if let Message::Group { body, .. } = &message
+                    && let Act::Proposed { entries, .. } = Act::of(body)
                 {
-                    let held = journal::commands(entry.payload()).map_or(0, |commands| commands.len() as u64);
-                    self.tally.entry_commands_max = self.tally.entry_commands_max.max(held);
+                    let batches = entries.iter().filter(|entry| entry.header().kind() == EntryKind::Commands);
+                    let held =
+                        batches.filter_map(|entry| Some(journal::commands(entry.payload())?.len() as u64));
+                    self.tally.entry_commands_max = held.fold(self.tally.entry_commands_max, u64::max);
                 }
                 self.send(index, to, message);
             }

@@ -5,6 +5,8 @@
 //! reordered. Faults temporarily cut a link, make it lossy or hold its messages back. Drop rules
 //! discard messages of one kind.
 
+mod raft;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,6 +16,8 @@ use chronon_core::types::NodeId;
 
 use crate::random::{Key, Purpose, Randomness};
 use crate::time::WorldTime;
+pub(crate) use raft::Label;
+pub use raft::RaftKind;
 
 /// The behaviour of links without an active fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -134,6 +138,19 @@ impl MessageKind {
     /// The kinds that random faults target: all except digests, which nothing waits for.
     pub const AIMED_AT: &[(Self, &'static str)] = Self::WORDS.split_at(Self::WORDS.len() - 1).0;
 
+    /// Returns true for the kinds that no Raft group sends.
+    pub(crate) fn is_vsr_only(self) -> bool {
+        matches!(
+            self,
+            Self::Prepare
+                | Self::PrepareOk
+                | Self::StartViewChange
+                | Self::DoViewChange
+                | Self::StartView
+                | Self::HandOver
+        )
+    }
+
     /// Returns the name used in scenarios.
     pub fn word(self) -> &'static str {
         let known = Self::WORDS.into_iter().find(|(kind, _)| *kind == self);
@@ -157,8 +174,13 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Returns the identity of a message between nodes.
+    /// Returns the identity of a message between nodes. A Raft message has the kind of its
+    /// [counterpart](RaftKind::counterpart).
     pub fn of_message(message: &Message) -> Self {
+        Label::of(message).subject
+    }
+
+    fn of_plain(message: &Message) -> Self {
         match message {
             Message::Heartbeat(beat) => {
                 let view = beat.boot.incarnation.get();
@@ -267,8 +289,15 @@ pub struct DropRule {
 
 impl fmt::Display for DropRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { kind, from, to, attempts, bytes_min, count } = self;
-        f.write_str(kind.map_or("every message", MessageKind::word))?;
+        f.write_str(self.kind.map_or("every message", MessageKind::word))?;
+        self.write_conditions(f)
+    }
+}
+
+impl DropRule {
+    /// Describes all of the rule but its kind.
+    pub(crate) fn write_conditions(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind: _, from, to, attempts, bytes_min, count } = self;
         from.map_or(Ok(()), |from| write!(f, " from {from}"))?;
         to.map_or(Ok(()), |to| write!(f, " to {to}"))?;
         if *bytes_min > 0 {
@@ -306,7 +335,7 @@ pub struct SimNet {
     profiles: Arc<[LinkProfile]>,
     /// One table per sender, so that one sender's traffic does not affect another's.
     attempts: Vec<Arc<[Attempts; ATTEMPT_SLOTS]>>,
-    rules: Vec<(u64, DropRule)>,
+    rules: Vec<(u64, Option<RaftKind>, DropRule)>,
     lost: u64,
     duplicated: u64,
 }
@@ -380,13 +409,18 @@ impl SimNet {
 
     /// Decides what happens to a message sent now.
     pub fn fate(&mut self, now: WorldTime, from: Endpoint, to: Endpoint, subject: Subject) -> Fate {
+        self.fate_of(now, from, to, subject.into())
+    }
+
+    pub(crate) fn fate_of(&mut self, now: WorldTime, from: Endpoint, to: Endpoint, label: Label) -> Fate {
         let index = self.link_index(from, to);
         let (link, profile) = (self.links[index], self.profiles[index]);
-        let (message, attempt) = self.attempt(self.index(from), profile.key, subject);
+        let key = label.raft.map_or(profile.key, |kind| profile.key.and(kind as u64));
+        let (message, attempt) = self.attempt(self.index(from), key, label.subject);
         let mut draw = self.randomness.draw(Purpose::Message, message, &[u64::from(attempt)]);
         let sending = message.wrapping_add(u64::from(attempt));
         let lost = draw.chance(self.model.loss_ppm.saturating_add(link.loss_ppm));
-        if link.cuts > 0 || lost || self.dropped_by_rule(from, to, subject, attempt) {
+        if link.cuts > 0 || lost || self.dropped_by_rule(from, to, label, attempt) {
             self.lost += 1;
             return Fate { arrivals: [None, None], sending };
         }
@@ -438,12 +472,17 @@ impl SimNet {
 
     /// Adds a drop rule under an id that the caller chooses.
     pub fn add_rule(&mut self, name: u64, rule: DropRule) {
-        self.rules.push((name, rule));
+        self.rules.push((name, None, rule));
+    }
+
+    /// Adds a drop rule for one kind of Raft's messages.
+    pub(crate) fn add_raft_rule(&mut self, name: u64, kind: RaftKind, rule: DropRule) {
+        self.rules.push((name, Some(kind), rule));
     }
 
     /// Removes a drop rule.
     pub fn remove_rule(&mut self, name: u64) {
-        self.rules.retain(|(of, _)| *of != name);
+        self.rules.retain(|(of, ..)| *of != name);
     }
 
     /// Ends every fault, including the model's loss and duplication.
@@ -477,9 +516,11 @@ impl SimNet {
         (message, slot.count - 1)
     }
 
-    fn dropped_by_rule(&mut self, from: Endpoint, to: Endpoint, subject: Subject, attempt: u32) -> bool {
-        for (_, rule) in &mut self.rules {
+    fn dropped_by_rule(&mut self, from: Endpoint, to: Endpoint, label: Label, attempt: u32) -> bool {
+        let Label { subject, raft } = label;
+        for (_, raft_kind, rule) in &mut self.rules {
             let hit = rule.kind.is_none_or(|kind| kind == subject.kind)
+                && (raft_kind.is_none() || *raft_kind == raft)
                 && rule.from.is_none_or(|endpoint| endpoint == from)
                 && rule.to.is_none_or(|endpoint| endpoint == to)
                 && subject.bytes >= rule.bytes_min

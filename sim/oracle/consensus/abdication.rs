@@ -1,15 +1,15 @@
 //! Checks that a primary stops claiming its view once it has abdicated (`AbdicateQuiet`, invariant
 //! 23).
 //!
-//! After a replica sends StartViewChange for a later view, its heartbeats must not say that it
+//! After a replica asks for a later view or a pre-vote, its heartbeats must not say that it
 //! leads the old one. Such heartbeats would keep the backups from changing views.
 
 use std::collections::BTreeMap;
 
-use chronon_core::consensus::VsrMessage;
 use chronon_core::node::{Effect, Message};
 use chronon_core::types::{GroupId, NodeId, View};
 
+use crate::oracle::decode::messages::Act;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 
@@ -34,7 +34,7 @@ impl Oracle for AbdicateQuiet {
                         {
                             let what = format!(
                                 "expected the replica to stop claiming view {} after it stepped down \
-                                 by sending StartViewChange, but its heartbeat says that it still \
+                                 and asked for a later one, but its heartbeat says that it still \
                                  leads that view",
                                 said.view
                             );
@@ -42,12 +42,11 @@ impl Oracle for AbdicateQuiet {
                         }
                     }
                 }
-                Effect::Send {
-                    message: Message::Group { group, body: VsrMessage::StartViewChange { view, .. } },
-                    ..
-                } => {
+                Effect::Send { message: Message::Group { group, body }, .. }
+                    if let Act::Suspected { view } = Act::of(body) =>
+                {
                     if let Some((led, is_given_up)) = self.led.get_mut(&(*node, *group)) {
-                        *is_given_up |= *view > *led;
+                        *is_given_up |= view > *led;
                     }
                 }
                 _ => {}

@@ -8,12 +8,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use chronon_core::consensus::VsrMessage;
 use chronon_core::node::{AdminOp, AdminRequest, Effect, Input, Message};
 use chronon_core::types::{
-    Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, View,
+    Entry, GroupId, GroupInit, Hash, Membership, MembershipChange, Nanos, NodeId, Now, Op, Protocol,
+    Protocols, View,
 };
 
+use crate::oracle::decode::messages::Act;
 use crate::oracle::small_map::SmallMap;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::{MILLISECOND, WorldTime};
@@ -38,6 +39,9 @@ pub struct ClusterTime {
     stamps: BTreeMap<(GroupId, Hash), u64>,
     /// The timestamp of the last committed entry.
     committed: SmallMap<GroupId, u64>,
+    protocols: Protocols,
+    /// The last op of each replica before the current step.
+    heads: BTreeMap<(NodeId, GroupId), Op>,
     monotone: u64,
     bounded: u64,
 }
@@ -137,17 +141,22 @@ impl Oracle for ClusterTime {
                     found.push(Violation::new("TimeMonotone", what).of(*group));
                 }
             }
-            Observed::Step { node, effects, .. } => {
+            Observed::Step { node, effects, changed, .. } => {
                 for effect in *effects {
                     if let Effect::Send { message: Message::Group { group, body }, .. } = effect
-                        && let VsrMessage::Prepare { entry, .. } = body
+                        && let Act::Proposed { entries, .. } = Act::of(body)
                     {
-                        self.judge(at, (*node, *group), entry, found);
+                        entries.iter().for_each(|entry| self.judge(at, (*node, *group), entry, found));
                     }
                 }
+                self.heads.extend(changed.iter().map(|status| ((*node, status.group), status.head)));
             }
             _ => {}
         }
+    }
+
+    fn observe_protocols(&mut self, protocols: &Protocols) {
+        self.protocols = protocols.clone();
     }
 
     fn wants(&self, kind: Kind) -> bool {
@@ -179,7 +188,7 @@ impl ClusterTime {
         offsets.forget(oldest);
     }
 
-    /// Checks an entry the first time that it is sent, which is right after its creation.
+    /// Checks an entry the first time that it is sent.
     fn judge(
         &mut self,
         at: WorldTime,
@@ -205,12 +214,21 @@ impl ClusterTime {
                 found.push(report("TimeMonotone", what));
             }
         }
+        // A Raft leader may send an entry long after its creation, when the clocks have moved on.
+        let is_old = self.heads.get(&(node, group)).is_some_and(|head| entry.op() <= *head);
+        if is_old && self.protocols.of(group) == Protocol::Raft {
+            return;
+        }
         self.bounded += 1;
         let Some(voters) = self.voters(group, header.view()) else { return };
         let shown = stamp as i64 - at.as_nanos() as i64;
         // A sole voter sends no entries, so the previous timestamp may be unknown.
         let below = if entry.op().get() == 1 { Some(0) } else { parent };
         let follows = below.is_none_or(|below| stamp == below + 1);
+        // Raft's no-op does not wait for a clock quorum.
+        if follows && header.is_noop() {
+            return;
+        }
         let late = self.clocks_within(voters, node, |offset, off| offset + off >= shown);
         let early = self.clocks_within(voters, node, |offset, off| offset - off <= shown);
         // The survivor of a forced reconfiguration uses only its own clock.

@@ -10,23 +10,27 @@
 //! | `sessions` | commits, replies | a command is applied at one op |
 //! | `view_change_quorum` | messages, statuses | a quorum asked for every view that is entered |
 //! | `acks` | messages, statuses | a commit uses acknowledgements from its own view |
+//! | `raft` | messages, statuses, `shadow` | Raft's rules for votes, commits and truncation |
 //! | `linearizability` | client operations | some sequential order explains every reply |
 
 use std::collections::BTreeMap;
 
 use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::node::{
     AdminOp, AdminRequest, Answer, Effect, GroupStatus, Input, Message, NodeStatus, Phase, Role,
 };
 use chronon_core::types::{
-    CommitIndex, EntryKind, GroupId, Hash, Membership, MembershipChange, NodeId, View,
+    CommitIndex, GroupId, Hash, Membership, MembershipChange, NodeId, Protocol, Protocols, View,
 };
 
 use super::acks::Acks;
+use super::raft::{RaftModel, Trigger};
 use super::replication_claims::{self as claims, SentMessages};
 use super::replication_commits::{Group, NewCommit};
 use super::view_change_quorum::ViewChangeRequests;
-use crate::oracle::decode::journal::{self, Payload, Record, RecordKind, VerifiedEntries};
+use crate::oracle::decode::journal::{self, Record, RecordKind, VerifiedEntries};
+use crate::oracle::decode::messages::Act;
 use crate::oracle::kernel::digests::Digests;
 use crate::oracle::kernel::sessions::Sessions;
 use crate::oracle::linearizability::History;
@@ -38,10 +42,13 @@ use crate::time::WorldTime;
 /// Oracle that checks replication, client sessions and linearizability.
 #[derive(Clone, Debug, Default)]
 pub struct Replication {
+    protocols: Protocols,
     disks: SmallMap<NodeId, DiskShadow>,
     groups: SmallMap<GroupId, GroupModel>,
     /// True for each node whose current process has not reported its replicas yet.
     starting: SmallMap<NodeId, bool>,
+    /// The input of the current step.
+    trigger: Trigger,
     verified: VerifiedEntries,
     broken: Vec<Broken>,
     ordinal_wins: u64,
@@ -59,6 +66,8 @@ struct GroupModel {
     sessions: Sessions,
     requests: ViewChangeRequests,
     acks: Acks,
+    /// `None` under VSR.
+    raft: Option<RaftModel>,
     /// The op of the entry that added each member that joined after bootstrap.
     members_since: BTreeMap<NodeId, u64>,
     history: Option<History>,
@@ -86,7 +95,15 @@ impl Replication {
         }
         for effect in effects {
             match effect {
-                Effect::Send { message: Message::Group { group, body }, .. } => self.sent(node, *group, body),
+                Effect::Send { message: Message::Group { group, body }, to } => match RaftMessage::open(body) {
+Some(message) => self.sent_raft((node, *to), *group, &message),
+None => self.sent(node, *group, body),
+},
+Effect::Execute { group, .. } => {
+let raft = self.groups.get(*group).and_then(|model| model.raft.as_ref());
+let judged = raft.map_or(Ok(()), |raft| raft.check_serves(node, "started a side effect"));
+self.broken.extend(judged.err().map(|broken| broken.of(*group)));
+}
                 Effect::Send { message: Message::Heartbeat(beat), .. } => {
                     for beat in claims::led(beat) {
                         let durable = self.disks.get(node).and_then(|disk| disk.log(beat.group));
@@ -114,7 +131,6 @@ impl Replication {
                 // Queries are checked when the reader receives the result.
                 | Effect::Answer { .. }
                 // The same goes for side effects.
-                | Effect::Execute { .. }
                 | Effect::Worked { .. }
                 | Effect::Found { .. }
                 | Effect::Meet { .. }
@@ -129,12 +145,16 @@ impl Replication {
         }
     }
 
-    /// Records that a message from `from` reached a node.
-    fn heard(&mut self, from: NodeId, group: GroupId, message: &VsrMessage) {
+    /// Records that a message from `from` reached `node`.
+    fn heard(&mut self, node: NodeId, from: NodeId, group: GroupId, message: &VsrMessage) {
         let Some(model) = self.groups.get_mut(group) else { return };
-        match message {
-            VsrMessage::DoViewChange(message) => model.group.leave(from, message.view.get()),
-            VsrMessage::PrepareOk { view, to, .. } => model.acks.hear(from, view.get(), to.get()),
+        if let Some(raft) = &mut model.raft {
+            let disk = self.disks.get(node).and_then(|disk| disk.log(group));
+            self.trigger = raft.receive((from, node), message, &model.group, disk);
+        }
+        match Act::of(message) {
+            Act::Voted { view } => model.group.leave(from, view.get()),
+            Act::Acknowledged { view, op } => model.acks.hear(from, view.get(), op.get()),
             _ => {}
         }
     }
@@ -152,7 +172,13 @@ impl Replication {
             self.disks.get(node).and_then(|disk| disk.log(id)).map_or(0, |log| log.durable_state().view);
         self.raise(node, id, (led, commit), None);
         let Some(model) = self.groups.get_mut(id) else { return };
-        let judged = model.requests.hand_over(node, view.get()).and_then(|to| {
+        let target = model.requests.hand_over(node, view.get());
+        self.check_target(id, target, view, head);
+    }
+
+    /// Checks that the target of a leadership transfer holds the log up to `head`.
+    fn check_target(&mut self, id: GroupId, target: Result<NodeId, Broken>, view: View, head: u64) {
+        let judged = target.and_then(|to| {
             self.handed_over_whole += 1;
             let has_all =
                 self.disks.get(to).and_then(|disk| disk.log(id)).is_some_and(|log| log.reaches(head));
@@ -193,7 +219,15 @@ impl Replication {
             // The first view of an epoch needs none either: a replica enters it as soon as it
             // learns that the previous epoch has ended.
             let entered = status.log_view.epoch() > View::new(hard_state.view).epoch();
-            if status.view.get() < hard_state.view || !(as_promised || moved_on || entered) {
+            // A Raft replica takes the term of its last entry, if that is later. One that had to wait for
+            // a snapshot also follows the leader that its node has heard meanwhile.
+            let adopted = self.groups.get(status.group).is_some_and(|GroupModel { raft, group, .. }| {
+                let end = raft.as_ref().and_then(|raft| raft.log_end(status, group, disk.log(status.group)));
+                let follows = matches!(status.role, Role::Backup | Role::Learner);
+                end.is_some_and(|(term, _)| term == status.view)
+                    || follows && group.was_led(status.view.get())
+            });
+            if status.view.get() < hard_state.view || !(as_promised || moved_on || entered || adopted) {
                 let what = format!(
                     "expected the node to boot from its newest durable hard state (view and log view), \
                      but it booted in view {} with log view {}, and its disk holds {hard_state}",
@@ -209,10 +243,16 @@ impl Replication {
         self.log_view += 1;
         let committed = |op| model.group.committed(op);
         self.disks.or_default(node).save(status.group, status.saved.get(), committed);
-        if model.group.is_lone(status.view.get()) {
-            model.requests.enter_as_survivor(status.view.get());
-        }
-        let judged = model.requests.show(node, status.view.get());
+        let judged = if let Some(raft) = &mut model.raft {
+            model.said.or_default(node).withdraw_above(status.head.get());
+            let disk = self.disks.get(node).and_then(|disk| disk.log(status.group));
+            raft.show(node, status, self.trigger, &mut model.group, disk)
+        } else {
+            if model.group.is_lone(status.view.get()) {
+                model.requests.enter_as_survivor(status.view.get());
+            }
+            model.requests.show(node, status.view.get())
+        };
         self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
         let normal = status.role != Role::ViewChange;
         if status.log_view > status.view || (normal && status.log_view != status.view) {
@@ -286,6 +326,11 @@ impl Replication {
     fn epoch(&mut self, node: NodeId, group: GroupId, membership: &Membership, led: Option<View>) {
         let at = membership.at.get();
         self.check_new_voters(group, membership);
+        if let Some(GroupModel { raft: Some(raft), group: log, .. }) = self.groups.get_mut(group) {
+            let disk = self.disks.get(node).and_then(|disk| disk.log(group));
+            let judged = raft.enter(membership, led.map(|term| (node, term)), log, disk);
+            self.broken.extend(judged.err().map(|broken| broken.of(group)));
+        }
         match led {
             Some(view) => self.raise(node, group, (view.get(), at), Some(&membership.voters)),
             None => {
@@ -342,6 +387,22 @@ impl Replication {
         self.broken.extend(judged.err().map(|broken| broken.of(group)));
     }
 
+    fn sent_raft(&mut self, (node, to): (NodeId, NodeId), id: GroupId, message: &RaftMessage) {
+        let Some(GroupModel { raft: Some(raft), group, said, requests, .. }) = self.groups.get_mut(id) else {
+            let what = "expected only Raft groups to send Raft's messages, but this VSR group sent one";
+            return self.broken.push(Broken::new("Addressed", what.to_owned()).of(id));
+        };
+        let disk = self.disks.get(node).and_then(|disk| disk.log(id));
+        let checked = raft.acknowledged(node);
+        let judged = raft.send((node, to), message, group, disk);
+        let judged = judged.and_then(|()| claims::judge_raft(message, disk, checked, said.or_default(node)));
+        self.broken.extend(judged.err().map(|broken| broken.of(id)));
+        if let RaftMessage::TimeoutNow { term } = message {
+            let (target, head) = (requests.check_transfer(node, to, term.next().get()), raft.head(node));
+            self.check_target(id, target, term.next(), head);
+        }
+    }
+
     fn submitted(&mut self, node: NodeId, op: &chronon_core::engine::DiskOp) {
         let disk = self.disks.or_default(node);
         let Some(flush) = disk.submit(op, &mut self.verified, &mut self.broken) else { return };
@@ -349,6 +410,11 @@ impl Replication {
             if let (RecordKind::Entry(entry), Some(model)) = (&record.kind, self.groups.get_mut(record.group))
             {
                 model.group.see_entry(entry.op, entry.hash, entry.parent, || entry.payload.clone());
+                if let Some(raft) = &mut model.raft {
+                    let judged =
+                        raft.see_entry(View::new(entry.view), entry.op, entry.hash, &mut model.group);
+                    self.broken.extend(judged.err().map(|broken| broken.of(record.group)));
+                }
             }
         }
     }
@@ -396,12 +462,20 @@ impl Replication {
         record: &Record,
     ) -> Option<Broken> {
         let model = groups.get_mut(record.group)?;
+        if let Some(raft) = &mut model.raft {
+            if let Err(broken) = raft.store(node, &record.kind) {
+                return Some(broken.of(record.group));
+            }
+            if let RecordKind::Truncation(above) = record.kind {
+                model.said.or_default(node).withdraw_above(above);
+            }
+        }
         match &record.kind {
             RecordKind::Entry(entry) => model.group.hold(node, entry.op, entry.hash),
             RecordKind::Truncation(above) => {
                 return model.group.cut(node, *above).err().map(|broken| broken.of(record.group));
             }
-            RecordKind::FaultyEntry { .. } | RecordKind::HardState { .. } => {}
+            RecordKind::FaultyEntry { .. } | RecordKind::HardState(_) => {}
         }
         None
     }
@@ -415,13 +489,8 @@ impl GroupModel {
     fn check_message(&mut self, node: NodeId, message: &VsrMessage) -> Result<(), Broken> {
         match message {
             VsrMessage::Prepare { view, commit, entry } => {
-                let header = entry.header();
-                let (op, hash) = (header.op().get(), header.hash());
-                self.group.see_entry(op, hash, header.parent(), || Payload {
-                    is_commands: header.kind() == EntryKind::Commands,
-                    bytes: entry.payload().clone(),
-                });
-                self.group.lead(view.get(), op, hash)?;
+                self.group.see_sent(entry);
+                self.group.lead(view.get(), entry.op().get(), entry.hash())?;
                 self.claims(*commit)
             }
             VsrMessage::StartView { view, commit, headers, .. } => {
@@ -440,6 +509,9 @@ impl GroupModel {
                 let mut told = entries.iter().filter(|entry| commit.covers(entry.op()));
                 told.try_for_each(|entry| self.group.told(entry.op().get(), entry.hash()))
             }
+            VsrMessage::ConfirmView { .. } | VsrMessage::ReadIndex { .. } => {
+                self.raft.as_ref().map_or(Ok(()), |raft| raft.check_serves(node, "served a read"))
+            }
             VsrMessage::StartViewChange { view } => {
                 self.requests.request(node, view.get());
                 Ok(())
@@ -449,9 +521,7 @@ impl GroupModel {
             | VsrMessage::HandOver { .. }
             | VsrMessage::RequestEntries { .. }
             | VsrMessage::RequestReadIndex { .. }
-            | VsrMessage::ConfirmView { .. }
-            | VsrMessage::ViewConfirmed { .. }
-            | VsrMessage::ReadIndex { .. } => Ok(()),
+            | VsrMessage::ViewConfirmed { .. } => Ok(()),
         }
     }
 }
@@ -473,15 +543,27 @@ impl Oracle for Replication {
     fn observe(&mut self, _at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         let node = match seen {
             Observed::Begin { groups, nodes, .. } => {
+                nodes.iter().for_each(|node| self.disks.or_default(*node).protocols = self.protocols.clone());
                 for init in *groups {
+                    let protocol = self.protocols.of(init.group);
+                    let raft = (protocol == Protocol::Raft).then(|| RaftModel::new(init));
                     let (sessions, said) = (Sessions::new(init), SmallMap::default());
                     let (group, history, digests) =
-                        (Group::new(init, nodes), History::new(init), Digests::default());
+                        (Group::new(init, nodes, protocol), History::new(init), Digests::default());
                     let requests = ViewChangeRequests::new(init);
                     let acks = Acks::new(init, nodes);
                     let members_since = BTreeMap::new();
-                    let model =
-                        GroupModel { group, sessions, requests, acks, members_since, history, said, digests };
+                    let model = GroupModel {
+                        group,
+                        sessions,
+                        requests,
+                        acks,
+                        raft,
+                        members_since,
+                        history,
+                        said,
+                        digests,
+                    };
                     self.groups.insert(init.group, model);
                 }
                 return;
@@ -492,6 +574,7 @@ impl Oracle for Replication {
                 for (_, model) in self.groups.iter_mut() {
                     model.group.restart(*node);
                     model.requests.restart(*node);
+                    model.raft.iter_mut().for_each(|raft| raft.restart(*node));
                 }
                 return;
             }
@@ -500,9 +583,18 @@ impl Oracle for Replication {
                 return;
             }
             Observed::Input { node, input, .. } => {
+                let is_heartbeat = matches!(input, Input::Message { message: Message::Heartbeat(_), .. });
+                self.trigger = if is_heartbeat { Trigger::Leader } else { Trigger::Other };
                 match input {
                     Input::Message { from, message: Message::Group { group, body } } => {
-                        self.heard(*from, *group, body);
+                        self.heard(*node, *from, *group, body);
+                    }
+                    Input::Message { message: Message::SnapshotChunk(chunk), .. } => {
+                        if let Some(raft) =
+                            self.groups.get_mut(chunk.group).and_then(|model| model.raft.as_mut())
+                        {
+                            raft.receive_snapshot(*node, chunk.name.op.get());
+                        }
                     }
                     Input::Order { order: AdminRequest { group, deed }, .. } => {
                         let Some(model) = self.groups.get_mut(*group) else { return };
@@ -596,6 +688,10 @@ impl Oracle for Replication {
         }
     }
 
+    fn observe_protocols(&mut self, protocols: &Protocols) {
+        self.protocols = protocols.clone();
+    }
+
     fn observe_kill(&mut self, node: NodeId) {
         self.disks.or_default(node).keeps_cache = true;
     }
@@ -632,6 +728,14 @@ impl Oracle for Replication {
             "LearnerNeverCounts",
             "CaughtUpToVote",
             "HandedOverWhole",
+            "VoteOnce",
+            "VoteDurable",
+            "VoteUpToDate",
+            "ElectedByQuorum",
+            "OwnTermCommit",
+            "CommitWithinMatch",
+            "CutOnlyAtConflict",
+            "PreVoteChangesNothing",
         ]
     }
 
@@ -648,7 +752,8 @@ impl Oracle for Replication {
             counts.add("DurableMonotone", disk.compared.durable_monotone);
             counts.add("NoGap", disk.compared.no_gap);
         }
-        for GroupModel { group, sessions, requests, acks, said, history, .. } in self.groups.values() {
+        for GroupModel { group, sessions, requests, acks, raft, said, history, .. } in self.groups.values() {
+            raft.iter().for_each(|raft| raft.count(counts));
             if let Some(history) = history {
                 counts.add("Linearizable", history.compared);
                 counts.add("ReadAsOf", history.read_as_of);

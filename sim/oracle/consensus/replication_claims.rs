@@ -2,6 +2,7 @@
 //! `SendImpliesDurable` (invariant 9), `ViewChangeStable` (invariant 16) and `NoStraddle`
 //! (invariant 17).
 
+use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::consensus::{DoViewChange, VsrMessage};
 use chronon_core::node::{GroupBeat, Heartbeat};
 use chronon_core::types::Hash;
@@ -91,6 +92,29 @@ pub(in crate::oracle) fn judge(
     }
 }
 
+/// Checks that the term and the entries that a Raft message claims are durable. An acknowledgement
+/// covers the whole log, of which the ops up to `checked` are skipped.
+pub(in crate::oracle) fn judge_raft(
+    message: &RaftMessage,
+    durable: Option<&DurableLog>,
+    checked: u64,
+    sent: &mut SentMessages,
+) -> Result<(), Broken> {
+    let (durable_state, term) =
+        (durable.map(DurableLog::durable_state).unwrap_or_default(), message.term().get());
+    sent.compared.send_implies_durable += 1;
+    match message {
+        RaftMessage::PreVoteReply { granted, .. } if *granted || term <= durable_state.view => Ok(()),
+        RaftMessage::PreVote { .. } => leads(durable_state, term.saturating_sub(1), "PreVote"),
+        RaftMessage::AppendAccepted { op, hash, .. } => {
+            leads(durable_state, term, "AppendAccepted")?;
+            sent.acknowledge(term, op.get());
+            holds(durable, op.get().min(checked + 1), op.get(), *hash, &mut sent.compared)
+        }
+        _ => leads(durable_state, term, "a Raft message"),
+    }
+}
+
 /// Checks the part of a heartbeat that describes one group.
 pub(in crate::oracle) fn check_heartbeat(
     beat: &GroupBeat,
@@ -146,7 +170,7 @@ fn holds(
         let entry = durable.and_then(|log| log.entry(op)).filter(|entry| entry.hash == wanted);
         let Some(entry) = entry else {
             let what = format!(
-                "expected ops {from} to {to} to be durable before their PrepareOk, but op {op} \
+                "expected ops {from} to {to} to be durable before their acknowledgement, but op {op} \
                  ({wanted:?}) is not"
             );
             return Err(Broken::new("SendImpliesDurable", what));
@@ -155,7 +179,7 @@ fn holds(
             compared.faulty_silent += 1;
             if entry.is_faulty() {
                 let what = format!(
-                    "expected ops {from} to {to} to be intact before their PrepareOk, but op {op} is \
+                    "expected ops {from} to {to} to be intact before their acknowledgement, but op {op} is \
                      corrupt and has not been repaired"
                 );
                 return Err(Broken::new("FaultySilent", what));
@@ -238,6 +262,11 @@ impl SentMessages {
     fn acknowledge(&mut self, view: u64, to: u64) {
         let (before, highest) = self.acknowledged;
         self.acknowledged = if view > before { (view, to) } else { (view, highest.max(to)) };
+    }
+
+    /// Records that a Raft replica dropped the entries after `op`, which a later term has replaced.
+    pub(in crate::oracle) fn withdraw_above(&mut self, op: u64) {
+        self.acknowledged.1 = self.acknowledged.1.min(op);
     }
 
     /// Checks that a booted process, whose log ends at `head`, still holds every op that it

@@ -4,11 +4,11 @@
 //!
 //! An op counts as committed when a primary first reports it so. The committed entry is the one
 //! that this primary sent in its view. A sole voter sends nothing, so its entry is taken from its
-//! disk.
+//! disk. A Raft leader's log is the hash chain below the entries of its term.
 
 use std::collections::BTreeMap;
 
-use chronon_core::types::{EntryHeader, GroupInit, Hash, NodeId, View};
+use chronon_core::types::{Entry, EntryHeader, EntryKind, GroupInit, Hash, NodeId, Protocol, View};
 
 use super::acks::VIEWS_KEPT;
 use crate::oracle::decode::journal::Payload;
@@ -34,6 +34,8 @@ pub(in crate::oracle) struct Group {
     entered: u64,
     /// The voter that continues alone after a forced reconfiguration. See [`Group::is_lone`].
     survivor: Option<NodeId>,
+    /// Under Raft, the leader of each term. Under VSR the view determines it.
+    leaders: Option<BTreeMap<u64, NodeId>>,
     pub compared: Compared,
 }
 
@@ -111,11 +113,11 @@ pub(in crate::oracle) struct NewCommit {
 }
 
 impl Group {
-    pub(in crate::oracle) fn new(init: &GroupInit, nodes: &[NodeId]) -> Self {
+    pub(in crate::oracle) fn new(init: &GroupInit, nodes: &[NodeId], protocol: Protocol) -> Self {
         Self {
             nodes: nodes.to_vec(),
             voters: places(nodes, &init.voters),
-            genesis: init.genesis().hash(),
+            genesis: init.genesis_under(protocol).hash(),
             committed: Vec::new(),
             seen: BTreeMap::new(),
             logs: BTreeMap::new(),
@@ -124,6 +126,7 @@ impl Group {
             started: 1 + u64::from(init.group.get()) % init.voters.len() as u64,
             entered: 0,
             survivor: None,
+            leaders: (protocol == Protocol::Raft).then(BTreeMap::new),
             compared: Compared::default(),
         }
     }
@@ -178,9 +181,49 @@ impl Group {
     /// Returns true if the primary of `view` is a quorum by itself, because it is the survivor of a
     /// forced reconfiguration of two voters.
     pub(in crate::oracle) fn is_lone(&self, view: u64) -> bool {
+        if let Some(leaders) = &self.leaders {
+            return leaders.get(&view).is_some_and(|leader| self.is_survivor(*leader));
+        }
         let place = View::new(view).in_epoch().saturating_sub(1) % u64::from(self.voters.count());
         let mut voters = self.nodes.iter().filter(|node| self.votes(**node));
         self.survivor.is_some() && voters.nth(place as usize).copied() == self.survivor
+    }
+
+    /// Returns true if an operator has told `node` to continue without the other of two voters.
+    pub(in crate::oracle) fn is_survivor(&self, node: NodeId) -> bool {
+        self.survivor == Some(node)
+    }
+
+    /// Returns true if some node has led the Raft term.
+    pub(in crate::oracle) fn was_led(&self, term: u64) -> bool {
+        self.leaders.as_ref().is_some_and(|leaders| leaders.contains_key(&term))
+    }
+
+    /// Records and checks that `node` starts to lead a Raft term.
+    pub(in crate::oracle) fn elect(&mut self, node: NodeId, term: u64) -> Result<(), Broken> {
+        self.leaders.get_or_insert_default().insert(term, node);
+        self.intersect(node, term)
+    }
+
+    /// Records that the Raft leader of `term` created an entry. Checks that the chain below it holds
+    /// everything that was committed in earlier terms.
+    pub(in crate::oracle) fn create(&mut self, term: u64, mut op: u64, mut hash: Hash) -> Result<(), Broken> {
+        while op > self.commit() {
+            let is_known = self.logs.entry(term).or_default().insert(op, hash) == Some(hash);
+            let Some(seen) = self.seen.get(&(op, hash)).filter(|_| !is_known) else { return Ok(()) };
+            (op, hash) = (op - 1, seen.parent);
+        }
+        self.compared.leader_complete += 1;
+        let Some(lost) = self.at(op).filter(|committed| committed.view <= term && committed.hash != hash)
+        else {
+            return Ok(());
+        };
+        let what = format!(
+            "expected the leader of term {term} to hold the committed entry {:?} at op {op}, but its log \
+             has {hash:?} there",
+            lost.hash
+        );
+        Err(Broken::new("LeaderComplete", what))
     }
 
     /// Switches to the voters of a new epoch, whose first view starts without a view change.
@@ -206,6 +249,15 @@ impl Group {
                 holders: Voters::default(),
             });
         }
+    }
+
+    /// Records an entry that a primary sends.
+    pub(in crate::oracle) fn see_sent(&mut self, entry: &Entry) {
+        let header = entry.header();
+        self.see_entry(header.op().get(), header.hash(), header.parent(), || Payload {
+            is_commands: header.kind() == EntryKind::Commands,
+            bytes: entry.payload().clone(),
+        });
     }
 
     /// Records that `node` holds the entry durably.
@@ -285,7 +337,7 @@ impl Group {
         Err(Broken::new("CommittedOnQuorum", what))
     }
 
-    /// Records that a DoViewChange from `from` reached the primary of `view`.
+    /// Records that a DoViewChange or a vote of `from` for `view` reached its receiver.
     pub(in crate::oracle) fn leave(&mut self, from: NodeId, view: u64) {
         if let Some(place) = self.place(from) {
             self.left.entry(view).or_default().add(place);

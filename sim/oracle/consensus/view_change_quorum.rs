@@ -72,8 +72,18 @@ impl ViewChangeRequests {
     pub(in crate::oracle) fn hand_over(&mut self, node: NodeId, view: u64) -> Result<NodeId, Broken> {
         let place = View::new(view).in_epoch().saturating_sub(1) % self.requested.len() as u64;
         let to = self.requested.keys().copied().nth(place as usize).unwrap_or(node);
-        self.compared += 1;
         self.handed_over.insert(view);
+        self.check_transfer(node, to, view)
+    }
+
+    /// Checks that the leadership transfer from `node` to `to` was requested. Returns `to`.
+    pub(in crate::oracle) fn check_transfer(
+        &mut self,
+        node: NodeId,
+        to: NodeId,
+        view: u64,
+    ) -> Result<NodeId, Broken> {
+        self.compared += 1;
         if self.asked.get(&node) == Some(&to) || to != node && self.leaving.contains(&node) {
             return Ok(to);
         }

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronon_core::engine::FileId;
-use chronon_core::types::{GroupId, Hash, Op};
+use chronon_core::types::{GroupId, Hash, NodeId, Op, Protocol};
 
 use crate::env::disk::DiskImage;
 use crate::oracle::decode::fields::Fields;
@@ -52,16 +52,15 @@ pub(crate) enum RecordKind {
     },
     /// Removes every entry after this op from the log.
     Truncation(u64),
-    /// A hard state: the view, the log view, and the highest op then known to be committed.
-    HardState {
-        hard_state: HardState,
-        commit: u64,
-    },
+    /// A hard state, whose layout depends on the protocol: see [`hard_state`].
+    HardState(Bytes),
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct EntryRecord {
     pub op: u64,
+    /// The view in which the entry was created.
+    pub view: u64,
     pub hash: Hash,
     pub parent: Hash,
     pub payload: Payload,
@@ -244,9 +243,7 @@ fn read_line(
             if before.iter().any(|record| record.ordinal == ordinal) {
                 return Ok((None, line));
             }
-            let state = Fields(bytes);
-            let hard_state = HardState { view: state.u64(0)?, log_view: state.u64(8)? };
-            (RecordKind::HardState { hard_state, commit: state.u64(16)? }, line)
+            (RecordKind::HardState(data.slice_ref(bytes)), line)
         }
         4 => {
             let header = data.get(rest..rest + ENTRY_HEADER);
@@ -263,6 +260,27 @@ fn read_line(
         other => return Err(format!("the journal record with ordinal {ordinal} has unknown kind {other}")),
     };
     Ok((Some(Record { group, ordinal, kind }), line))
+}
+
+/// Decodes a hard state. Also returns Raft's vote, and the highest op then known to be committed.
+///
+/// # Errors
+/// A description of how the bytes violate the layout.
+pub(crate) fn hard_state(
+    bytes: &[u8],
+    protocol: Protocol,
+) -> Result<(HardState, Option<NodeId>, u64), String> {
+    let state = Fields(bytes);
+    let view = state.u64(0)?;
+    if protocol == Protocol::Vsr {
+        return Ok((HardState { view, log_view: state.u64(8)? }, None, state.u64(16)?));
+    }
+    let (vote, commit) = match state.array(8)? {
+        [0] => (None, state.u64(9)?),
+        [1] => (Some(NodeId::new(state.u64(9)?)), state.u64(17)?),
+        [tag] => return Err(format!("its vote has the unknown tag {tag}")),
+    };
+    Ok((HardState { view, log_view: view }, vote, commit))
 }
 
 /// Decodes an entry, whose 176-byte header is in the directory and whose payload is in the body.
@@ -295,7 +313,7 @@ fn read_entry(
         *known = VerifiedEntry { header: data.slice(at..at + ENTRY_HEADER), payload: payload.clone() };
     }
     let payload = Payload { is_commands, bytes: payload };
-    Ok(EntryRecord { op, hash, parent, payload, at: at_in_flush })
+    Ok(EntryRecord { op, view: header.u64(128)?, hash, parent, payload, at: at_in_flush })
 }
 
 /// A flush found on a disk. Only its header has been decoded.

@@ -1,5 +1,7 @@
-//! Decoders of the on-disk formats. They share no code with the engine that they check.
+//! Decoders of the on-disk formats, which share no code with the engine that they check, and a
+//! reading of consensus messages.
 
 pub(crate) mod archive;
 pub(crate) mod fields;
 pub(crate) mod journal;
+pub(crate) mod messages;

@@ -14,6 +14,7 @@ use chronon_core::node::{
 use chronon_core::types::{ClientId, Entry, EntryKind, GroupId, NodeId, Op, RequestNumber};
 
 use crate::oracle::decode::journal;
+use crate::oracle::decode::messages::Act;
 use crate::oracle::small_map::SmallMap;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
@@ -372,10 +373,10 @@ impl Admission {
     }
 
     fn check_pipeline(&self, message: &VsrMessage) -> Result<(), Violation> {
-        let VsrMessage::Prepare { view, commit, entry } = message else { return Ok(()) };
-        let (ahead, most) = (entry.op().above(commit.op_or_genesis()), self.limits.pipeline_entries_max);
-        // A new view may start with a longer tail.
-        if ahead <= u64::from(most) || entry.header().view() != *view {
+        let Act::Proposed { view, commit, entries: [.., entry] } = Act::of(message) else { return Ok(()) };
+        let (ahead, most) = (entry.op().above(commit), self.limits.pipeline_entries_max);
+        // A new view may start with a longer tail, which includes Raft's no-op.
+        if ahead <= u64::from(most) || entry.header().view() != view || entry.header().is_noop() {
             return Ok(());
         }
         let what =

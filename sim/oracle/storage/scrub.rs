@@ -88,7 +88,7 @@ impl Disk {
                         RecordKind::Entry(entry) => corrupt.op == entry.op,
                         RecordKind::FaultyEntry { op, .. } => corrupt.op == *op,
                         RecordKind::Truncation(above) => corrupt.op > *above,
-                        RecordKind::HardState { .. } => false,
+                        RecordKind::HardState(_) => false,
                     };
                     self.corrupt.retain(|corrupt| {
                         let is_gone = corrupt.group == record.group && is_gone(corrupt);

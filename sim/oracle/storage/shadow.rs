@@ -19,7 +19,7 @@ use std::panic::Location;
 
 use bytes::Bytes;
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, DiskOutcome, FileId};
-use chronon_core::types::{GroupId, Hash};
+use chronon_core::types::{GroupId, Hash, NodeId, Protocols};
 
 use crate::env::disk::DiskImage;
 use crate::oracle::decode::journal::{
@@ -73,6 +73,7 @@ pub(in crate::oracle) struct DiskShadow {
     logs: SmallMap<GroupId, DurableLog>,
     /// True if the next crash ends only the process.
     pub keeps_cache: bool,
+    pub protocols: Protocols,
     pub compared: Compared,
 }
 
@@ -98,6 +99,8 @@ struct Pending {
 pub(in crate::oracle) struct DurableLog {
     /// The latest hard state, if any was written.
     pub hard_state: Option<HardState>,
+    /// Raft's vote in that hard state.
+    pub vote: Option<NodeId>,
     /// Indexed by op, starting at op 1.
     entries: Vec<Option<Durable>>,
     /// No op up to this one is missing.
@@ -519,10 +522,19 @@ impl DiskShadow {
                 // A truncation that was in flight when a peer's snapshot was installed does not
                 // remove the ops that the snapshot covers.
                 RecordKind::Truncation(above) => log.cut_above((*above).max(log.saved)),
-                RecordKind::HardState { hard_state, commit } => {
+                RecordKind::HardState(bytes) => {
+                    let (hard_state, vote, commit) =
+                        match journal::hard_state(bytes, self.protocols.of(record.group)) {
+                            Ok(decoded) => decoded,
+                            Err(what) => {
+                                let what = format!("expected a valid hard state, but {what}");
+                                broken.push(Broken::new("FlushPrefix", what).of(record.group));
+                                continue;
+                            }
+                        };
                     self.compared.durable_monotone += 1;
                     self.compared.no_gap += 1;
-                    if let Some(gap) = log.first_gap_to(*commit) {
+                    if let Some(gap) = log.first_gap_to(commit) {
                         let what = format!(
                             "expected all ops up to commit {commit} to be durable before the node \
                              stores that commit number with {hard_state}, but op {gap} is missing"
@@ -544,7 +556,7 @@ impl DiskShadow {
                         );
                         broken.push(Broken::new("LogView", what).of(record.group));
                     }
-                    log.hard_state = Some(*hard_state);
+                    (log.hard_state, log.vote) = (Some(hard_state), vote);
                 }
             }
             became(record);

@@ -1,7 +1,7 @@
 //! Tests of the checks on committed entries: quorums, truncation and later views.
 
 use bytes::Bytes;
-use chronon_core::types::{Entry, EntryHeader, NodeId};
+use chronon_core::types::{Entry, EntryHeader, NodeId, Protocol};
 
 use super::fixtures::{chain, init, name};
 use crate::oracle::consensus::replication_commits::Group;
@@ -11,7 +11,7 @@ use crate::oracle::decode::journal::Payload;
 fn committed() -> (Group, Vec<Entry>) {
     let init = init(3);
     let entries = chain(&init, 2, 1);
-    let mut group = Group::new(&init, &init.voters);
+    let mut group = Group::new(&init, &init.voters, Protocol::Vsr);
     for entry in &entries {
         let (op, hash, parent) = (entry.op().get(), entry.hash(), entry.header().parent());
         group.see_entry(op, hash, parent, || Payload { is_commands: false, bytes: Bytes::new() });

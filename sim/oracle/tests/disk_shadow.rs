@@ -112,7 +112,7 @@ fn a_hard_state_with_a_commit_above_a_missing_entry_is_reported() {
     let group = GroupId::new(0);
     let entry = |op| {
         let payload = Payload { is_commands: false, bytes: Bytes::new() };
-        RecordKind::Entry(EntryRecord { op, hash: Hash::ZERO, parent: Hash::ZERO, payload, at: 0 })
+        RecordKind::Entry(EntryRecord { op, view: 1, hash: Hash::ZERO, parent: Hash::ZERO, payload, at: 0 })
     };
     let hard_state =
         |commit| RecordKind::HardState { hard_state: HardState { view: 1, log_view: 1 }, commit };
@@ -143,7 +143,7 @@ fn a_conflicting_entry_counts_only_above_the_current_snapshot() {
     let fold = |test: &mut TestShadow, op: u64, version: u8| {
         let payload = Payload { is_commands: false, bytes: Bytes::new() };
         let (hash, parent) = (hash(op, version), hash(op - 1, version));
-        let kind = RecordKind::Entry(EntryRecord { op, hash, parent, payload, at: 0 });
+        let kind = RecordKind::Entry(EntryRecord { op, view: 1, hash, parent, payload, at: 0 });
         let records = vec![Record { group, ordinal: 10 * u64::from(version) + op, kind }];
         test.fold(records);
     };

@@ -19,7 +19,7 @@ fn a_nodes_writes_match_the_documented_layout() {
                     entries += 1;
                     assert_eq!(journal::commands(&entry.payload.bytes).map(|all| all.len()), Some(1));
                 }
-                RecordKind::HardState { .. } => promises += 1,
+                RecordKind::HardState(_) => promises += 1,
                 RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) => {}
             }
         }

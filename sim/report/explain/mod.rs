@@ -11,7 +11,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, Protocol};
 
 use super::fault_text::describe;
 use crate::config::{Setup, WorldConfig};
@@ -197,7 +197,8 @@ pub(crate) fn setup(config: &Setup) -> String {
         .iter()
         .map(|init| {
             let voters: Vec<String> = init.voters.iter().map(ToString::to_string).collect();
-            format!("group {} ({}) on nodes {}", init.group, init.kind, voters.join(", "))
+            let raft = if config.consensus.of(init.group) == Protocol::Raft { ", raft" } else { "" };
+            format!("group {} ({}{raft}) on nodes {}", init.group, init.kind, voters.join(", "))
         })
         .collect();
     let clients: Vec<String> = config.client_ids().iter().map(ToString::to_string).collect();

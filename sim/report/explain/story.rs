@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc;
 
-use chronon_core::node::{Answer, Effect, GroupStatus, Role, Route};
-use chronon_core::types::{GroupId, NodeId, Op};
+use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::node::{Answer, Effect, GroupStatus, Message, Role, Route};
+use chronon_core::types::{GroupId, NodeId, Op, Protocol, Protocols, View};
 
 use crate::env::sink::Verdict;
 use crate::oracle::{Counts, Observed, Oracle, Violation};
@@ -35,11 +36,20 @@ pub(crate) struct Narrator {
     /// For each group, the number of requests acknowledged since its last line, and their highest
     /// op.
     acknowledged: BTreeMap<GroupId, (u64, Op)>,
+    protocols: Protocols,
+    /// The last term in which each replica's vote was reported.
+    voted: BTreeMap<(GroupId, NodeId), View>,
 }
 
 impl Narrator {
     pub(crate) fn new(listener: mpsc::Sender<Told>) -> Self {
-        Self { listener, replicas: BTreeMap::new(), acknowledged: BTreeMap::new() }
+        Self {
+            listener,
+            replicas: BTreeMap::new(),
+            acknowledged: BTreeMap::new(),
+            protocols: Protocols::default(),
+            voted: BTreeMap::new(),
+        }
     }
 
     fn emit(&mut self, at: WorldTime, group: Option<GroupId>, what: String) {
@@ -79,7 +89,7 @@ impl Narrator {
     fn step(&mut self, at: WorldTime, node: NodeId, changed: &[GroupStatus], effects: &[Effect]) {
         for status in changed {
             let before = self.replicas.insert((status.group, node), *status);
-            if let Some(what) = change(node, before.as_ref(), status) {
+            if let Some(what) = change(node, before.as_ref(), status, self.protocols.of(status.group)) {
                 self.emit(at, Some(status.group), what);
             }
         }
@@ -87,24 +97,46 @@ impl Narrator {
             if let Effect::Halt(reason) = effect {
                 self.emit_planned(at, None, format!("node {node} halts: {reason}"));
             }
+            if let Effect::Send { to, message: Message::Group { group, body } } = effect {
+                let (term, does) = match RaftMessage::open(body) {
+                    Some(RaftMessage::RequestVote { term, .. }) => (term, "stands for election".to_owned()),
+                    Some(RaftMessage::VoteReply { term, granted: true }) => {
+                        (term, format!("votes for node {to}"))
+                    }
+                    _ => continue,
+                };
+                if self.voted.insert((*group, node), term) != Some(term) {
+                    let what = format!("node {node} {does} in term {} of group {group}", in_words(term));
+                    self.emit(at, Some(*group), what);
+                }
+            }
         }
     }
 }
 
 /// Describes a change of role or view, or a log truncation.
-fn change(node: NodeId, before: Option<&GroupStatus>, status: &GroupStatus) -> Option<String> {
+fn change(
+    node: NodeId,
+    before: Option<&GroupStatus>,
+    status: &GroupStatus,
+    protocol: Protocol,
+) -> Option<String> {
+    let unit = if protocol == Protocol::Raft { "term" } else { "view" };
     let GroupStatus { group, role, view, head, commit, .. } = status;
     let view = in_words(*view);
     let log = format!("its log ends at op {head}, committed up to op {commit}");
     let moved = before.is_none_or(|before| (before.role, before.view) != (*role, status.view));
     if moved {
         return Some(match role {
-            Role::Primary => format!("node {node} leads view {view} of group {group}; {log}"),
-            Role::Backup => format!("node {node} follows view {view} of group {group}; {log}"),
+            Role::Primary => format!("node {node} leads {unit} {view} of group {group}; {log}"),
+            Role::Backup => format!("node {node} follows {unit} {view} of group {group}; {log}"),
             Role::Learner => {
-                format!("node {node} follows view {view} of group {group} without a vote; {log}")
+                format!("node {node} follows {unit} {view} of group {group} without a vote; {log}")
             }
-            Role::Outside => format!("node {node} is not a member of group {group} in view {view}; {log}"),
+            Role::Outside => format!("node {node} is not a member of group {group} in {unit} {view}; {log}"),
+            Role::ViewChange if protocol == Protocol::Raft => {
+                format!("node {node} knows no leader in term {view} of group {group}; {log}")
+            }
             Role::ViewChange => match before {
                 Some(before) if before.view == status.view => {
                     format!("node {node} stops participating in view {view} of group {group}; {log}")
@@ -192,6 +224,10 @@ impl Oracle for Narrator {
             | Observed::Return { .. }
             | Observed::Repeated { .. } => {}
         }
+    }
+
+    fn observe_protocols(&mut self, protocols: &Protocols) {
+        self.protocols = protocols.clone();
     }
 
     fn invariants(&self) -> &'static [&'static str] {

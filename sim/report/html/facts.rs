@@ -39,7 +39,10 @@ impl Facts<'_> {
         let nodes = config.nodes.iter().map(|node| json!({ "name": format!("node {node}"), "node": true }));
         let clients =
             config.client_ids().into_iter().map(|client| json!({ "name": format!("client {client}") }));
-        let groups = config.groups.iter().map(|init| json!({ "id": init.group.get(), "kind": init.kind }));
+        let groups = config.groups.iter().map(|init| {
+            let consensus = config.consensus.of(init.group).name();
+            json!({ "id": init.group.get(), "kind": init.kind, "consensus": consensus })
+        });
         let story_left_out = self.story.len().saturating_sub(STORY_MAX);
         let story = self.story.iter().skip(story_left_out).map(|Told { at, group, what, .. }| {
             json!({ "at": at.as_nanos(), "group": group.map(GroupId::get), "what": what })

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::raft::RaftMessage;
 use chronon_core::engine::{DiskOp, DiskOpId};
 use chronon_core::node::{Answer, Effect, GroupStatus, Input, Message, NodeStatus, Route};
 use chronon_core::types::{EntryHeader, GroupId, Hash, NodeId, Op};
@@ -13,7 +14,7 @@ use super::bands::{BandKind, Bands};
 use super::columns::NONE;
 use super::tape::{About, Step, Tape};
 use crate::config::WorldConfig;
-use crate::env::net::{MessageKind, Subject};
+use crate::env::net::{Label, MessageKind, Subject};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 use crate::workload::client::Session;
@@ -192,7 +193,7 @@ impl Record {
         let (word, about, came) = match input {
             Input::Message { from, message } => {
                 let came = self.tape.sending_of((self.lane(*from), lane, said(&text)));
-                (Subject::of_message(message).kind.word(), self.about(message), came)
+                (Label::of(message).word(), self.about(message), came)
             }
             Input::Client { route, request } => {
                 let came = self.tape.sending_of(("ask", route.0, request.command.number.get()));
@@ -235,7 +236,7 @@ impl Record {
                     // A message to an unknown node is a failure that the report must be able to
                     // show.
                     let to = self.nodes.binary_search(to).map_or(NONE, |place| place as u32);
-                    let word = Subject::of_message(message).kind.word();
+                    let word = Label::of(message).word();
                     let about = self.about(message);
                     self.tape.send(to, word, about, (lane, to, said(&text)));
                 }
@@ -261,6 +262,19 @@ impl Record {
             [first, last].map(|header| header.map_or((0, None), named))
         };
         let mut ends = match body {
+            _ if let Some(raft) = RaftMessage::open(body) => match &raft {
+                RaftMessage::AppendEntries { entries, .. } => between(
+                    entries.first().map(|entry| entry.header()),
+                    entries.last().map(|entry| entry.header()),
+                ),
+                RaftMessage::AppendAccepted { op, hash, .. }
+                | RaftMessage::QueryEntry { op, hash, .. }
+                | RaftMessage::EntryAbsent { op, hash, .. } => [(op.get(), Some(*hash)); 2],
+                RaftMessage::AppendRejected { prev_op: op, .. } | RaftMessage::CatchUp { to: op, .. } => {
+                    [unnamed(op); 2]
+                }
+                _ => [(0, None); 2],
+            },
             VsrMessage::Prepare { entry, .. } => [named(entry.header()); 2],
             VsrMessage::PrepareOk { from, to, hash, .. } => [unnamed(from), (to.get(), Some(*hash))],
             VsrMessage::RequestEntries { from, to } => [from, to].map(unnamed),

@@ -53,6 +53,9 @@ impl Trial<'_> {
         };
         let mut command = program.command();
         command.arg("--json").args(words).current_dir(self.tree.copied());
+        if let Some(protocol) = program.consensus.filter(|_| !words.contains(&"--consensus")) {
+            command.args(["--consensus", protocol.name()]);
+        }
         command.stdin(Stdio::null()).stdout(file(&out)?).stderr(file(&log)?);
         let mut hunt = SearchResult { runs: 0, finding: None, out_of_time: false, unjudged: None };
         let status = match Running::start(&mut command)?.wait(self.stop, Some(until)) {

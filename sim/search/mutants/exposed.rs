@@ -32,7 +32,9 @@ impl Trial<'_> {
         let mut finding = finding.clone();
         let mut tried = 0;
         loop {
-            let config = standard::simulation().setup_of_seed(finding.seed);
+            let config = standard::simulation()
+                .with_consensus(Some(program.seed_consensus()))
+                .setup_of_seed(finding.seed);
             // A run that ends without a result proves nothing.
             match self.passes_without(program, fault, &config, until) {
                 Ok(true) => return Ok(Exposed::Shown(finding.seed)),
@@ -66,7 +68,7 @@ impl Trial<'_> {
         }
         let scenario = Scenario::load(&self.tree.copied().join(file), standard::simulation().kinds())
             .map_err(Ended::Failed)?;
-        match self.passes_without(program, fault, &scenario.setup(), until) {
+        match self.passes_without(program, fault, &scenario.setup_under(program.consensus), until) {
             Ok(true) => Ok(Exposed::Shown(finding.seed)),
             Ok(false) | Err(Ended::Failed(_) | Ended::OutOfTime) => Ok(Exposed::NotShown(1)),
             Err(Ended::Stopped) => Err(Ended::Stopped),

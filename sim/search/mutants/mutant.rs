@@ -6,6 +6,7 @@
 //! seen = "A paper or a report."  # the origin of the bug
 //! fault = "power_loss"           # the fault or condition that exposes it, or "none"
 //! what = "An op commits with one durable copy less than a majority."
+//! consensus = "raft"             # optional: the protocol of its runs; seeds default to vsr
 //! seeds = 300                    # optional: overrides the seed budget
 //! scenario = "scenarios/consensus/late-acks.toml" # optional: run instead of a swarm
 //! exhaust = "--nodes 3 --requests 1" # optional: arguments with which `exhaust` finds it
@@ -22,12 +23,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use chronon_core::types::Protocol;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::faults::{faults, result_name, scenario_name};
 use crate::scenario::error::Located;
 use crate::scenario::files::toml_files;
+use crate::search::consensus_text;
 
 /// A deliberate bug, or an equivalent mutant: a harmless change that no oracle may flag.
 #[derive(Clone, Debug)]
@@ -46,6 +49,8 @@ pub struct Mutant {
     pub exhaust: Option<String>,
     /// A scenario that finds it, for bugs that swarms rarely hit. Relative to the source tree.
     pub scenario: Option<String>,
+    /// The protocol of all its runs. With `None`, seeds run VSR and scenarios run as written.
+    pub consensus: Option<Protocol>,
     /// The hash of the mutant's file.
     pub digest: String,
     formerly: Vec<String>,
@@ -69,6 +74,8 @@ struct Shape {
     seeds: Option<Spanned<u64>>,
     exhaust: Option<String>,
     scenario: Option<String>,
+    #[serde(default, with = "consensus_text")]
+    consensus: Option<Protocol>,
     edit: Vec<EditShape>,
 }
 
@@ -136,6 +143,7 @@ impl Mutant {
             seeds: shape.seeds.map(Spanned::into_inner),
             exhaust: shape.exhaust,
             scenario: shape.scenario,
+            consensus: shape.consensus,
             digest: blake3::hash(text.as_bytes()).to_hex().as_str().to_owned(),
             formerly: shape.formerly,
             path: path.to_owned(),

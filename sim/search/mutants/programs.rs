@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
+use chronon_core::types::Protocol;
+
 use super::mutant::Mutant;
 use super::process::Ended;
 use super::schemata::{MUTANT_VARIABLE, Schemata, Texts};
@@ -23,6 +25,8 @@ pub(super) struct Program {
     pub path: PathBuf,
     /// The mutant to activate, if the binary contains several.
     pub chosen: Option<String>,
+    /// See [`Mutant::consensus`].
+    pub consensus: Option<Protocol>,
 }
 
 impl<'a> Programs<'a> {
@@ -69,14 +73,24 @@ impl<'a> Programs<'a> {
             return Ok(Ok(Program {
                 path: self.tree.work().join(SHARED),
                 chosen: Some(mutant.name.clone()),
+                consensus: mutant.consensus,
             }));
         }
         let texts = self.schemata.standalone_texts(&self.tree.copied(), mutant).map_err(Ended::Failed)?;
-        Ok(self.tree.build(&texts, stop)?.map(|path| Program { path, chosen: None }))
+        Ok(self.tree.build(&texts, stop)?.map(|path| Program {
+            path,
+            chosen: None,
+            consensus: mutant.consensus,
+        }))
     }
 }
 
 impl Program {
+    /// Returns the protocol under which seeds run.
+    pub(super) fn seed_consensus(&self) -> Protocol {
+        self.consensus.unwrap_or_default()
+    }
+
     /// Returns a command that runs this binary with its mutant active, and no arguments.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);

@@ -36,6 +36,7 @@ impl Shrinking<'_> {
         let mut command = program.command();
         command.args(["--json", "shrink", &finding.seed.to_string(), "-o"]).arg(scenario);
         command.args(["--for", &format!("{}ms", self.time.as_millis())]);
+        command.args(["--consensus", program.seed_consensus().name()]);
         command.stdin(Stdio::null()).stderr(Stdio::null()).stdout(File::create(&out).map_err(failed)?);
         let status = Running::start(&mut command)?.wait(stop, None)?;
         let said = fs::read(&out).map_err(failed)?;

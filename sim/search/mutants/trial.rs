@@ -155,6 +155,7 @@ impl Trial<'_> {
             File::create(&log).map_err(|error| Ended::Failed(format!("{}: {error}", log.display())))?;
         let mut command = program.command();
         command.args(["--json", "swarm", "--start", &first.to_string(), "--seeds", &count.to_string()]);
+        command.args(["--consensus", program.seed_consensus().name()]);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
         let mut running = Running::start(&mut command)?;
         let lines = lines_of(&mut running)?;
@@ -279,7 +280,7 @@ mod tests {
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("a program");
         let (stop, budget) = (AtomicBool::new(false), Budget { seeds: 1, time });
         Trial { tree: &tree, budget, exhaust: false, shrink: None, stop: &stop }.hunt(
-            &Program { path: program, chosen: None },
+            &Program { path: program, chosen: None, consensus: None },
             seeds,
             Instant::now() + time,
             &|_| {},

@@ -1,8 +1,10 @@
 //! Results of mutation testing, stored as JSON Lines: a header, then one verdict per mutant.
 
+use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 
 use super::mutant::Mutant;
+use crate::search::consensus_text;
 use crate::search::results_file::{LineError, read_json};
 
 /// The first line of a results file. Verdicts are comparable only if their headers are equal.
@@ -22,6 +24,9 @@ pub struct MutantsHeader {
     /// True if the exhaustive crash search was used.
     #[serde(default)]
     pub exhaust: bool,
+    /// The protocol that was selected for all groups, as by `--consensus`.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
+    pub consensus: Option<Protocol>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -33,7 +38,15 @@ enum LineOfMutants {
 impl MutantsHeader {
     /// Creates the header for a tree hash and a budget.
     pub fn new(tree: &str, seeds: u64, time_ns: u64, shrink_ns: Option<u64>, exhaust: bool) -> Self {
-        Self { line: LineOfMutants::Mutants, tree: tree.to_owned(), seeds, time_ns, shrink_ns, exhaust }
+        Self {
+            line: LineOfMutants::Mutants,
+            tree: tree.to_owned(),
+            seeds,
+            time_ns,
+            shrink_ns,
+            exhaust,
+            consensus: None,
+        }
     }
 
     /// Parses the first line of a results file.

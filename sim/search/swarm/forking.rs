@@ -9,10 +9,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use chronon_core::kernel::ChrApplication;
-use chronon_core::types::{Mark, Marks};
 
 use crate::config::Ahead;
-use crate::record::marks::MarkCounts;
+use crate::record::marks::{AnyMark, MarkCounts};
 use crate::run::{Report, Simulation};
 use crate::workload::Workload;
 use crate::world::World;
@@ -58,7 +57,7 @@ impl Forking {
         drop(world);
         {
             let mut so_far = self.lock();
-            report.marks.reached().for_each(|(mark, _)| so_far.runs.hit(mark));
+            so_far.runs.count_run(&report.marks);
             so_far.credit += signed(report.steps * self.percent / (100 - self.percent));
         }
         let Some((_, moment)) = watch.rarest.filter(|_| report.cause.is_none()) else { return report };
@@ -102,8 +101,8 @@ impl<A: ChrApplication, W: Workload<A>> Watch<A, W> {
         }
         self.next = world.steps() + LOOK_STEPS;
         let now = world.marks();
-        let is_new = |mark: &Mark| now.of(*mark) > 0 && self.passed.of(*mark) == 0;
-        let rarest = Mark::ALL.iter().filter(|mark| is_new(mark)).map(|mark| self.known.of(*mark)).min();
+        let is_new = |mark: &AnyMark| now.of_any(*mark) > 0 && self.passed.of_any(*mark) == 0;
+        let rarest = AnyMark::all().filter(is_new).map(|mark| self.known.of_any(mark)).min();
         self.passed = now;
         if let Some(runs) = rarest
             && self.rarest.as_ref().is_none_or(|(known, _)| runs < *known)

@@ -20,6 +20,7 @@ use chronon_core::types::Mark;
 use serde::Deserialize;
 use toml::Spanned;
 
+use crate::record::marks::AnyMark;
 use crate::run::CauseKey;
 use crate::scenario::error::Located;
 
@@ -27,7 +28,7 @@ use crate::scenario::error::Located;
 #[derive(Clone, Default, Eq, PartialEq)]
 pub struct Known {
     failures: Vec<KnownFailure>,
-    marks: Vec<(Mark, String)>,
+    marks: Vec<(AnyMark, String)>,
 }
 
 /// A known failure, identified by kind and site.
@@ -75,11 +76,11 @@ impl Known {
         let File { failure: failures, mark } =
             toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
         let marks = mark.into_iter().map(|MarkShape { text, why }| {
-            let known = Mark::ALL.iter().find(|mark| mark.text() == text.get_ref());
+            let known = AnyMark::named(text.get_ref());
             let what = || {
                 format!("`{}` is not a coverage mark: the `list` command prints all marks", text.get_ref())
             };
-            known.map(|mark| (*mark, why)).ok_or_else(|| Located::at(text.span(), what()))
+            known.map(|mark| (mark, why)).ok_or_else(|| Located::at(text.span(), what()))
         });
         Ok(Self { failures, marks: marks.collect::<Result<_, _>>()? })
     }
@@ -96,11 +97,16 @@ impl Known {
 
     /// Returns true if `mark` is listed as unreachable.
     pub fn excuses(&self, mark: Mark) -> bool {
-        self.marks.iter().any(|(excused, _)| *excused == mark)
+        self.marks().any(|excused| excused == mark)
     }
 
-    /// Returns the marks that are listed as unreachable.
+    /// Returns the marks that are listed as unreachable. Raft's marks are left out.
     pub fn marks(&self) -> impl Iterator<Item = Mark> {
+        self.unreachable().filter_map(AnyMark::plain)
+    }
+
+    /// Returns all marks that are listed as unreachable.
+    pub(super) fn unreachable(&self) -> impl Iterator<Item = AnyMark> {
         self.marks.iter().map(|(mark, _)| *mark)
     }
 }

@@ -3,11 +3,10 @@
 
 use std::fmt::{self, Write};
 
-use chronon_core::types::Mark;
-
 use super::known::{Known, KnownFailure};
 use super::merge::Merged;
 use super::summary::Failures;
+use crate::record::marks::AnyMark;
 use crate::run::{ALL_HELD, CauseKey, NOTHING_COMPARED, gravest};
 use crate::units::plural;
 
@@ -19,9 +18,9 @@ pub struct News<'a> {
     /// Known failures that did not occur.
     gone: Vec<&'a KnownFailure>,
     /// Marks that no run reached and that are not listed as unreachable.
-    missing: Vec<Mark>,
+    missing: Vec<AnyMark>,
     /// Marks that a run reached although they are listed as unreachable.
-    excused_in_vain: Vec<Mark>,
+    excused_in_vain: Vec<AnyMark>,
 }
 
 impl<'a> News<'a> {
@@ -36,9 +35,13 @@ impl<'a> News<'a> {
         }
         let happened = |known: &&KnownFailure| old.iter().any(|(key, ..)| known.is(key));
         let gone = known.failures().iter().filter(|known| !happened(known)).collect();
-        let never: Vec<Mark> = merged.summary.marks().never_reached().collect();
-        let missing = never.iter().copied().filter(|mark| !known.excuses(*mark)).collect();
-        let excused_in_vain = known.marks().filter(|mark| !never.contains(mark)).collect();
+        let never: Vec<AnyMark> = merged.summary.marks().unreached().collect();
+        let missing = never
+            .iter()
+            .copied()
+            .filter(|mark| known.unreachable().all(|excused| excused != *mark))
+            .collect();
+        let excused_in_vain = known.unreachable().filter(|mark| !never.contains(mark)).collect();
         Self { merged, fresh, old, gone, missing, excused_in_vain }
     }
 
@@ -53,7 +56,7 @@ impl<'a> News<'a> {
 
     /// Returns the comparison as a JSON object.
     pub fn to_json(&self) -> serde_json::Value {
-        let texts = |marks: &[Mark]| marks.iter().map(|mark| mark.text()).collect::<Vec<_>>();
+        let texts = |marks: &[AnyMark]| marks.iter().map(|mark| mark.text()).collect::<Vec<_>>();
         serde_json::json!({
             "type": "news",
             "exit": self.exit_code(),

@@ -2,12 +2,14 @@
 
 use std::sync::OnceLock;
 
+use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 
 use crate::oracle::Counts;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::run::{ALL_HELD, Cause, CauseKey, Future, Report};
+use crate::search::consensus_text;
 use crate::search::results_file::{LineError, read_json};
 use crate::units::{as_file, quoted};
 
@@ -22,6 +24,9 @@ pub struct Record {
     pub name: Option<String>,
     /// The seed.
     pub seed: u64,
+    /// The protocol that was selected for all groups, as by `--consensus`.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
+    pub consensus: Option<Protocol>,
     /// The exit status for this run alone.
     pub exit: u8,
     /// The kind of failure: see [`Cause::word`].
@@ -82,6 +87,12 @@ impl Record {
         Self { name: Some(name.to_owned()), deviations, idle_changes, ..Self::new(report, &as_file(file)) }
     }
 
+    /// Notes the protocol that was selected for the run, also in the replay command.
+    #[must_use]
+    pub fn under(self, consensus: Option<Protocol>) -> Self {
+        Self { consensus, replay: self.replay + &consensus_text::option(consensus), ..self }
+    }
+
     fn new(report: &Report, what: &str) -> Self {
         let key = report.cause.as_ref().map(Cause::key);
         let (kind, site) = key.map(|key| (key.kind, key.site)).unzip();
@@ -89,6 +100,7 @@ impl Record {
             line: LineOfRun::Run,
             name: None,
             seed: report.seed,
+            consensus: None,
             exit: report.exit_code(),
             kind,
             site,

@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::{fs, io};
 
+use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 use super::seeds::Seeds;
+use crate::search::consensus_text;
 use crate::search::results_file::{self, LineError, Results, ResultsError, read_json, read_lines};
 use crate::units::Shard;
 
@@ -25,6 +27,9 @@ pub struct Header {
     pub shard: Option<Shard>,
     /// True if each seed ran twice and the runs were compared.
     pub check_determinism: bool,
+    /// The protocol that was selected for all groups, as by `--consensus`.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
+    pub consensus: Option<Protocol>,
     /// The version of the program.
     pub version: String,
     /// The hash of the executable. Another build may run the same seed differently.
@@ -50,7 +55,16 @@ impl Header {
     ) -> io::Result<Self> {
         let program = blake3::hash(&fs::read(std::env::current_exe()?)?).to_hex().as_str().to_owned();
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Ok(Self { line: LineOfSwarm::Swarm, start, seeds, shard, check_determinism, version, program })
+        Ok(Self {
+            line: LineOfSwarm::Swarm,
+            start,
+            seeds,
+            shard,
+            check_determinism,
+            consensus: None,
+            version,
+            program,
+        })
     }
 
     fn read(line: &[u8]) -> Result<Self, LineError> {
@@ -79,7 +93,7 @@ impl Header {
         if self.check_determinism {
             text += " --check-determinism";
         }
-        text
+        text + &consensus_text::option(self.consensus)
     }
 }
 

@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use chronon_core::types::Mark;
-
 use super::record::Record;
 use crate::config::OPERATIONS_MIN;
 use crate::oracle::{Counts, GIVEN_UP};
-use crate::record::marks::MarkTally;
+use crate::record::marks::{AnyMark, MarkTally};
 use crate::record::tally::Tally;
 use crate::run::{CauseKey, NOTHING_COMPARED, gravest, gravity};
 use crate::units::plural;
@@ -244,7 +242,7 @@ impl Summary {
                 plural(invariants, "invariant"),
                 self.listed_shares(SHARES_SHOWN)
             )?;
-            let (all, never) = (Mark::ALL.len(), self.marks.never_reached().count());
+            let (all, never) = (AnyMark::all().len(), self.marks.unreached().count());
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
             self.write_verdict(f)
         })

@@ -10,7 +10,7 @@ use crate::run::Report;
 use crate::search::results_file::ResultsError;
 use crate::standard::simulation;
 use crate::units::Shard;
-use chronon_core::types::{Mark, Marks};
+use chronon_core::types::{Mark, Marks, RaftMark};
 
 /// Builds a fake record in which only the fields that the tests check vary.
 fn record(seed: u64, trace: &str, fails_at: Option<&str>) -> Record {
@@ -261,6 +261,7 @@ fn only_new_failures_and_unreached_marks_fail_a_comparison_with_known_ones() {
     let known = Known::load(&known).expect("a list");
     let mut held = record(1, "aa", None);
     Mark::ALL.iter().for_each(|mark| held.marks.hit(*mark));
+    RaftMark::ALL.iter().for_each(|mark| held.marks.hit_raft(*mark));
     let results = |name: &str, records: &[Record]| {
         let dir = dir.path().join(name);
         write(&dir, &header(Some(records.len() as u64), None), records);

@@ -82,7 +82,7 @@ pub(in crate::world) fn named_flushes(
         let (read, stray) = read.zip(stray).ok_or("the flush cannot be decoded")?;
         if let Some(record) = read.records.iter().find(|record| !is_expendable(record)) {
             return Err(match record.kind {
-                RecordKind::HardState { .. } => {
+                RecordKind::HardState(_) => {
                     "it holds a hard state, which no other node has and could restore"
                 }
                 _ => "too few other voters are sure to keep its entries for a repair",
@@ -321,7 +321,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             RecordKind::Entry(entry) => beyond || is_entry_expendable(record.group, entry),
             RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) => true,
             // A hard state has two copies, in different blocks of the flush.
-            RecordKind::HardState { .. } => beyond || how.leaves_a_block(),
+            RecordKind::HardState(_) => beyond || how.leaves_a_block(),
         };
         let named = named_flushes(machine.disk.durable(), beyond, &machine.rotted, is_expendable);
         // If the budget protects the requested flush, another one is corrupted instead.
@@ -366,9 +366,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let records = flushes.filter_map(|flush| read(flush).ok()?).flat_map(|flush| flush.records);
             let hash = |record: Record| match record.kind {
                 RecordKind::Entry(entry) => Some(entry.hash),
-                RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) | RecordKind::HardState { .. } => {
-                    None
-                }
+                RecordKind::FaultyEntry { .. } | RecordKind::Truncation(_) | RecordKind::HardState(_) => None,
             };
             records.filter_map(hash).collect()
         };

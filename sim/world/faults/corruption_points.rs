@@ -33,9 +33,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut points = Vec::new();
         for how in [Damage::Lost, Damage::Stray, Damage::Block, Damage::Unreadable] {
             // No other node has this hard state. Its two copies are in different blocks.
-            let is_expendable = |record: &Record| {
-                how.leaves_a_block() || !matches!(record.kind, RecordKind::HardState { .. })
-            };
+            let is_expendable =
+                |record: &Record| how.leaves_a_block() || !matches!(record.kind, RecordKind::HardState(_));
             let flushes = named_flushes(disk, false, &BTreeSet::new(), is_expendable);
             let flushes = flushes.into_iter().filter_map(|flush| flush.eligible.ok());
             let copies = (0..2 * COPIES).filter_map(|copy| copy_of_manifest(disk, copy));

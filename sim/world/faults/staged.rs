@@ -11,6 +11,7 @@ use chronon_core::types::{Entry, EntryKind, GroupId, Membership, NodeId};
 
 use crate::env::net::Endpoint;
 use crate::faults::staged::{Moment, Staged, Strike, Target};
+use crate::oracle::decode::messages::Act;
 use crate::record::trace::Entity;
 use crate::time::WorldTime;
 use crate::workload::Workload;
@@ -50,6 +51,7 @@ pub(in crate::world) enum StagedStep {
     Resume(usize),
     Mend(Box<[(Endpoint, Endpoint)]>),
     ReleaseDisk(usize),
+    RemoveRule(u64),
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
@@ -60,14 +62,25 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             StagedStep::Resume(machine) => self.resume(machine),
             StagedStep::Mend(links) => links.iter().for_each(|(from, to)| self.net.mend(*from, *to)),
             StagedStep::ReleaseDisk(machine) => self.release_disk(machine),
+            StagedStep::RemoveRule(name) => self.net.remove_rule(name),
         }
     }
 
     fn arm(&mut self, fault: usize) {
         let what = self.config.staged[fault].what;
         self.trace.note(self.now, Entity::World, "fault", [fault as u64, 1], what);
-        let Staged::Rerun { node, for_ns, after_ns } = what else { return self.staging.armed.push(fault) };
-        self.staging.reruns.push(Recording { node, until: self.now.after(for_ns), after_ns });
+        match what {
+            Staged::Kill { .. } | Staged::Aimed { .. } => return self.staging.armed.push(fault),
+            Staged::Rerun { node, for_ns, after_ns } => {
+                self.staging.reruns.push(Recording { node, until: self.now.after(for_ns), after_ns });
+            }
+            Staged::DropRaft { kind, rule, for_ns } => {
+                // The plan's rules are numbered upward from zero.
+                let name = u64::MAX - fault as u64;
+                self.net.add_raft_rule(name, kind, rule);
+                self.agenda.put(self.now.after(for_ns), Item::Staged(StagedStep::RemoveRule(name)));
+            }
+        }
         self.tally.fault(what.word());
     }
 
@@ -162,13 +175,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Execute { group, .. } => return Some((Moment::SideEffect, *group, actor)),
             _ => return None,
         };
-        let (moment, peer) = match body {
-            VsrMessage::ConfirmView { .. } => (Moment::Read, to),
-            VsrMessage::DoViewChange(_) => (Moment::ViewChange, to),
-            VsrMessage::StartView { .. } => (Moment::ViewStart, to),
-            VsrMessage::HandOver { view } => (Moment::Transfer, self.membership_of(group)?.primary_of(*view)),
-            VsrMessage::Prepare { entry, .. } if entry.header().kind() == EntryKind::Membership => {
-                change_in(entry, self.membership_of(group)?)?
+        let (moment, peer) = match (body, Act::of(body)) {
+            (VsrMessage::ConfirmView { .. }, _) => (Moment::Read, to),
+            (VsrMessage::StartView { .. }, _) => (Moment::ViewStart, to),
+            (VsrMessage::HandOver { view }, _) => {
+                (Moment::Transfer, self.membership_of(group)?.primary_of(*view))
+            }
+            (_, Act::Transferred) => (Moment::Transfer, to),
+            (_, Act::Voted { .. }) => (Moment::ViewChange, to),
+            (_, Act::Proposed { entries: [.., last], .. }) if last.header().is_noop() => {
+                (Moment::ViewStart, to)
+            }
+            (_, Act::Proposed { entries: [.., last], .. })
+                if last.header().kind() == EntryKind::Membership =>
+            {
+                change_in(last, self.membership_of(group)?)?
             }
             _ => return None,
         };

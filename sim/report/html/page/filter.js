@@ -2,12 +2,23 @@
 
 /** Kinds that belong together, and whether they are shown from the start. */
 const FAMILIES = [
-  { name: "log", title: "The log", shown: true, kinds: ["prepare", "prepare-ok", "request-entries", "entries", "covered"] },
+  {
+    name: "log",
+    title: "The log",
+    shown: true,
+    kinds: [
+      "prepare", "prepare-ok", "request-entries", "entries", "covered",
+      "append-entries", "append-accepted", "append-rejected", "catch-up", "query-entry", "entry-absent",
+    ],
+  },
   {
     name: "views",
     title: "View changes",
     shown: true,
-    kinds: ["start-view-change", "do-view-change", "start-view", "hand-over"],
+    kinds: [
+      "start-view-change", "do-view-change", "start-view", "hand-over",
+      "pre-vote", "pre-vote-reply", "request-vote", "vote-reply", "timeout-now",
+    ],
   },
   { name: "clients", title: "Clients", shown: true, kinds: ["asks", "request", "reply", "hears", "gives-up"] },
   { name: "process", title: "Boots, crashes, lost disks", shown: true, kinds: ["start", "crash", "rot", "disk-lost"] },

@@ -144,7 +144,7 @@ class Page {
     const group = document.getElementById("group");
     group.append(
       element("option", { value: 0 }, "all"),
-      ...facts.groups.map(({ id, kind }) => element("option", { value: id }, `${id} (${kind})`)),
+      ...facts.groups.map(({ id, kind, consensus }) => element("option", { value: id }, `${id} (${kind}, ${consensus})`)),
     );
     group.onchange = () => {
       filter.group = Number(group.value);

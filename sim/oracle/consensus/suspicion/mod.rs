@@ -7,11 +7,14 @@
 //!
 //! All times are read from the monotonic clock of the replica in question.
 
+mod raft;
+
 use chronon_core::consensus::VsrMessage;
 use chronon_core::engine::DiskOutcome;
 use chronon_core::node::{Effect, GroupStatus, Heartbeat, Input, Message, Phase, Role, Timeouts};
-use chronon_core::types::{BootId, GroupId, Incarnation, NodeId, Op, View};
+use chronon_core::types::{BootId, GroupId, Incarnation, NodeId, Op, Protocol, Protocols, View};
 
+use crate::oracle::decode::messages::Act;
 use crate::oracle::small_map::SmallMap;
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
@@ -20,11 +23,12 @@ use crate::time::WorldTime;
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle) struct Suspicion {
     timeouts: Timeouts,
+    protocols: Protocols,
     nodes: SmallMap<NodeId, Process>,
     /// The latest boot of each node that any peer has heard of.
     latest: SmallMap<NodeId, Incarnation>,
-    /// The number of voters in each epoch.
-    voters: SmallMap<GroupId, Vec<usize>>,
+    /// The voters of each epoch.
+    voters: SmallMap<GroupId, Vec<Vec<NodeId>>>,
     /// The view that the current step's StartViewChange asks for, if it handles one.
     requested: Option<(GroupId, View)>,
     /// True if the current step handles a timeout.
@@ -41,6 +45,7 @@ struct Process {
     replicas: SmallMap<GroupId, Replica>,
     /// The last StartViewChange for a later view from each peer, with its time of arrival.
     requests: SmallMap<(GroupId, NodeId), (View, u64)>,
+    raft: raft::Evidence,
 }
 
 /// The signs that a process may have waited for its disk. One flush takes several operations, so no
@@ -60,6 +65,10 @@ struct Peer {
     beat: (BootId, u64),
     /// The time of its last message of any kind.
     heard_at: u64,
+    /// The boot of it that this process has announced as recorded, and therefore trusts.
+    recorded: BootId,
+    /// The time of the last heartbeat from that boot.
+    trusted_at: Option<u64>,
 }
 
 /// A replica in one view.
@@ -80,6 +89,8 @@ struct Replica {
     acted_at: u64,
     /// The last time at which it entered the view, committed, or had nothing to commit.
     progressed_at: u64,
+    /// The time for which it has been running as a Raft leader that hears no quorum.
+    isolated_for: u64,
 }
 
 impl Oracle for Suspicion {
@@ -87,10 +98,10 @@ impl Oracle for Suspicion {
         match seen {
             Observed::Begin { groups, timeouts, .. } => {
                 self.timeouts = **timeouts;
-                groups.iter().for_each(|init| self.voters.insert(init.group, vec![init.voters.len()]));
+                groups.iter().for_each(|init| self.voters.insert(init.group, vec![init.voters.clone()]));
             }
             Observed::Epoch { group, membership, .. } => {
-                self.voters.or_default(*group).push(membership.voters.len())
+                self.voters.or_default(*group).push(membership.voters.clone())
             }
             Observed::Start { node, .. } => self.nodes.insert(*node, Process::default()),
             Observed::Input { node, now, input, .. } => {
@@ -99,6 +110,9 @@ impl Oracle for Suspicion {
                 process.now = now.monotonic.as_nanos();
                 process.disk.input(process.now, input, self.timeouts.disk_patience.as_nanos());
                 self.requested = None;
+                if !self.protocols.are_all_vsr() {
+                    process.raft.input(input);
+                }
                 if let Input::Message { from, message } = input {
                     if let Message::Group { group, body: VsrMessage::StartViewChange { view } } = message {
                         self.requested = Some((*group, *view));
@@ -113,11 +127,17 @@ impl Oracle for Suspicion {
                 if !process.is_running {
                     return;
                 }
-                let judged = self.step(*node, effects, changed);
+                let judged = self
+                    .check_raft(*node, effects, changed)
+                    .and_then(|()| self.step(*node, effects, changed));
                 found.extend(judged.err().map(|broken| broken.at(*node)));
             }
             _ => {}
         }
+    }
+
+    fn observe_protocols(&mut self, protocols: &Protocols) {
+        self.protocols = protocols.clone();
     }
 
     fn wants(&self, kind: Kind) -> bool {
@@ -144,14 +164,12 @@ impl Suspicion {
         for effect in effects {
             let Effect::Send { to, message: Message::Group { group, body } } = effect else { continue };
             let Some(replica) = process.replicas.get_mut(*group) else { continue };
-            match body {
+            match Act::of(body) {
                 // A backup asks for nothing until its view is durable, which this shows.
-                VsrMessage::PrepareOk { view, .. }
-                    if replica.follows(*view) && replica.acknowledged.is_none() =>
-                {
+                Act::Acknowledged { view, .. } if replica.follows(view) && replica.acknowledged.is_none() => {
                     (replica.acknowledged, replica.acted_at) = (Some(*to), now);
                 }
-                VsrMessage::StartViewChange { view } if *view > replica.status.view => {
+                Act::Suspected { view } if view > replica.status.view => {
                     replica.acted_at = now;
                     if self.is_timeout {
                         replica.check_view_change_lasted(now, &self.timeouts)?;
@@ -174,6 +192,8 @@ impl Suspicion {
             }
         }
         for status in changed {
+            let is_raft = self.protocols.of(status.group) == Protocol::Raft;
+            let voters = self.voters.or_default(status.group).get(status.view.epoch().get() as usize);
             let earlier = process.replicas.get(status.group);
             let before = earlier.filter(|before| before.status.view == status.view);
             let has_entered = earlier.is_some() && before.is_none();
@@ -183,14 +203,18 @@ impl Suspicion {
                     && earlier.status.view.epoch() == status.view.epoch()
                     && (self.is_timeout || self.requested == Some((status.group, status.view)))
             };
-            if has_entered && earlier.is_some_and(is_by_requests) {
+            if !is_raft && has_entered && earlier.is_some_and(is_by_requests) {
                 self.compared += 1;
-                let voters = self.voters.or_default(status.group).get(status.view.epoch().get() as usize);
-                process.check_requests_recent(status, voters.copied().unwrap_or_default(), &self.timeouts)?;
+                process.check_requests_recent(status, voters.map_or(0, Vec::len), &self.timeouts)?;
             }
             if let Some(before) = before.filter(|before| self.is_timeout && before.steps_down(status)) {
                 self.compared += 1;
-                before.check_step_down(status, process, &self.timeouts)?;
+                let hears_quorum = |voters: &Vec<NodeId>| {
+                    process.hears_quorum(node, voters, silence, |peer| peer.trusted_at)
+                };
+                if !is_raft || voters.is_some_and(hears_quorum) {
+                    before.check_step_down(status, process, &self.timeouts)?;
+                }
             }
             let mut replica = Replica::after(before.copied(), status, now);
             if has_entered {
@@ -231,8 +255,8 @@ impl Process {
                 *latest = beat.boot.incarnation.max(*latest);
                 self.heartbeat(from, beat, beat.boot.incarnation == *latest);
             }
-            Message::Group { group, body: VsrMessage::Prepare { view, .. } } => {
-                if let Some(replica) = self.replicas.get_mut(*group).filter(|own| own.follows(*view)) {
+            Message::Group { group, body } if let Act::Proposed { view, .. } = Act::of(body) => {
+                if let Some(replica) = self.replicas.get_mut(*group).filter(|own| own.follows(view)) {
                     replica.told_at = Some(self.now);
                 }
             }
@@ -255,7 +279,9 @@ impl Process {
         if !has_restarted && (beat.boot != boot || beat.sequence <= sequence) {
             return;
         }
-        self.peers.or_default(from).beat = (beat.boot, beat.sequence);
+        let peer = self.peers.or_default(from);
+        peer.beat = (beat.boot, beat.sequence);
+        peer.trusted_at = (is_latest && beat.boot == peer.recorded).then_some(self.now);
         for (group, replica) in self.replicas.iter_mut() {
             let said = beat.groups.iter().find(|said| said.group == group);
             if said.is_some_and(|said| said.leads && replica.follows(said.view)) {
@@ -326,6 +352,7 @@ impl Replica {
                 entered: None,
                 acted_at: now,
                 progressed_at: now,
+                isolated_for: 0,
             };
         };
         let has_progressed =

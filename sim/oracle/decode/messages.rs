@@ -1,0 +1,65 @@
+//! An account of consensus messages that is the same for VSR and Raft.
+
+use chronon_core::consensus::VsrMessage;
+use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::types::{Entry, Op, View};
+
+/// The act of a message's sender. A Raft term is a view.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Act<'a> {
+    /// Sent entries as the primary of `view`. A Raft leader may send none.
+    Proposed {
+        view: View,
+        commit: Op,
+        entries: &'a [Entry],
+    },
+    /// Reported the primary's log as durable up to `op`.
+    Acknowledged {
+        view: View,
+        op: Op,
+    },
+    /// Asked for `view`, without binding itself.
+    Suspected {
+        view: View,
+    },
+    /// Left all earlier views in favour of the receiver.
+    Voted {
+        view: View,
+    },
+    /// Transferred its leadership.
+    Transferred,
+    /// Answered a repair request.
+    Supplied {
+        entries: &'a [Entry],
+    },
+    Other,
+}
+
+impl<'a> Act<'a> {
+    pub(crate) fn of(message: &'a VsrMessage) -> Self {
+        match message {
+            VsrMessage::Prepare { view, commit, entry } => Self::Proposed {
+                view: *view,
+                commit: commit.op_or_genesis(),
+                entries: std::slice::from_ref(entry),
+            },
+            VsrMessage::PrepareOk { view, to, .. } => Self::Acknowledged { view: *view, op: *to },
+            VsrMessage::StartViewChange { view } => Self::Suspected { view: *view },
+            VsrMessage::DoViewChange(message) => Self::Voted { view: message.view },
+            VsrMessage::HandOver { .. } => Self::Transferred,
+            VsrMessage::Entries { entries, .. } => match RaftMessage::open(message) {
+                None => Self::Supplied { entries },
+                // The first entry is the envelope.
+                Some(RaftMessage::AppendEntries { term, commit, .. }) => {
+                    Self::Proposed { view: term, commit, entries: &entries[1..] }
+                }
+                Some(RaftMessage::AppendAccepted { term, op, .. }) => Self::Acknowledged { view: term, op },
+                Some(RaftMessage::PreVote { term, .. }) => Self::Suspected { view: term },
+                Some(RaftMessage::VoteReply { term, granted: true }) => Self::Voted { view: term },
+                Some(RaftMessage::TimeoutNow { .. }) => Self::Transferred,
+                Some(_) => Self::Other,
+            },
+            _ => Self::Other,
+        }
+    }
+}
