@@ -2,6 +2,7 @@
 //! and the local clusters of processes that they start.
 
 pub mod bench;
+mod consensus;
 pub mod crash_test;
 pub mod local_cluster;
 pub mod lone_engine;

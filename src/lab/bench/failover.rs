@@ -14,7 +14,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 use super::load::REGISTERS;
-use super::{Folder, LocalCluster, READY_WAIT, Report};
+use super::{Folder, READY_WAIT, Report};
+use crate::consensus::ConsensusArgs;
+use crate::local_cluster::LocalCluster;
 use chronon_client::{ClientConfig, SessionPool};
 use chronon_wire::status::StatusReport;
 
@@ -36,12 +38,14 @@ pub struct FailoverArgs {
     /// A directory on the disk to use; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
+    #[command(flatten)]
+    pub(super) consensus: ConsensusArgs,
 }
 
 pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
-    let program = std::env::current_exe().context("cannot find the path of the running program")?;
-    let mut cluster = LocalCluster::format(&program, &folder.0, 3)?;
+    let mut cluster = args.consensus.cluster(&folder.0, 3)?;
+    cluster.format_all()?;
     cluster.start_all()?;
     if let Some(span) = args.quiet {
         let writes = write_without_election(&cluster, span)?;

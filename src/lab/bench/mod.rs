@@ -29,7 +29,7 @@ use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use serde_json::json;
 
-use super::local_cluster::LocalCluster;
+use crate::consensus::ConsensusArgs;
 use crate::report::Report;
 use closed_loop::Figure;
 use host_load::{HostLoad, Watch};
@@ -68,6 +68,8 @@ pub struct ClusterArgs {
     /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
+    #[command(flatten)]
+    consensus: ConsensusArgs,
     /// A program to compare with. For each window it runs as two backups (`PATH b PORT FILE`), a
     /// primary (`PATH p PORT FILE`) and a client (`PATH c PORT WINDOW SECONDS`). The client must
     /// print a line such as `w=16 40000/s p50 0.40 ms p99 0.80 ms`.
@@ -85,22 +87,22 @@ struct Row {
 
 pub fn run(verb: &BenchVerb) -> anyhow::Result<Report> {
     match verb {
-        BenchVerb::Cluster(args) => cluster(args),
+        BenchVerb::Cluster(args) => args.consensus.report(|| cluster(args)),
         BenchVerb::Journal(args) => journal::run(args),
         BenchVerb::JournalTurn(turn) => journal::recovery::take(turn),
-        BenchVerb::Failover(args) => failover::run(args),
-        BenchVerb::Publish(args) => publish::run(args),
-        BenchVerb::Effects(args) => effects::run(args),
+        BenchVerb::Failover(args) => args.consensus.report(|| failover::run(args)),
+        BenchVerb::Publish(args) => args.consensus.report(|| publish::run(args)),
+        BenchVerb::Effects(args) => args.consensus.report(|| effects::run(args)),
         BenchVerb::Snapshot(args) => snapshot::run(args),
-        BenchVerb::Timers(args) => timers::run(args),
+        BenchVerb::Timers(args) => args.consensus.report(|| timers::run(args)),
     }
 }
 
 fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
     let watch = Watch::begin(&folder.0)?;
-    let program = std::env::current_exe().context("cannot find the path of the running program")?;
-    let mut cluster = LocalCluster::format(&program, &folder.0, 3)?;
+    let mut cluster = args.consensus.cluster(&folder.0, 3)?;
+    cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
     let mut rows = Vec::new();

@@ -25,7 +25,7 @@ use super::host_load::{HostLoad, Watch};
 use super::member::Member;
 use super::paced::Publisher;
 use super::{Folder, READY_WAIT, baseline};
-use crate::local_cluster::LocalCluster;
+use crate::consensus::ConsensusArgs;
 use crate::report::Report;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
@@ -52,6 +52,8 @@ pub struct PublishArgs {
     /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
+    #[command(flatten)]
+    pub(super) consensus: ConsensusArgs,
     /// A program to compare with, as for `chronon bench cluster`; it gets --window writes in
     /// flight.
     #[arg(long = "baseline", alias = "yardstick", value_name = "PATH")]
@@ -75,8 +77,7 @@ pub fn run(args: &PublishArgs) -> anyhow::Result<Report> {
     let watch = Watch::begin(&folder.0)?;
     let flush = watch.flush();
     let shared_ms = shared_wait_p99_ms(&folder.0, 3)?;
-    let program = std::env::current_exe().context("cannot find the path of the running program")?;
-    let mut cluster = LocalCluster::at(&program, &folder.0, 3)?.for_events();
+    let mut cluster = args.consensus.cluster(&folder.0, 3)?.for_events();
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;

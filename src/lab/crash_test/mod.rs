@@ -7,11 +7,14 @@
 //! recover  restarts the node; every acknowledged write must be there, and no unsent one
 //! test     clean, then rounds of write and recover, with optional corruption in between
 //! ```
+//!
+//! With `--replicas`, `write` kills a whole cluster, and `recover` restarts a majority of it.
 
 mod damage;
 mod draw;
 mod kill;
 mod notes;
+mod setup;
 mod work;
 
 use std::fmt;
@@ -31,13 +34,14 @@ use damage::Damage;
 use draw::Draw;
 use kill::{Kill, Moment};
 use notes::Notes;
+use setup::{Setup, SetupArgs};
 use work::{Found, Loss};
 
 /// Kill a node during writes, and check that it recovers all acknowledged data.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "chronon crash-test test --rounds 20")]
 pub enum CrashTestVerb {
-    /// Create a test directory with one formatted node, replacing any earlier test in it.
+    /// Create a test directory with formatted nodes, replacing any earlier test in it.
     #[command(after_help = "chronon crash-test clean /mnt/disk/crash")]
     Clean(PlaceArgs),
     /// Start the node, write to it, and kill it.
@@ -49,6 +53,7 @@ pub enum CrashTestVerb {
     /// Run `clean`, then many rounds of `write` and `recover`.
     #[command(after_help = "\
         chronon crash-test test --dir /mnt/disk --rounds 100\n\
+        chronon crash-test test --consensus raft --replicas 3\n\
         chronon crash-test test --fault flip-bit --seed 7")]
     Test(TestArgs),
 }
@@ -57,6 +62,8 @@ pub enum CrashTestVerb {
 pub struct PlaceArgs {
     /// The test directory, on the disk to test.
     dir: PathBuf,
+    #[command(flatten)]
+    setup: SetupArgs,
 }
 
 #[derive(Args, Debug)]
@@ -105,15 +112,20 @@ pub struct TestArgs {
     /// A shell command to run after each kill, for example to mount the disk again.
     #[arg(long, value_name = "COMMAND", requires = "data_dir")]
     after_kill: Option<String>,
+    #[command(flatten)]
+    setup: SetupArgs,
 }
 
 pub fn run(verb: &CrashTestVerb) -> anyhow::Result<Report> {
     match verb {
-        CrashTestVerb::Clean(args) => {
-            clean(&args.dir, None)?;
-            let text = format!("{}: one node, formatted; nothing is written yet", args.dir.display());
-            Ok(Report { text, json: json!({ "dir": args.dir }) })
-        }
+        CrashTestVerb::Clean(args) => args.setup.consensus.report(|| {
+            let setup = args.setup.resolve()?;
+            clean(&args.dir, None, setup)?;
+            let nodes =
+                if setup.replicas == 1 { "one node".to_owned() } else { format!("{} nodes", setup.replicas) };
+            let text = format!("{}: {nodes}, formatted; nothing is written yet", args.dir.display());
+            Ok(Report { text, json: json!({ "dir": args.dir, "replicas": setup.replicas }) })
+        }),
         CrashTestVerb::Write(args) => {
             let mut notes = Notes::read(&args.dir)?;
             let mut draw = Draw::new(args.seed, notes.round());
@@ -130,7 +142,7 @@ pub fn run(verb: &CrashTestVerb) -> anyhow::Result<Report> {
             let text = format!("all acknowledged writes were recovered; of the unacknowledged ones, {tally}");
             Ok(Report { text, json: json!({ "survived": tally.survived, "gone": tally.gone }) })
         }
-        CrashTestVerb::Test(args) => test(args),
+        CrashTestVerb::Test(args) => args.setup.consensus.report(|| test(args)),
     }
 }
 
@@ -155,7 +167,15 @@ enum Recovered {
 }
 
 fn test(args: &TestArgs) -> anyhow::Result<Report> {
-    let mut lines = Vec::new();
+    let replicas = args.setup.resolve()?.replicas;
+    anyhow::ensure!(
+        replicas == 1 || !(args.fault.is_some() || args.data_dir.is_some() || args.power_cut),
+        "--fault, --data-dir and --power-cut test a single node, but this test has {replicas}; leave out \
+         --replicas and --raft-service"
+    );
+    let mut lines = Vec::from_iter(
+        (replicas > 1).then(|| format!("{replicas} nodes, killed together and read back from a majority")),
+    );
     let mut results = Vec::new();
     for backend in Backend::granted(&args.disk)? {
         let summary =
@@ -163,7 +183,10 @@ fn test(args: &TestArgs) -> anyhow::Result<Report> {
         lines.push(summary.to_string());
         results.push(summary.as_json());
     }
-    Ok(Report { text: lines.join("\n"), json: json!({ "seed": args.seed, "disks": results }) })
+    Ok(Report {
+        text: lines.join("\n"),
+        json: json!({ "seed": args.seed, "replicas": replicas, "disks": results }),
+    })
 }
 
 /// Runs the test in a new subdirectory of `--dir`, and removes it if the test passes.
@@ -236,7 +259,7 @@ fn rounds(
         unread: 0,
         took: Duration::ZERO,
     };
-    clean(dir, data)?;
+    clean(dir, data, args.setup.resolve()?)?;
     let mut notes = Notes::read(dir)?;
     // Corruption that the node tolerated may still be on its disk, and cause a loss together with
     // later corruption.
@@ -271,7 +294,7 @@ fn rounds(
                 summary.told += 1;
                 summary.unread += written;
                 damages.clear();
-                clean(dir, data)?;
+                clean(dir, data, notes.setup)?;
                 notes = Notes::read(dir)?;
             }
         }
@@ -326,7 +349,7 @@ impl Summary {
 
 /// Prepares `dir`, which must be new, empty, or left by an earlier test. If `data` is given, the
 /// node's data goes there: an earlier test's data is removed, and anything else is refused.
-fn clean(dir: &Path, data: Option<&Path>) -> anyhow::Result<()> {
+fn clean(dir: &Path, data: Option<&Path>, setup: Setup) -> anyhow::Result<()> {
     let was_test = Notes::remove_test(dir)?;
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     if let Some(data) = data {
@@ -336,8 +359,8 @@ fn clean(dir: &Path, data: Option<&Path>) -> anyhow::Result<()> {
         }
         std::os::unix::fs::symlink(&data, data_dir(dir)).context("cannot link to the data directory")?;
     }
-    LocalCluster::format(&program()?, dir, 1)?;
-    Notes::new().save(dir)
+    setup.cluster(dir)?.format_all()?;
+    Notes::new(setup).save(dir)
 }
 
 /// Removes the contents of a data directory, but not the directory, which may be a mount point.
@@ -357,7 +380,8 @@ fn write(
     kill: &Kill<'_>,
     notes: &mut Notes,
 ) -> anyhow::Result<u64> {
-    let mut cluster = start(dir, backend)?;
+    let mut cluster = notes.setup.cluster(dir)?.on(backend);
+    cluster.start_all()?;
     notes.begin_round();
     let written = match kill.moment(draw) {
         Moment::DuringStartup(delay) => {
@@ -378,7 +402,8 @@ fn write(
 
 /// Restarts the node, and compares its data with the notes.
 fn recover(dir: &Path, backend: Backend, notes: &mut Notes) -> anyhow::Result<Recovered> {
-    let mut cluster = start(dir, backend)?;
+    let mut cluster = notes.setup.cluster(dir)?.on(backend);
+    notes.setup.majority(notes.round()).try_for_each(|index| cluster.start(index))?;
     match work::read(&mut cluster, READY_WAIT)? {
         Found::Values(values) => {
             runs_on(&cluster, backend)?;
@@ -390,17 +415,12 @@ fn recover(dir: &Path, backend: Backend, notes: &mut Notes) -> anyhow::Result<Re
     }
 }
 
-fn start(dir: &Path, backend: Backend) -> anyhow::Result<LocalCluster> {
-    let mut cluster = LocalCluster::at(&program()?, dir, 1)?.on(backend);
-    cluster.start(0)?;
-    Ok(cluster)
-}
-
 /// Fails if the node fell back from io_uring to threads, because the test would then not cover the
 /// requested backend.
 fn runs_on(cluster: &LocalCluster, backend: Backend) -> anyhow::Result<()> {
     if backend == Backend::IoUring {
-        let folder = format!("/proc/{}/fd", cluster.process(0).context("the node is not running")?);
+        let process = (0..cluster.size()).find_map(|index| cluster.process(index));
+        let folder = format!("/proc/{}/fd", process.context("the node is not running")?);
         let descriptors = std::fs::read_dir(&folder).with_context(|| format!("cannot list {folder}"))?;
         let mut files = descriptors.filter_map(|descriptor| std::fs::read_link(descriptor.ok()?.path()).ok());
         anyhow::ensure!(
@@ -413,10 +433,6 @@ fn runs_on(cluster: &LocalCluster, backend: Backend) -> anyhow::Result<()> {
 
 fn data_dir(dir: &Path) -> PathBuf {
     dir.join("node-1")
-}
-
-fn program() -> anyhow::Result<PathBuf> {
-    std::env::current_exe().context("cannot find the path of the running program")
 }
 
 /// Time allowed for a node to become ready.

@@ -8,6 +8,7 @@ use chronon_core::types::Op;
 use serde::{Deserialize, Serialize};
 
 use super::Tally;
+use super::setup::Setup;
 
 /// The number of writing sessions. Each has its own key and one write in flight.
 pub(super) const KEYS: usize = 32;
@@ -20,6 +21,8 @@ pub(super) struct Notes {
     /// The highest op that was acknowledged.
     acknowledged_op: u64,
     keys: Vec<Key>,
+    #[serde(default)]
+    pub setup: Setup,
 }
 
 /// The known state of one key. Its writes are numbered from 1.
@@ -32,8 +35,8 @@ struct Key {
 }
 
 impl Notes {
-    pub(super) fn new() -> Self {
-        Self { round: 0, acknowledged_op: 0, keys: vec![Key::default(); KEYS] }
+    pub(super) fn new(setup: Setup) -> Self {
+        Self { round: 0, acknowledged_op: 0, keys: vec![Key::default(); KEYS], setup }
     }
 
     /// Reads the notes of the test in `dir`.
@@ -161,7 +164,7 @@ const LONG_WORDS: usize = 7500;
 
 #[cfg(test)]
 mod tests {
-    use super::{KEYS, Notes, Op, value};
+    use super::{KEYS, Notes, Op, Setup, value};
 
     fn read_back(numbers: impl Fn(usize) -> u64) -> Vec<Option<Vec<u8>>> {
         let held = |key| Some(numbers(key)).filter(|number| *number > 0).map(|number| value(key, number));
@@ -169,7 +172,7 @@ mod tests {
     }
 
     fn after_two_writes_and_a_third() -> Notes {
-        let mut notes = Notes::new();
+        let mut notes = Notes::new(Setup::default());
         for op in 1..=2 {
             notes.ask(5);
             notes.acknowledge(5, Op::new(op));
@@ -200,6 +203,6 @@ mod tests {
         let error = after_two_writes_and_a_third().judge(&values).unwrap_err().to_string();
         assert!(error.contains("were never written"), "{error}");
         let elsewhere = read_back(|key| u64::from(key == 6));
-        assert!(Notes::new().judge(&elsewhere).is_err());
+        assert!(Notes::new(Setup::default()).judge(&elsewhere).is_err());
     }
 }

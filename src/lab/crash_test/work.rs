@@ -41,7 +41,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Writes, and kills the node `patience` after the first reply. Returns the number of acknowledged
+/// Writes, and kills all nodes `patience` after the first reply. Returns the number of acknowledged
 /// writes.
 pub(super) fn write(
     cluster: &mut LocalCluster,
@@ -59,9 +59,10 @@ pub(super) fn write(
         // Kill from another thread: between two polls of this one, no write is in flight.
         let killer = scope.spawn(|| {
             thread::sleep(patience);
+            check_running(cluster)?;
             counts.store(kill.leaves_answers_true(), Ordering::SeqCst);
             kill.before()?;
-            cluster.kill(0);
+            (0..cluster.size()).for_each(|index| cluster.kill(index));
             anyhow::Ok(())
         });
         while !killer.is_finished() {
@@ -138,6 +139,10 @@ pub(super) fn read(cluster: &mut LocalCluster, patience: Duration) -> anyhow::Re
 
 /// Returns the loss that the node reports, either in its last log line or in its status.
 fn reported_loss(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
+    if cluster.size() > 1 {
+        // Replicas are not damaged, and fetch missing entries from each other.
+        return check_running(cluster).map(|()| None);
+    }
     if cluster.ended(0).is_some() {
         let log = cluster.log(0);
         let text = std::fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))?;
@@ -151,6 +156,16 @@ fn reported_loss(cluster: &mut LocalCluster) -> anyhow::Result<Option<Loss>> {
     };
     let missing = report.groups.iter().find_map(|group| Some((group.group, group.missing?)));
     Ok(missing.map(|(group, op)| Loss::Entry(GroupId::new(group), Op::new(op))))
+}
+
+/// Fails if a node has exited by itself, which the other nodes would hide.
+fn check_running(cluster: &mut LocalCluster) -> anyhow::Result<()> {
+    for index in 0..cluster.size() {
+        if let Some(status) = cluster.ended(index) {
+            anyhow::bail!("node {} ended with {status}; see {}", index + 1, cluster.log(index).display());
+        }
+    }
+    Ok(())
 }
 
 fn pool(cluster: &LocalCluster, patience: Duration) -> anyhow::Result<SessionPool> {

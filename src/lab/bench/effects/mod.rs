@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::closed_loop::Figure;
 use super::host_load::{HostLoad, Watch};
 use super::{Folder, READY_WAIT};
-use crate::local_cluster::LocalCluster;
+use crate::consensus::ConsensusArgs;
 use crate::report::Report;
 use chronon_client::events::{Events, NewEvent};
 use chronon_server::allowed::Allowed;
@@ -43,6 +43,8 @@ pub struct EffectsArgs {
     /// A directory on the disk to measure; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
+    #[command(flatten)]
+    pub(super) consensus: ConsensusArgs,
 }
 
 struct Measured {
@@ -55,8 +57,7 @@ struct Measured {
 pub fn run(args: &EffectsArgs) -> anyhow::Result<Report> {
     let folder = Folder::create(&args.dir)?;
     let watch = Watch::begin(&folder.0)?;
-    let program = std::env::current_exe().context("cannot find the path of the running program")?;
-    let mut cluster = LocalCluster::at(&program, &folder.0, 3)?.for_events();
+    let mut cluster = args.consensus.cluster(&folder.0, 3)?.for_events();
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;

@@ -16,6 +16,7 @@ use serde_json::json;
 use super::closed_loop::Figure;
 use super::host_load::Watch;
 use super::{Folder, Report};
+use crate::consensus::ConsensusArgs;
 use alone::Alone;
 use applied::Applied;
 use nodes::Fired;
@@ -42,6 +43,8 @@ pub struct TimersArgs {
     /// A directory on the disk to use; a temporary subdirectory is created in it.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
+    #[command(flatten)]
+    pub(super) consensus: ConsensusArgs,
 }
 
 pub fn run(args: &TimersArgs) -> anyhow::Result<Report> {

@@ -18,7 +18,6 @@ use super::super::closed_loop::Figure;
 use super::super::member::Member;
 use super::super::paced::Publisher;
 use super::TimersArgs;
-use crate::local_cluster::LocalCluster;
 use chronon_wire::proto::cronos_db as pb;
 use chronon_wire::proto::cronos_db::event_service_client::EventServiceClient;
 use chronon_wire::proto::ext;
@@ -40,8 +39,7 @@ pub(super) struct Fired {
 }
 
 pub(super) fn measure(args: &TimersArgs, folder: &Path) -> anyhow::Result<Fired> {
-    let program = std::env::current_exe().context("cannot find the path of the running program")?;
-    let mut cluster = LocalCluster::at(&program, folder, 3)?.for_events();
+    let mut cluster = args.consensus.cluster(folder, 3)?.for_events();
     cluster.format_all()?;
     cluster.start_all()?;
     cluster.wait_ready(READY_WAIT)?;
