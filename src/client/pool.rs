@@ -45,6 +45,11 @@ pub struct SessionPool {
     failovers: usize,
     /// The time since which the node has answered only `Busy`.
     busy_since: Option<Instant>,
+    /// The time of the first redirect since the last commit or failed node.
+    redirected_since: Option<Instant>,
+    /// The address that was last tried without a redirect. Redirects do not move it, so that they
+    /// cannot keep the pool from trying every node.
+    turn: usize,
     /// The last failure, for the error of a request that times out.
     last: String,
 }
@@ -94,6 +99,8 @@ impl SessionPool {
             hold_until: Instant::now(),
             failovers: 0,
             busy_since: None,
+            redirected_since: None,
+            turn: 0,
             last: "no node has answered".to_owned(),
         })
     }
@@ -223,15 +230,25 @@ impl SessionPool {
         why.clone_into(&mut self.last);
         self.link = None;
         self.busy_since = None;
-        let next = (self.address + 1) % self.config.addresses.len();
-        self.address = to.and_then(|node| self.nodes.get(&node).copied()).unwrap_or(next);
         let now = Instant::now();
+        // A node that is cut off from its peers keeps naming its last leader, which may be itself.
+        let is_stale = now - *self.redirected_since.get_or_insert(now) > self.config.attempt_timeout;
+        let named = to.filter(|_| !is_stale).and_then(|node| self.nodes.get(&node).copied());
+        self.address = named.unwrap_or_else(|| self.next_in_turn());
         // Try each address without delay. After a full round, pause to let the cluster recover.
         self.failovers += 1;
         self.hold_until = if self.failovers > self.config.addresses.len() { now + PAUSE } else { now };
         for work in self.sessions.iter_mut().filter_map(|session| session.work.as_mut()) {
             work.state = WorkState::Due(now);
         }
+    }
+
+    /// Returns the next address in turn, other than the current one if there are several.
+    fn next_in_turn(&mut self) -> usize {
+        let count = self.config.addresses.len();
+        let step = if (self.turn + 1) % count == self.address { 2 } else { 1 };
+        (self.turn, self.redirected_since) = ((self.turn + step) % count, None);
+        self.turn
     }
 
     fn take(&mut self, frame: &Frame, completions: &mut Vec<Completion>) -> Result<(), String> {
@@ -272,6 +289,7 @@ impl SessionPool {
         let failed = match reply.answer {
             Answer::Committed { op, outcome } => {
                 self.failovers = 0;
+                self.redirected_since = None;
                 self.busy_since = None;
                 completions.extend(session.committed(index, op, outcome));
                 return None;
