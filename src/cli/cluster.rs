@@ -39,8 +39,8 @@ pub(super) enum ClusterVerb {
     Status(StatusArgs),
     /// Add a node to every consensus group.
     ///
-    /// First format the node with `chronon format --join` and start it. It copies the log of each
-    /// group as a learner, and then becomes a voter.
+    /// First format the node with `chronon format --join` and the cluster's --consensus and groups,
+    /// and start it. It copies the log of each group as a learner, and then becomes a voter.
     #[command(visible_alias = "add-node")]
     #[command(after_help = "chronon cluster add 4 --address 10.0.0.4:9200 --nodes 10.0.0.1:9100")]
     Add(AddArgs),
@@ -50,7 +50,8 @@ pub(super) enum ClusterVerb {
     Remove(RemoveArgs),
     /// Replace a node that is dead or has lost its disk with a new node.
     ///
-    /// The new node needs a new id. First format it with `chronon format --join` and start it.
+    /// The new node needs a new id. First format it with `chronon format --join` and the cluster's
+    /// --consensus and groups, and start it.
     #[command(after_help = "chronon cluster replace 3 --by 4 --address 10.0.0.4:9200")]
     Replace(ReplaceArgs),
     /// Make a voter the primary of a consensus group, once it has caught up.
@@ -351,12 +352,27 @@ impl GroupAdmin<'_> {
             if self.is_done(&change) {
                 return Ok(Changed { group: self.group, change, op: 0 });
             }
+            self.check_compatible(&change)?;
             match why {
                 ClientError::TimedOut { last, .. } if start.elapsed() < timeout => {
                     note(format_args!("group {}, {change}: {last}", self.group));
                 }
                 why => return Err(why.into()),
             }
+        }
+    }
+
+    /// Fails if the change waits for a node that can never catch up, because its link is refused.
+    fn check_compatible(&self, change: &MembershipChange) -> anyhow::Result<()> {
+        let (MembershipChange::Promote { node } | MembershipChange::Replace { by: node, .. }) = change else {
+            return Ok(());
+        };
+        match Survey::of_connected(self.nodes).refusal_of(node.get()) {
+            Some((by, reason)) => anyhow::bail!(
+                "node {node} is incompatible with node {by}: {reason}. Then repeat this command, or undo it with \
+                 `chronon cluster remove {node}`"
+            ),
+            None => Ok(()),
         }
     }
 

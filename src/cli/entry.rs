@@ -102,8 +102,8 @@ fn show(entry: &Entry) -> Answer {
     let header = entry.header();
     let (group, op, view, time) = (header.group(), header.op(), header.view(), header.timestamp());
     let hash = header.hash();
-    let mut text =
-        format!("op {op} of group {group}: {}, view {view}, time {time}, hash {hash}", header.kind());
+    let kind = if header.is_noop() { "no-op".to_owned() } else { header.kind().to_string() };
+    let mut text = format!("op {op} of group {group}: {kind}, view {view}, time {time}, hash {hash}");
     let mut shown: Vec<Value> = Vec::new();
     if header.kind() == EntryKind::Commands
         && let Ok(commands) = commands(entry.payload()).collect::<Result<Vec<_>, _>>()
@@ -118,6 +118,7 @@ fn show(entry: &Entry) -> Answer {
         "group": group.get(),
         "op": op.get(),
         "kind": header.kind().to_string(),
+        "noop": header.is_noop(),
         "view": view.get(),
         "time": time.as_nanos(),
         "hash": hash.to_string(),

@@ -4,16 +4,17 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use chronon_core::engine::{
-    InspectedChunk, InspectedFlush, InspectedRun, Inspection, RecordName, RecoveredEntry, RecoveredLog,
+    InspectedChunk, InspectedFlush, InspectedRecord, InspectedRun, Inspection, RecordName, RecoveredEntry,
+    RecoveredLog,
 };
-use chronon_core::types::GroupId;
+use chronon_core::types::{GroupId, Protocol, Protocols};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::entry::{self, EntryArgs};
 use crate::output::Answer;
 use crate::output::counted;
-use chronon_server::disk::inspect;
+use chronon_server::disk::{DataDirectory, inspect};
 
 /// Verify or dump a stopped node's data directory; show a committed log entry.
 #[derive(Debug, Subcommand)]
@@ -46,14 +47,15 @@ pub(super) fn run(verb: &LogVerb) -> anyhow::Result<(Answer, bool)> {
         LogVerb::Verify(args) => {
             let inspection = inspect(&args.dir)?;
             let is_sound = is_sound(&inspection);
-            Ok((verify(&inspection, is_sound), is_sound))
+            let protocols = DataDirectory::open(&args.dir)?.protocols()?;
+            Ok((verify(&inspection, &protocols, is_sound), is_sound))
         }
         LogVerb::Dump(args) => Ok((dump(&inspect(&args.dir)?), true)),
         LogVerb::Entry(args) => Ok((entry::run(args)?, true)),
     }
 }
 
-fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
+fn verify(inspection: &Inspection, protocols: &Protocols, is_sound: bool) -> Answer {
     let mut text = summary(inspection);
     let copy = |offset| {
         format!("manifest offset {offset}: this copy is torn or corrupt; the next start rewrites it")
@@ -81,9 +83,9 @@ fn verify(inspection: &Inspection, is_sound: bool) -> Answer {
     match &inspection.logs {
         Ok(logs) => {
             for (group, log) in logs {
-                let faulty = faulty(log);
-                let _ = write!(text, "\ngroup {group}: {}", describe_log(log, &faulty));
-                groups.push(group_json(*group, log, &faulty));
+                let (faulty, protocol) = (faulty(log), protocols.of(*group));
+                let _ = write!(text, "\ngroup {group}: {}", describe_log(protocol, log, &faulty));
+                groups.push(group_json(*group, protocol, log, &faulty));
             }
         }
         Err(refusal) => {
@@ -126,13 +128,13 @@ fn faulty(log: &RecoveredLog) -> Vec<u64> {
     faulty.map(|(op, _)| op.get()).collect()
 }
 
-fn describe_log(log: &RecoveredLog, faulty: &[u64]) -> String {
+fn describe_log(protocol: Protocol, log: &RecoveredLog, faulty: &[u64]) -> String {
     let ops = match (log.entries.first_key_value(), log.entries.last_key_value()) {
         (Some((first, _)), Some((last, _))) => format!("ops {first} to {last}"),
         _ => "no entries".to_owned(),
     };
     let hard_state = if log.hard_state.is_some() { "hard state" } else { "no hard state" };
-    let mut text = format!("{ops}, {hard_state}, committed at least to {}", log.commit);
+    let mut text = format!("{ops}, {protocol}, {hard_state}, committed at least to {}", log.commit);
     if !faulty.is_empty() {
         let ops: Vec<String> = faulty.iter().map(ToString::to_string).collect();
         let _ = write!(text, "; corrupt, to be repaired from peers: op {}", ops.join(", "));
@@ -140,9 +142,10 @@ fn describe_log(log: &RecoveredLog, faulty: &[u64]) -> String {
     text
 }
 
-fn group_json(group: GroupId, log: &RecoveredLog, faulty: &[u64]) -> Value {
+fn group_json(group: GroupId, protocol: Protocol, log: &RecoveredLog, faulty: &[u64]) -> Value {
     json!({
         "group": group.get(),
+        "protocol": protocol.name(),
         "first": log.entries.keys().next().map(|op| op.get()),
         "last": log.entries.keys().next_back().map(|op| op.get()),
         "commit": log.commit.to_string(),
@@ -160,7 +163,8 @@ fn dump(inspection: &Inspection) -> Answer {
         }
         for record in &flush.records {
             let lost = if record.is_whole { "" } else { " LOST" };
-            let _ = write!(text, "\n  {} {}{lost}", record.ordinal, record.what);
+            let noop = if is_noop(inspection, record) { " (no-op)" } else { "" };
+            let _ = write!(text, "\n  {} {}{noop}{lost}", record.ordinal, record.what);
         }
     }
     for chunk in &inspection.chunks {
@@ -173,7 +177,7 @@ fn dump(inspection: &Inspection) -> Answer {
             None => write!(text, "\nchunk {number} of group {group}: LOST"),
         };
     }
-    let flushes: Vec<Value> = inspection.flushes.iter().map(flush_json).collect();
+    let flushes: Vec<Value> = inspection.flushes.iter().map(|flush| flush_json(inspection, flush)).collect();
     let chunks: Vec<Value> = inspection.chunks.iter().map(chunk_json).collect();
     Answer { text, json: json!({ "flushes": flushes, "chunks": chunks }) }
 }
@@ -189,8 +193,15 @@ fn chunk_json(chunk: &InspectedChunk) -> Value {
     })
 }
 
-fn flush_json(flush: &InspectedFlush) -> Value {
-    let record = |record: &chronon_core::engine::InspectedRecord| {
+/// Returns true if the record is a no-op that is still in its group's log.
+fn is_noop(inspection: &Inspection, record: &InspectedRecord) -> bool {
+    let (RecordName::Entry(group, op), Ok(logs)) = (record.what, &inspection.logs) else { return false };
+    let newest = logs.get(&group).and_then(|log| log.entries.get(&op));
+    newest.is_some_and(|(ordinal, entry)| *ordinal == record.ordinal && entry.header().is_noop())
+}
+
+fn flush_json(inspection: &Inspection, flush: &InspectedFlush) -> Value {
+    let record = |record: &InspectedRecord| {
         let (kind, group, op) = match record.what {
             RecordName::Entry(group, op) => ("entry", group, Some(op.get())),
             RecordName::Truncation(group, above) => ("truncation", group, Some(above.get())),
@@ -198,7 +209,7 @@ fn flush_json(flush: &InspectedFlush) -> Value {
         };
         json!({
             "ordinal": record.ordinal.get(), "kind": kind, "group": group.get(), "op": op, "whole": record.is_whole,
-            "intact": record.is_whole
+            "intact": record.is_whole, "noop": is_noop(inspection, record)
         })
     };
     json!({

@@ -80,7 +80,7 @@ pub use worker::Worker;
 use chronon_wire::protocol::{
     CLOCKS_DISAGREE, FOUND, GREETING, LOOK_UP, LookUp, ORDER, REPLIES, STATUS_ANSWER, STATUS_QUESTION,
 };
-use chronon_wire::status::StatusReport;
+use chronon_wire::status::{ConsensusReport, StatusReport};
 use link::{Link, LinkError};
 
 /// The node addresses and timeouts of a blocking client.
@@ -320,6 +320,20 @@ pub fn status(address: SocketAddr, timeout: Duration) -> Result<StatusReport, Cl
     ask(address, timeout, |link| link.ask(STATUS_QUESTION), STATUS_ANSWER)
 }
 
+/// Like [`status`], with the protocols of the node's groups and the peers that it refuses.
+///
+/// # Errors
+/// As for [`status`].
+pub fn status_with_consensus(
+    address: SocketAddr,
+    timeout: Duration,
+) -> Result<(StatusReport, ConsensusReport), ClientError> {
+    // An older node sends only the first report.
+    let decode =
+        |body: &[u8]| codec::decode(body).or_else(|_| Ok((codec::decode(body)?, ConsensusReport::default())));
+    ask_with(address, timeout, |link| link.ask_for(STATUS_QUESTION, &1_u8), STATUS_ANSWER, decode)
+}
+
 /// Asks the node at `address` for the request address of `node`.
 fn resolve_node(address: SocketAddr, timeout: Duration, node: NodeId) -> Option<SocketAddr> {
     let report = status(address, timeout).ok()?;
@@ -407,6 +421,16 @@ fn ask<T: Decode<()>>(
     question: impl FnOnce(&mut Link) -> Result<(), LinkError>,
     answer: u16,
 ) -> Result<T, ClientError> {
+    ask_with(address, timeout, question, answer, codec::decode)
+}
+
+fn ask_with<T>(
+    address: SocketAddr,
+    timeout: Duration,
+    question: impl FnOnce(&mut Link) -> Result<(), LinkError>,
+    answer: u16,
+    decode: impl FnOnce(&[u8]) -> Result<T, codec::CodecError>,
+) -> Result<T, ClientError> {
     let unreachable =
         |error: &dyn std::fmt::Display| ClientError::Unreachable { address, what: error.to_string() };
     let start = Instant::now();
@@ -416,7 +440,7 @@ fn ask<T: Decode<()>>(
         for frame in link.receive().map_err(|error| unreachable(&error))? {
             match frame.kind {
                 kind if kind == answer => {
-                    return codec::decode(&frame.body).map_err(|error| unreachable(&error));
+                    return decode(&frame.body).map_err(|error| unreachable(&error));
                 }
                 GREETING => {}
                 kind => return Err(unreachable(&format!("it sent a frame of kind {kind}"))),

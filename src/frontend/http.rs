@@ -86,7 +86,8 @@ async fn serve_connection(connection: Accepted, router: Router) {
 
 /// Readiness in the JSON of ChronosDB's probes, with their `words` for ready and not ready.
 fn chronosdb_health(status: &StatusCell, started: Instant, words: [&str; 2]) -> impl IntoResponse + use<> {
-    let report = status.get();
+    let (report, consensus) = status.get_with_consensus();
+    let groups = report.groups.iter().map(|group| group.consensus_json(consensus.protocol(group.group)));
     let (code, word, check) = if report.ready {
         (StatusCode::OK, words[0], "up")
     } else {
@@ -99,6 +100,7 @@ fn chronosdb_health(status: &StatusCell, started: Instant, words: [&str; 2]) -> 
         "uptime_ms": started.elapsed().as_millis(),
         "checks": { "cluster": { "status": check, "healthy": report.ready } },
         "healthy": report.ready,
+        "consensus": Vec::from_iter(groups),
     });
     (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
 }
@@ -108,11 +110,13 @@ async fn ready(State((status, _)): State<(StatusCell, Metrics)>) -> (StatusCode,
 }
 
 async fn scrape(State((status, metrics)): State<(StatusCell, Metrics)>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics.text(&status.get()))
+    let (report, consensus) = status.get_with_consensus();
+    ([(header::CONTENT_TYPE, METRICS_TYPE)], metrics.text_with(&report, &consensus))
 }
 
 async fn report(State((status, _)): State<(StatusCell, Metrics)>) -> impl IntoResponse {
-    let body = serde_json::to_string(&status.get()).unwrap_or_default();
+    let (report, consensus) = status.get_with_consensus();
+    let body = consensus.status_json(&report).to_string();
     ([(header::CONTENT_TYPE, "application/json")], body)
 }
 

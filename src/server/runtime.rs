@@ -46,7 +46,7 @@ use crate::platform::BOOT_CLOCK;
 use crate::status_cell::StatusCell;
 use crate::status_log;
 use chronon_wire::protocol::{Greeting, LookUp, Worked};
-use chronon_wire::status::StatusReport;
+use chronon_wire::status::{ConsensusReport, StatusReport};
 
 /// The configuration of a [`Runtime`].
 #[derive(Debug)]
@@ -391,10 +391,13 @@ impl<A: ChrApplication> Runtime<A> {
                 }
                 ClientRequest::Order { route, order } => self.step(Input::Order { route, order })?,
                 ClientRequest::Work { route, work } => self.step(Input::Work { route, work })?,
-                ClientRequest::Status { route } => {
+                ClientRequest::Status { route, with_consensus } => {
                     let report = self.report();
                     match local::request_id(route) {
                         Some(id) => self.broker_replies.push((id, NodeReply::Status(Box::new(report)))),
+                        None if with_consensus => {
+                            self.clients.report(route, &(report, self.consensus_report()))
+                        }
                         None => self.clients.report(route, &report),
                     }
                 }
@@ -451,6 +454,10 @@ impl<A: ChrApplication> Runtime<A> {
         StatusReport { endpoints: self.status.endpoints(), ..report }
     }
 
+    fn consensus_report(&self) -> ConsensusReport {
+        ConsensusReport::of(&self.node, Vec::new())
+    }
+
     fn publish(&mut self) {
         self.node.hold_archives(self.status.are_archives_held());
         let report = self.report();
@@ -459,7 +466,7 @@ impl<A: ChrApplication> Runtime<A> {
         self.status.set_pinned_archives(pinned.collect());
         status_log::log_changes(&self.status.get(), &report);
         self.metrics.seen(&report);
-        self.status.set(report);
+        self.status.set(report, self.consensus_report());
     }
 }
 

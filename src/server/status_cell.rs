@@ -8,14 +8,14 @@ use chronon_broker::io::LocalStatus;
 use chronon_core::node::PinnedArchive;
 use chronon_core::types::{GroupId, NodeId};
 
-use chronon_wire::status::{EndpointReport, StatusReport};
+use chronon_wire::status::{ConsensusReport, EndpointReport, StatusReport};
 
 use crate::net::local::LocalQueue;
 
 /// The latest status report, readable from any thread.
 #[derive(Clone, Debug, Default)]
 pub struct StatusCell {
-    report: Arc<Mutex<StatusReport>>,
+    report: Arc<Mutex<(StatusReport, ConsensusReport)>>,
     endpoints: Arc<Mutex<Vec<EndpointReport>>>,
     pinned: Arc<Mutex<BTreeMap<GroupId, PinnedArchive>>>,
     are_archives_held: Arc<AtomicBool>,
@@ -25,7 +25,7 @@ pub struct StatusCell {
 impl StatusCell {
     /// Returns true if the node is the primary of `group`.
     pub fn leads(&self, group: GroupId) -> bool {
-        let report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        let (report, _) = &*self.report.lock().unwrap_or_else(PoisonError::into_inner);
         report.groups.iter().any(|report| report.group == group.get() && report.role == "primary")
     }
 
@@ -55,6 +55,11 @@ impl StatusCell {
 
     /// The latest report.
     pub fn get(&self) -> StatusReport {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    /// Returns the latest report, with the consensus report of the same moment.
+    pub fn get_with_consensus(&self) -> (StatusReport, ConsensusReport) {
         self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -69,7 +74,7 @@ impl StatusCell {
     }
 
     /// Replaces the report.
-    pub(super) fn set(&self, report: StatusReport) {
-        *self.report.lock().unwrap_or_else(PoisonError::into_inner) = report;
+    pub(super) fn set(&self, report: StatusReport, consensus: ConsensusReport) {
+        *self.report.lock().unwrap_or_else(PoisonError::into_inner) = (report, consensus);
     }
 }

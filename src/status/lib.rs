@@ -1,8 +1,9 @@
 //! The status report of a node, as shown by `chronon status` and `GET /status`.
 //!
 //! The report is also sent over the native protocol in bincode, so fields cannot be added or
-//! reordered.
+//! reordered. [`ConsensusReport`] holds the later additions.
 
+mod consensus;
 mod json;
 pub mod members;
 mod of_node;
@@ -13,6 +14,7 @@ use chronon_core::codec::wire::{DecodeDerive, EncodeDerive};
 use chronon_core::node::Role;
 use serde::Serialize;
 
+pub use consensus::ConsensusReport;
 use of_node::role;
 
 /// The status of a node, its replicas and its peer links.
@@ -95,7 +97,7 @@ pub struct GroupReport {
     pub epoch: u32,
     /// The members known to this node, voters first.
     pub members: Vec<MemberReport>,
-    /// The current view.
+    /// The current view, which Raft calls the term.
     pub view: u64,
     /// The view whose log the replica holds.
     pub log_view: u64,

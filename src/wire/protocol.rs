@@ -50,7 +50,8 @@ pub const GREETING: u16 = 3;
 pub const REQUESTS: u16 = 4;
 /// Frame kind of a batch of `Reply`s to a client.
 pub const REPLIES: u16 = 5;
-/// Frame kind of a status request. It has no body.
+/// Frame kind of a status request. If it has a body, which is one byte, the node appends a
+/// [`super::status::ConsensusReport`] to its answer.
 pub const STATUS_QUESTION: u16 = 6;
 /// Frame kind of [`super::status::StatusReport`].
 pub const STATUS_ANSWER: u16 = 7;

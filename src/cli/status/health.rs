@@ -1,15 +1,18 @@
 //! `chronon health`: prints the cluster's verdict, and reports it as the exit status.
 
+use chronon_core::types::Protocol;
+use chronon_wire::status::GroupReport;
 use clap::Args;
 
 use super::survey::Survey;
 use super::verdict::{Health, Verdict};
-use super::warn_of_unanswered;
+use super::{or_dash, view, warn_of_unanswered};
 use crate::args::NodesArgs;
-use crate::output::Answer;
+use crate::output::{Answer, rows};
 
 /// Check the cluster's health in one line, with an exit status for scripts.
 ///
+/// Each Raft group adds a line with its term, its leader and the lag of its members.
 /// One address is enough: the other nodes are found through it. The exit status is
 ///
 ///   0  healthy: every node is up and ready, and every consensus group has a primary
@@ -40,5 +43,21 @@ pub(crate) fn run(args: &HealthArgs) -> (Answer, i32) {
         Health::Degraded => 3,
         Health::Unavailable => 4,
     };
-    (Answer::line(verdict.to_string(), verdict.json()), status)
+    let (mut lines, mut groups) = (vec![verdict.to_string()], Vec::new());
+    for (_, group) in survey.groups() {
+        let protocol = survey.protocol(group.group);
+        lines.extend((protocol == Protocol::Raft).then(|| raft_line(group)));
+        groups.push(group.consensus_json(protocol));
+    }
+    let mut json = verdict.json();
+    json["consensus"] = groups.into();
+    (Answer { text: rows(lines), json }, status)
+}
+
+fn raft_line(group: &GroupReport) -> String {
+    let start = format!("group {}: raft, term {}", group.group, view(group.view));
+    let Some(leader) = group.primary else { return format!("{start}, no leader") };
+    let lags =
+        group.members.iter().map(|member| format!("{}={}", member.node, or_dash(group.lag(member.node))));
+    format!("{start}, leader {leader}, lag by node {}", Vec::from_iter(lags).join(" "))
 }

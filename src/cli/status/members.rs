@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::survey::Survey;
 use super::verdict::Verdict;
-use super::{kinds, view, warn_of_unanswered};
+use super::{headings, kinds, or_dash, view, warn_of_unanswered};
 use crate::args::NodesArgs;
 use crate::output::{Answer, Format, print, table};
 
@@ -24,36 +24,52 @@ pub(crate) fn run(nodes: &NodesArgs, output: Format) -> anyhow::Result<Answer> {
     // The membership records a peer address only for nodes that were added after the bootstrap.
     let has_added =
         groups.iter().flat_map(|(_, group)| &group.members).any(|member| member.address.is_some());
-    let header =
-        ["group", "kind", "epoch", "primary", "view", "member", "state", "votes", "durable op", "address"];
+    let (leader, term) = headings(&survey);
+    let header = [
+        "group",
+        "kind",
+        "protocol",
+        "epoch",
+        leader,
+        term,
+        "member",
+        "state",
+        "votes",
+        "durable op",
+        "lag",
+        "address",
+    ];
     let header = header.into_iter().chain(has_added.then_some("peer address"));
     let (mut rows, mut json) = (Vec::new(), Vec::new());
-    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
     for (primary, group) in groups {
-        let kind = kinds.get(&group.group);
+        let (kind, protocol) = (kinds.get(&group.group), survey.protocol(group.group));
         let mut members = Vec::new();
         for member @ MemberReport { node, votes, address, acknowledged } in &group.members {
             let (is_up, requests) = (survey.is_up(*node), survey.address_of(*node));
             let row = [
                 group.group.to_string(),
-                or_dash(kind.map(ToString::to_string)),
+                or_dash(kind),
+                protocol.to_string(),
                 group.epoch.to_string(),
                 primary.map_or("none".to_owned(), |node| node.to_string()),
                 view(group.view),
                 node.to_string(),
                 if is_up { "up" } else { "down" }.to_owned(),
                 if *votes { "yes" } else { "no" }.to_owned(),
-                or_dash(acknowledged.map(|op| op.to_string())),
+                or_dash(*acknowledged),
+                or_dash(group.lag(*node)),
                 or_dash(requests.clone()),
             ];
             rows.push(Vec::from_iter(row.into_iter().chain(has_added.then(|| or_dash(address.clone())))));
             let mut member = json!(member);
+            member["lag"] = group.lag(*node).into();
             member["up"] = is_up.into();
             member["requests"] = requests.into();
             members.push(member);
         }
         json.push(json!({
             "group": group.group, "kind": kind, "epoch": group.epoch, "primary": primary, "view": group.view,
+            "protocol": protocol.name(), "leader": primary, "term": group.view,
             "head": group.head, "members": members, "health": verdict.json(),
         }));
     }

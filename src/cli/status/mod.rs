@@ -13,8 +13,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronon_client::ClientError;
-use chronon_core::types::View;
-use chronon_wire::status::{AHEAD_TOLD, GroupReport, HaltReport, StatusReport, WaitingReport};
+use chronon_core::types::{Protocol, View};
+use chronon_wire::status::{
+    AHEAD_TOLD, ConsensusReport, GroupReport, HaltReport, StatusReport, WaitingReport,
+};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -47,9 +49,10 @@ pub(crate) fn run(args: &StatusArgs) -> (Answer, bool) {
     for (address, answer) in survey.answers.iter().take(args.nodes.nodes.len()) {
         let mut element = match answer {
             Ok(report) => {
-                rows.extend(replica_rows(report, &kinds));
-                notes.extend(node_notes(report));
-                report_json(report, &kinds)
+                let consensus = &survey.consensus[address];
+                rows.extend(replica_rows(&survey, report, consensus, &kinds));
+                notes.extend(node_notes(report, consensus));
+                report_json(report, consensus, &kinds)
             }
             Err(error) => {
                 notes.push(unanswered(*address, error));
@@ -60,8 +63,11 @@ pub(crate) fn run(args: &StatusArgs) -> (Answer, bool) {
         element["health"] = verdict.json();
         json.push(element);
     }
-    let header =
-        ["node", "state", "group", "kind", "role", "view", "commit", "applied", "outbox", "dead", "digest"];
+    let (leader, term) = headings(&survey);
+    let header = [
+        "node", "state", "group", "kind", "protocol", "role", term, leader, "commit", "applied", "lag",
+        "outbox", "dead", "digest",
+    ];
     let replicas = if rows.is_empty() { String::new() } else { table(header, rows) };
     let parts = [output::rows([verdict.to_string()]), replicas, output::rows(notes)];
     let text = Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("\n\n");
@@ -77,6 +83,27 @@ pub(crate) fn view(view: u64) -> String {
     }
 }
 
+/// Returns the headings of the leader's and the term's columns: VSR's words, unless a group runs
+/// Raft.
+fn headings(survey: &Survey) -> (&'static str, &'static str) {
+    let has_raft = survey.groups().iter().any(|(_, group)| survey.protocol(group.group) == Protocol::Raft);
+    if has_raft { ("leader", "term") } else { ("primary", "view") }
+}
+
+/// Returns a role's name in the words of the protocol.
+fn role_name(role: &str, protocol: Protocol) -> &str {
+    match (protocol, role) {
+        (Protocol::Raft, "primary") => "leader",
+        (Protocol::Raft, "backup") => "follower",
+        (Protocol::Raft, "view-change") => "election",
+        _ => role,
+    }
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 /// Prints the reason why each of the given addresses did not answer.
 fn warn_of_unanswered(survey: &Survey, nodes: &NodesArgs) {
     for (address, answer) in survey.answers.iter().take(nodes.nodes.len()) {
@@ -90,31 +117,47 @@ fn unanswered(address: SocketAddr, error: &ClientError) -> String {
     not_the_requests_port(address).unwrap_or_else(|| error.to_string())
 }
 
-fn report_json(report: &StatusReport, kinds: &Kinds) -> Value {
-    let mut json = json!(report);
+fn report_json(report: &StatusReport, consensus: &ConsensusReport, kinds: &Kinds) -> Value {
+    let mut json = consensus.status_json(report);
     for (index, group) in report.groups.iter().enumerate() {
         json["groups"][index]["kind"] = json!(kinds.get(&group.group));
     }
     json
 }
 
-fn replica_rows(report: &StatusReport, kinds: &Kinds) -> Vec<Vec<String>> {
+fn replica_rows(
+    survey: &Survey,
+    report: &StatusReport,
+    consensus: &ConsensusReport,
+    kinds: &Kinds,
+) -> Vec<Vec<String>> {
     let node = [report.node.to_string(), node_state(report)];
     let row = |group: u32, rest: &[String]| {
         let kind = kinds.get(&group).copied().unwrap_or("-");
-        [&node[..], &[group.to_string(), kind.to_owned()], rest].concat()
+        [&node[..], &[group.to_string(), kind.to_owned(), consensus.protocol(group).to_string()], rest]
+            .concat()
     };
     let mut rows = if report.groups.is_empty() { vec![node.to_vec()] } else { Vec::new() };
     for WaitingReport { group, at_least } in &report.waiting {
         rows.push(row(*group, &[format!("waiting for a snapshot of op {at_least} or later")]));
     }
+    // Only a leader knows the lag. The survey has no leaders of another cluster.
+    let is_own = survey.reports().any(|own| own.cluster == report.cluster);
+    let newest = if is_own { survey.groups() } else { Vec::new() };
     for group in &report.groups {
+        let of_leader = newest.iter().find(|(_, known)| known.group == group.group);
         let problem = replica_problem(report, group).map(|problem| format!(", {problem}"));
         let cells = [
-            format!("{}{}", group.role, problem.unwrap_or_default()),
+            format!(
+                "{}{}",
+                role_name(&group.role, consensus.protocol(group.group)),
+                problem.unwrap_or_default()
+            ),
             view(group.view),
-            group.commit.map_or("-".to_owned(), |op| op.to_string()),
+            or_dash(group.primary),
+            or_dash(group.commit),
             group.applied.to_string(),
+            or_dash(of_leader.and_then(|(_, known)| known.lag(report.node))),
             group.side_effects.to_string(),
             group.dead.to_string(),
             group.digest.chars().take(12).collect(),
@@ -156,13 +199,21 @@ fn replica_problem(report: &StatusReport, group: &GroupReport) -> Option<String>
     })
 }
 
-fn node_notes(report: &StatusReport) -> Vec<String> {
+fn node_notes(report: &StatusReport, consensus: &ConsensusReport) -> Vec<String> {
     let node = report.node;
     let halts = report.groups.iter().filter_map(|group| {
         let HaltReport { op, index, what, .. } = group.halted.as_ref()?;
         Some(format!("node {node}: group {} halted at op {op}, event {index}: {what}", group.group))
     });
-    report.amnesia.iter().map(|reason| format!("node {node}: {reason}")).chain(halts).collect()
+    let refusals =
+        consensus.refusals().map(|(peer, reason)| format!("node {node}: no link to node {peer}: {reason}"));
+    report
+        .amnesia
+        .iter()
+        .map(|reason| format!("node {node}: {reason}"))
+        .chain(halts)
+        .chain(refusals)
+        .collect()
 }
 
 /// Returns the number of unreachable voters if the reachable ones are no majority, or else 0.

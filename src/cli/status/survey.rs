@@ -6,7 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use chronon_client::ClientError;
-use chronon_wire::status::{GroupReport, PeerReport, StatusReport};
+use chronon_core::types::Protocol;
+use chronon_wire::status::{ConsensusReport, GroupReport, PeerReport, StatusReport};
 
 use crate::args::NodesArgs;
 
@@ -14,6 +15,8 @@ use crate::args::NodesArgs;
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub answers: Vec<(SocketAddr, Result<StatusReport, ClientError>)>,
+    /// The consensus report from each address that answered.
+    pub consensus: BTreeMap<SocketAddr, ConsensusReport>,
 }
 
 impl Survey {
@@ -50,9 +53,17 @@ impl Survey {
     /// Asks all addresses at once, so that unresponsive nodes cost one timeout together.
     fn ask(&mut self, addresses: &[SocketAddr], timeout: Duration) {
         thread::scope(|scope| {
-            let ask = |&address| scope.spawn(move || (address, chronon_client::status(address, timeout)));
+            let ask = |&address| {
+                scope.spawn(move || (address, chronon_client::status_with_consensus(address, timeout)))
+            };
             for asking in addresses.iter().map(ask).collect::<Vec<_>>() {
-                self.answers.push(asking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+                let (address, answer) =
+                    asking.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                let answer = answer.map(|(report, consensus)| {
+                    self.consensus.insert(address, consensus);
+                    report
+                });
+                self.answers.push((address, answer));
             }
         });
     }
@@ -104,6 +115,20 @@ impl Survey {
             }
         }
         newest.into_values().collect()
+    }
+
+    /// Returns a group's protocol, according to the first node that runs the group.
+    pub(crate) fn protocol(&self, group: u32) -> Protocol {
+        let host = self.own().find(|(_, report)| report.groups.iter().any(|own| own.group == group));
+        host.map(|(address, _)| self.consensus[&address].protocol(group)).unwrap_or_default()
+    }
+
+    /// Returns the first node that refuses a link with `node`, and its reason.
+    pub(crate) fn refusal_of(&self, node: u64) -> Option<(u64, &str)> {
+        self.own().find_map(|(address, report)| {
+            let (_, reason) = self.consensus[&address].refusals().find(|(peer, _)| *peer == node)?;
+            Some((report.node, reason))
+        })
     }
 
     /// Returns the survey if any node answered, or else the last error.

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use chronon_client::ClientError;
-use chronon_wire::status::{GroupReport, HaltReport, MemberReport, PeerReport, StatusReport, WaitingReport};
+use chronon_wire::status::{
+    ConsensusReport, GroupReport, HaltReport, MemberReport, PeerReport, StatusReport, WaitingReport,
+};
 
 use super::missing_for_majority;
 use super::survey::Survey;
@@ -43,7 +45,8 @@ fn verdict(answering: &[u64], change: impl Fn(&mut StatusReport)) -> String {
         let refused = ClientError::Unreachable { address: address(node), what: "refused".to_owned() };
         (address(node), if answering.contains(&node) { Ok(report) } else { Err(refused) })
     };
-    Verdict::of(&Survey { answers: (1..=3).map(answer).collect() }).to_string()
+    let consensus = answering.iter().map(|node| (address(*node), ConsensusReport::default())).collect();
+    Verdict::of(&Survey { answers: (1..=3).map(answer).collect(), consensus }).to_string()
 }
 
 /// Returns the verdict if all nodes answer, and `nodes` have a problem.

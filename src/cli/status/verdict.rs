@@ -56,6 +56,9 @@ impl Verdict {
 
         for &node in &members {
             let mut troubles = match survey.report_of(node) {
+                _ if let Some((by, reason)) = survey.refusal_of(node) => {
+                    vec![format!("is incompatible with node {by}: {reason}")]
+                }
                 Some(report) => node_problems(survey, report, &members),
                 None if survey.is_up(node) => {
                     vec!["is connected to its peers but does not answer".to_owned()]

@@ -9,6 +9,7 @@ marks! {
     VoteRefusedForLog => "raft: vote or pre-vote refused to a stale log",
     VoteRefusedForLeader => "raft: vote or pre-vote refused while a leader is heard",
     VoteAlreadyCast => "raft: vote refused, it is cast already",
+    TermEntered => "raft: term entered",
     ElectionWon => "raft: election won",
     ElectionLost => "raft: election lost",
     QuorumLost => "raft: leader steps down, it hears no quorum",

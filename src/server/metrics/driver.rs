@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use chronon_core::types::{Mark, Marks};
+use chronon_core::types::{Mark, Marks, RaftMark};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -27,6 +27,9 @@ pub struct DriverMetrics {
 #[derive(Clone, Debug)]
 pub struct Counted {
     views: Counter,
+    pre_votes: Counter,
+    elections_won: Counter,
+    quorums_lost: Counter,
     found: Counter,
     repaired: Family<Labels, Counter>,
     fenced: Counter,
@@ -66,8 +69,9 @@ impl Default for Counted {
         for what in [ENTRY, CHUNK, MANIFEST, SNAPSHOT] {
             drop(repaired.get_or_create(&vec![("what", what.to_owned())]));
         }
-        let [views, found, fenced, failed] = std::array::from_fn(|_| Counter::default());
-        Self { views, found, repaired, fenced, failed }
+        let [views, pre_votes, elections_won, quorums_lost, found, fenced, failed] =
+            std::array::from_fn(|_| Counter::default());
+        Self { views, pre_votes, elections_won, quorums_lost, found, repaired, fenced, failed }
     }
 }
 
@@ -78,6 +82,11 @@ impl Counted {
             "Views (election terms) that this node's replicas have entered, over all consensus groups",
             self.views.clone(),
         );
+        let pre_votes = "Raft pre-votes that this node started because it heard no leader";
+        to.register("raft_pre_votes", pre_votes, self.pre_votes.clone());
+        to.register("raft_elections_won", "Raft elections that this node won", self.elections_won.clone());
+        let lost = "Times that this node stepped down as a Raft leader because it heard no quorum";
+        to.register("raft_quorums_lost", lost, self.quorums_lost.clone());
         to.register("disk_faults_found", "Corruptions found on this node's disk", self.found.clone());
         let repaired = "Corruptions on this node's disk that were repaired from memory or from a peer";
         to.register("disk_faults_repaired", repaired, self.repaired.clone());
@@ -130,6 +139,17 @@ impl Marks for Counted {
             // The other marks matter only in the simulator.
             _ => {}
         }
+    }
+
+    fn hit_raft(&mut self, mark: RaftMark) {
+        let counter = match mark {
+            RaftMark::TermEntered => &self.views,
+            RaftMark::PreVoteStarted => &self.pre_votes,
+            RaftMark::ElectionWon => &self.elections_won,
+            RaftMark::QuorumLost => &self.quorums_lost,
+            _ => return,
+        };
+        counter.inc();
     }
 }
 

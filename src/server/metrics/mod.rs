@@ -18,7 +18,7 @@ use prometheus_client::encoding::text;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use chronon_wire::status::StatusReport;
+use chronon_wire::status::{ConsensusReport, StatusReport};
 pub use driver::{Counted, DriverMetrics};
 pub use gateway::{ConsumerTotals, GatewayMetrics, HandshakeFailure, TopicTotals};
 use node::NodeMetrics;
@@ -50,6 +50,12 @@ impl Default for Metrics {
 }
 
 impl Metrics {
+    /// Like [`Metrics::text`], with the groups' protocols and the refused peers.
+    pub fn text_with(&self, report: &StatusReport, consensus: &ConsensusReport) -> String {
+        self.node.set_consensus(report, consensus);
+        self.text(report)
+    }
+
     /// Renders all metrics in the Prometheus text format, taking the node's gauges from `report`.
     pub fn text(&self, report: &StatusReport) -> String {
         self.node.set(report, &self.driver.ages);
@@ -94,7 +100,7 @@ mod tests {
     use chronon_core::types::{Mark, Marks as _};
 
     use super::Metrics;
-    use chronon_wire::status::{GroupReport, StatusReport};
+    use chronon_wire::status::{GroupReport, MemberReport, StatusReport};
 
     #[test]
     fn metrics_are_exported_with_base_units_and_help_texts() {
@@ -124,6 +130,18 @@ mod tests {
             assert!(text.lines().any(|written| written == line), "{line} is not in\n{text}");
         }
         assert!(!text.contains("# UNIT") && !text.contains("# EOF"), "{text}");
+    }
+
+    #[test]
+    fn a_former_leader_exports_no_lag() {
+        let metrics = Metrics::default();
+        let text = |acknowledged| {
+            let members = vec![MemberReport { node: 2, votes: true, address: None, acknowledged }];
+            let group = GroupReport { head: 10, members, ..GroupReport::default() };
+            metrics.text(&StatusReport { groups: vec![group], ..StatusReport::default() })
+        };
+        assert!(text(Some(7)).contains("chronon_group_member_lag_entries{group=\"0\",member=\"2\"} 3\n"));
+        assert!(!text(None).contains("chronon_group_member_lag_entries{"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::ages::Ages;
 use super::{Labels, Seconds, signed};
-use chronon_wire::status::{GroupReport, StatusReport};
+use chronon_wire::status::{ConsensusReport, GroupReport, StatusReport};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeMetrics {
@@ -20,6 +20,10 @@ pub(super) struct NodeMetrics {
     groups_diverged: Gauge,
     starts: Gauge,
     peers_linked: Gauge,
+    peers_refused: Gauge,
+    protocol: Family<Labels, Gauge>,
+    leader: Family<Labels, Gauge>,
+    lag: Family<Labels, Gauge>,
     primary: Family<Labels, Gauge>,
     view: Family<Labels, Gauge>,
     head: Family<Labels, Gauge>,
@@ -62,6 +66,16 @@ impl NodeMetrics {
             self.starts.clone(),
         );
         to.register("peers_linked", "Connected peers", self.peers_linked.clone());
+        let refused = "Peers whose link was refused because they run other consensus protocols";
+        to.register("peers_refused", refused, self.peers_refused.clone());
+        let protocol = "Always 1; the label names the consensus group's protocol";
+        to.register("group_protocol", protocol, self.protocol.clone());
+        let leader = "Node id of the consensus group's leader (primary); 0 if this node knows none";
+        to.register("group_leader", leader, self.leader.clone());
+        to.register("group_term", "Raft's name for chronon_group_view", self.view.clone());
+        let lag = "Entries in the leader's log that are not known to be durable on the member; only the \
+             leader exports it";
+        to.register("group_member_lag_entries", lag, self.lag.clone());
         to.register(
             "group_primary",
             "1 if this node is the primary (leader) of the consensus group",
@@ -99,6 +113,15 @@ impl NodeMetrics {
         );
     }
 
+    pub(super) fn set_consensus(&self, report: &StatusReport, consensus: &ConsensusReport) {
+        self.peers_refused.set(consensus.refusals().map(|_| 1).sum());
+        for GroupReport { group, .. } in &report.groups {
+            let labels =
+                vec![("group", group.to_string()), ("protocol", consensus.protocol(*group).to_string())];
+            self.protocol.get_or_create(&labels).set(1);
+        }
+    }
+
     pub(super) fn set(&self, report: &StatusReport, ages: &Ages) {
         self.ready.set(report.ready.into());
         self.disk_full.set(report.full.into());
@@ -109,12 +132,20 @@ impl NodeMetrics {
             .set(report.groups.iter().map(|group| i64::from(group.differs_at.is_some())).sum());
         self.starts.set(signed(report.incarnation));
         self.peers_linked.set(report.peers.iter().map(|peer| i64::from(peer.linked)).sum());
+        // The series of former members, and of groups that this node no longer leads, must go.
+        self.lag.clear();
         for group in &report.groups {
+            for node in group.members.iter().map(|member| member.node) {
+                let Some(lag) = group.lag(node) else { continue };
+                let labels = vec![("group", group.group.to_string()), ("member", node.to_string())];
+                self.lag.get_or_create(&labels).set(signed(lag));
+            }
             let set = |family: &Family<Labels, Gauge>, value: i64| {
                 family.get_or_create(&vec![("group", group.group.to_string())]).set(value);
             };
             let GroupReport { view, head, applied, side_effects, dead, .. } = group;
             set(&self.primary, (group.role == "primary").into());
+            set(&self.leader, group.primary.map_or(0, signed));
             set(&self.view, signed(*view));
             set(&self.head, signed(*head));
             set(&self.applied, signed(*applied));

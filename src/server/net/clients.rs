@@ -26,7 +26,6 @@ use chronon_wire::protocol::{
     ANSWERS, Answered, CLIENTS, FOUND, GREETING, Greeting, LOOK_UP, LookUp, ORDER, Packer, QUERIES, REPLIES,
     REQUESTS, STATUS_ANSWER, STATUS_QUESTION, WORK, WORKED, Worked, write_one,
 };
-use chronon_wire::status::StatusReport;
 
 /// All clients of a node.
 #[derive(Debug)]
@@ -46,7 +45,7 @@ pub(crate) struct Clients {
 pub(crate) enum ClientRequest {
     Request { route: Route, request: Request },
     Query { route: Route, query: Query },
-    Status { route: Route },
+    Status { route: Route, with_consensus: bool },
     LookUp { route: Route, look_up: LookUp },
     Order { route: Route, order: AdminRequest },
     Work { route: Route, work: Work },
@@ -155,7 +154,7 @@ impl Clients {
     }
 
     /// Queues a status report.
-    pub(crate) fn report(&mut self, route: Route, report: &StatusReport) {
+    pub(crate) fn report(&mut self, route: Route, report: &impl codec::wire::Encode) {
         if let Some(client) = self.client(route) {
             write_one(CLIENTS, STATUS_ANSWER, report, &mut client.connection.outgoing);
         }
@@ -296,7 +295,7 @@ fn take(frame: &Frame, route: Route, incoming: &mut Vec<ClientRequest>) -> Resul
             Ok(())
         }
         STATUS_QUESTION => {
-            incoming.push(ClientRequest::Status { route });
+            incoming.push(ClientRequest::Status { route, with_consensus: !frame.body.is_empty() });
             Ok(())
         }
         LOOK_UP => {

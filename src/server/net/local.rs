@@ -60,7 +60,7 @@ impl LocalQueue {
                     ClientRequest::LookUp { route, look_up: LookUp { group, sought } }
                 }
                 NodeRequest::Admin(order) => ClientRequest::Order { route, order },
-                NodeRequest::Status => ClientRequest::Status { route },
+                NodeRequest::Status => ClientRequest::Status { route, with_consensus: false },
             }
         }));
     }

@@ -37,6 +37,7 @@ use chronon_wire::proto::cronos_db::raft_service_server::RaftServiceServer;
 use chronon_wire::proto::cronos_db::replication_service_server::ReplicationServiceServer;
 use chronon_wire::proto::cronos_db::transaction_service_server::TransactionServiceServer;
 use chronon_wire::proto::ext::cluster_service_server::ClusterServiceServer;
+use chronon_wire::proto::ext::consensus_service_server::ConsensusServiceServer;
 use chronon_wire::proto::ext::dead_letter_service_server::DeadLetterServiceServer;
 use chronon_wire::proto::ext::effect_service_server::EffectServiceServer;
 use chronon_wire::proto::ext::event_id_service_server::EventIdServiceServer;
@@ -117,6 +118,7 @@ pub(crate) fn routes(gateway: &Arc<Gateway>) -> Routes {
         .add_service(EffectServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(GroupServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(LifecycleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
+        .add_service(ConsensusServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(EventIdServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(ScheduleServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(DeadLetterServiceServer::new(api()).max_decoding_message_size(REQUEST_BYTES_MAX))

@@ -174,6 +174,7 @@ impl Replica {
     fn enter_term(&mut self, ctx: &mut StepContext<'_>, term: View, vote: Option<NodeId>) {
         assert!(term > self.view, "terms only grow");
         assert!(term.epoch() == self.view.epoch(), "an epoch is entered by its membership alone");
+        ctx.marks.hit_raft(RaftMark::TermEntered);
         let has_led = matches!(self.status, Status::Primary(_));
         (self.view, self.log_view, self.term) = (term, term, Term::default());
         if !self.is_outside() {

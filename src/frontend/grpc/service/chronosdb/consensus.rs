@@ -1,5 +1,5 @@
-//! ChronosDB's `RaftService` and `TransactionService`. Chronon uses Viewstamped Replication, so it
-//! reports the view as the Raft term. It rejects transactions.
+//! ChronosDB's `RaftService` and `TransactionService`. A VSR group reports its view as the Raft
+//! term. Transactions are rejected.
 
 use chronon_core::types::GroupId;
 use tokio_stream::StreamExt as _;
