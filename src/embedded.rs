@@ -177,14 +177,18 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{Embedded, EmbeddedError};
+    use super::{Embedded, EmbeddedError, Protocol};
     use chronon_client::events::{Due, NewEvent, Subscribe};
 
     #[tokio::test]
     async fn accepted_events_survive_reopening() {
+        tokio::join!(publish_and_reopen(Protocol::Vsr), publish_and_reopen(Protocol::Raft));
+    }
+
+    async fn publish_and_reopen(protocol: Protocol) {
         let folder = tempfile::tempdir().unwrap();
         let data_dir = folder.path().join("node");
-        let node = Embedded::open(&data_dir).await.unwrap();
+        let node = Embedded::open_with(&data_dir, protocol).await.unwrap();
         assert!(matches!(Embedded::open(&data_dir).await, Err(EmbeddedError::Founding(_))), "it is in use");
         let (start, delay) = (Instant::now(), Duration::from_secs(2));
         node.events().publish(NewEvent::new("t", "later").due(Due::In(delay))).await.unwrap();

@@ -9,15 +9,25 @@ use std::time::{Duration, Instant};
 use crate::folder::Folder;
 use crate::support::load::{self, Load};
 use crate::support::nemesis::{FaultCounts, inject_faults};
-use crate::support::{assert_replicas_converge, cluster_of_three, wait_until};
+use crate::support::{assert_replicas_converge, cluster_of_three, nodes, started, wait_until};
+use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
-use chronon_core::types::Prng;
+use chronon_core::types::{Prng, Protocol};
 use chronon_sim::checker::{History, Limits, Verdict, check};
 
 #[test]
 fn nothing_is_lost_or_doubled_while_nodes_are_killed_and_paused() {
     let folder = Folder::new("kill");
-    let mut cluster = cluster_of_three(&folder);
+    kill_under_load(cluster_of_three(&folder), &folder);
+}
+
+#[test]
+fn raft_survives_kills_and_pauses_over_peer_links() {
+    let folder = Folder::new("kill-raft");
+    kill_under_load(started(nodes(&folder, 3).with_consensus(Protocol::Raft)), &folder);
+}
+
+fn kill_under_load(mut cluster: LocalCluster, folder: &Folder) {
     let mut first = load::client(cluster.addresses());
     load::open_accounts(&mut first);
     let shared = Arc::new(Load::default());
@@ -47,7 +57,7 @@ fn nothing_is_lost_or_doubled_while_nodes_are_killed_and_paused() {
     assert_replicas_converge(&mut cluster);
     print_summary(&shared, &faults);
     assert_enough_was_tried(&shared, &faults);
-    assert_linearizable(&shared, &folder);
+    assert_linearizable(&shared, folder);
 }
 
 /// Returns the test's duration: a minute, or 15 seconds with `CHRONON_QUICK=1`.

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
+use chronon_core::types::Protocol;
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
@@ -51,8 +52,20 @@ fn total(addresses: Vec<SocketAddr>) -> u64 {
 
 #[test]
 fn nodes_join_are_replaced_and_leave() {
-    let folder = Folder::new("membership");
-    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 5).unwrap().founded_with(3);
+    join_replace_and_leave(Protocol::Vsr);
+}
+
+#[test]
+fn raft_members_are_added_replaced_and_removed() {
+    join_replace_and_leave(Protocol::Raft);
+}
+
+fn join_replace_and_leave(protocol: Protocol) {
+    let folder = Folder::new(&format!("membership-{protocol}"));
+    let mut cluster = LocalCluster::at(Path::new(CHRONON), folder.path(), 5)
+        .unwrap()
+        .founded_with(3)
+        .with_consensus(protocol);
     (0..5).for_each(|index| cluster.format_node(index).unwrap());
     (0..4).for_each(|index| cluster.start(index).unwrap());
     let all = cluster.addresses();

@@ -6,6 +6,8 @@ mod halted_group;
 mod kill;
 mod lost_disk;
 mod membership;
+mod mock_nodes;
+mod raft;
 mod tls;
 mod transfer;
 mod unresponsive;

@@ -4,6 +4,7 @@
 use std::process::{Command, Output};
 
 use chronon::server::backend::Backend;
+use chronon::server::disk::DataDirectory;
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
@@ -30,6 +31,37 @@ fn acknowledged_writes_survive_kills_on_either_disk() {
         assert!(in_flight > 0, "it was killed in the middle of writes: {disk}");
     }
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "it tidies up");
+}
+
+#[test]
+fn a_majority_of_three_raft_nodes_has_every_acknowledged_write() {
+    let folder = Folder::new("crash-test-raft");
+    let dir = folder.path().to_str().unwrap();
+    for step in
+        [&["clean", dir, "--consensus", "raft", "--replicas", "3"][..], &["write", dir], &["recover", dir]]
+    {
+        let (output, _) = crash_test(step);
+        assert!(output.status.success(), "{output:?}");
+    }
+    let protocols = DataDirectory::open(&folder.path().join("node-3")).unwrap().protocols().unwrap();
+    assert_eq!(protocols.raft_groups().count(), 3);
+}
+
+#[test]
+fn options_that_would_have_no_effect_are_refused() {
+    let folder = Folder::new("crash-test-options");
+    for (options, reason) in [
+        (["--raft-service", "--consensus=vsr"], "give --consensus raft"),
+        (["--raft-service", "--replicas=1"], "give --replicas 3"),
+        (["--fault=flip-bit", "--replicas=3"], "test a single node"),
+    ] {
+        let (output, _) =
+            crash_test(&[&["test", "--dir", folder.path().to_str().unwrap()], &options[..]].concat());
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason),
+            "{output:?}"
+        );
+    }
 }
 
 #[test]

@@ -5,7 +5,8 @@ pub(super) mod load;
 pub(super) mod nemesis;
 
 use std::fs::{self, File};
-use std::net::SocketAddr;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -25,7 +26,17 @@ use crate::support::nemesis::assert_runs;
 
 /// Starts three nodes and waits until they are ready.
 pub fn cluster_of_three(folder: &Folder) -> LocalCluster {
-    let mut cluster = LocalCluster::format(Path::new(CHRONON), folder.path(), 3).unwrap();
+    started(nodes(folder, 3))
+}
+
+/// Returns a cluster that is neither formatted nor started.
+pub fn nodes(folder: &Folder, size: u16) -> LocalCluster {
+    LocalCluster::at(Path::new(CHRONON), folder.path(), size).unwrap()
+}
+
+/// Formats and starts all nodes, and waits until they are ready.
+pub fn started(mut cluster: LocalCluster) -> LocalCluster {
+    cluster.format_all().unwrap();
     cluster.start_all().unwrap();
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
     cluster
@@ -70,6 +81,15 @@ pub fn assert_delivered(addresses: &[SocketAddr], letter: SideEffectId) {
         assert!(start.elapsed() < Duration::from_secs(60), "letter {letter} is under way for a minute");
         thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Returns the body of the response to a GET request.
+pub fn http_body(address: SocketAddr, path: &str) -> String {
+    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
 /// Writes a script that runs the shell command `line` and then `chronon`. Returns its path.

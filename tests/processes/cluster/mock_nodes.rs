@@ -1,0 +1,77 @@
+//! The native client against nodes that are hard to set up: a deposed leader and an old release.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::thread;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use chronon::client::{self, Client, ClientConfig, ClientError};
+use chronon::server::protocol::{
+    CLIENTS, GREETING, Greeting, REPLIES, STATUS_ANSWER, STATUS_QUESTION, write_one,
+};
+use chronon::server::status::StatusReport;
+use chronon_core::codec::{decode, frame::read_frame};
+use chronon_core::node::{Answer, Reply, Request};
+use chronon_core::types::{Blob, ClusterId, GroupId, NodeId, Protocol, View};
+
+/// Starts a node that gives every command the same answer, and sends no consensus report.
+fn mock_node(node: u64, answer: Answer) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let (mut incoming, mut out, mut buffer) = (BytesMut::new(), Vec::new(), [0; 1024]);
+            let frame = loop {
+                match read_frame(&mut incoming).unwrap() {
+                    Some(frame) => break frame,
+                    None => match stream.read(&mut buffer).unwrap() {
+                        0 => panic!("the client left without a request"),
+                        count => incoming.extend_from_slice(&buffer[..count]),
+                    },
+                }
+            };
+            write_one(
+                CLIENTS,
+                GREETING,
+                &Greeting { cluster: ClusterId::new(1), node: NodeId::new(node) },
+                &mut out,
+            );
+            if frame.kind == STATUS_QUESTION {
+                write_one(
+                    CLIENTS,
+                    STATUS_ANSWER,
+                    &StatusReport { node, ..StatusReport::default() },
+                    &mut out,
+                );
+            } else {
+                let Request { group, command } = decode::<Vec<Request>>(&frame.body).unwrap().remove(0);
+                let reply =
+                    Reply { group, client: command.client, number: command.number, answer: answer.clone() };
+                write_one(CLIENTS, REPLIES, &vec![reply], &mut out);
+            }
+            stream.write_all(&out).unwrap();
+        }
+    });
+    address
+}
+
+#[test]
+fn a_client_gets_past_a_minority_that_names_its_former_leader() {
+    let stale = Answer::NotPrimary { view: View::new(1), primary: NodeId::new(1) };
+    let addresses =
+        vec![mock_node(1, stale.clone()), mock_node(2, stale), mock_node(3, Answer::UnknownGroup)];
+    let config = ClientConfig { attempt_timeout: Duration::from_millis(200), ..ClientConfig::new(addresses) };
+    let answer = Client::new(config).ask(GroupId::new(7), Blob::default());
+    assert!(
+        matches!(answer, Err(ClientError::UnknownGroup { group: 7 })),
+        "node 3 was not asked: {answer:?}"
+    );
+}
+
+#[test]
+fn a_node_without_a_consensus_report_runs_vsr() {
+    let (report, consensus) =
+        client::status_with_consensus(mock_node(5, Answer::Busy), Duration::from_secs(10)).unwrap();
+    assert_eq!((report.node, consensus.protocol(0)), (5, Protocol::Vsr));
+}
