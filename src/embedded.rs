@@ -35,7 +35,7 @@ use tokio::sync::oneshot;
 use chronon_client::events::{Events, EventsError};
 use chronon_frontend::grpc::{NodeHandle, Serving};
 use chronon_server::allowed::Allowed;
-use chronon_server::any_runtime::{RuntimeParts, start_builtin};
+use chronon_server::any_runtime::{RaftParts, RuntimeParts, start_builtin};
 use chronon_server::bootstrap::{FoundingError, lone_node_with};
 use chronon_server::broker::ClusterMap;
 use chronon_server::disk::backend::Backend;
@@ -127,8 +127,14 @@ impl Embedded {
         let config = RuntimeConfig { node, disk, peers, nodes, webhooks, clients_max: room.requests };
         // The disk backend must be created on the thread that uses it.
         let (reply, started) = oneshot::channel();
-        let parts =
-            RuntimeParts { config, directory, listeners, status: status.clone(), metrics: metrics.driver };
+        let parts = RuntimeParts {
+            config,
+            directory,
+            listeners,
+            status: status.clone(),
+            metrics: metrics.driver,
+            raft: RaftParts::default(),
+        };
         let thread = thread::Builder::new().name("chronon".to_owned()).spawn(move || {
             let runtime = match start_builtin(parts) {
                 Ok(runtime) => runtime,

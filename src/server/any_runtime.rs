@@ -3,16 +3,19 @@
 //! The node is generic over its application, so every crate that names `Runtime<Builtin>` compiles
 //! the whole node again. Callers of [`start_builtin`] share the one copy in this crate.
 
+use std::num::NonZeroU64;
+
 use chronon_core::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
 
 use crate::disk::DataDirectory;
 use crate::metrics::DriverMetrics;
+use crate::net::raft_carrier::RaftPort;
 use crate::runtime::{Listeners, Runtime, RuntimeConfig, RuntimeError};
 use crate::status_cell::StatusCell;
 use crate::stop::Stop;
 
-/// The arguments of [`Runtime::new`] other than the application.
+/// The parts of a [`Runtime`] other than the application.
 pub struct RuntimeParts {
     /// The node's configuration.
     pub config: RuntimeConfig,
@@ -24,6 +27,17 @@ pub struct RuntimeParts {
     pub status: StatusCell,
     /// Its metrics.
     pub metrics: DriverMetrics,
+    /// The options of its Raft groups.
+    pub raft: RaftParts,
+}
+
+/// The options of a node's Raft groups.
+#[derive(Debug, Default)]
+pub struct RaftParts {
+    /// The number of applied entries after which a group takes a snapshot.
+    pub snapshot_threshold: Option<NonZeroU64>,
+    /// The transport that carries the groups' messages in place of the peer links.
+    pub port: Option<RaftPort>,
 }
 
 /// The methods of [`Runtime`] that do not depend on its application.
@@ -45,8 +59,9 @@ pub type Started<'a> = Result<Box<dyn AnyRuntime + 'a>, RuntimeError>;
 ///
 /// As [`Runtime::new`].
 pub fn start<'a, A: ChrApplication + 'a>(application: A, parts: RuntimeParts) -> Started<'a> {
-    let RuntimeParts { config, directory, listeners, status, metrics } = parts;
-    Ok(Box::new(Runtime::new(application, config, directory, listeners, status, metrics)?))
+    let RuntimeParts { config, directory, listeners, status, metrics, raft } = parts;
+    let runtime = Runtime::new(application, config, directory, listeners, status, metrics)?;
+    Ok(Box::new(runtime.with_raft(raft.snapshot_threshold, raft.port)))
 }
 
 /// Assembles a node for the built-in applications.

@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener as StdListener;
+use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -22,7 +23,7 @@ use chronon_broker::io::{NodeReply, RequestId};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, VirtualDisk};
 use chronon_core::kernel::{AttemptDone, ChrApplication};
 use chronon_core::node::{Effect, Effects, HaltReason, Input, Message, Node, NodeConfig, Role};
-use chronon_core::types::{GroupId, Monotonic, NodeId, Now, Wall};
+use chronon_core::types::{GroupId, Monotonic, NodeId, Now, Protocol, Wall};
 use mio::net::TcpListener;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -42,9 +43,11 @@ use crate::net::connection::SCRATCH_BYTES;
 use crate::net::local::{self, LocalQueue};
 use crate::net::peer_resolver::Place;
 use crate::net::peers::{LocalNode, Peers};
+use crate::net::raft_carrier::RaftPort;
 use crate::platform::BOOT_CLOCK;
 use crate::status_cell::StatusCell;
 use crate::status_log;
+use chronon_wire::handshake::Profile;
 use chronon_wire::protocol::{Greeting, LookUp, Worked};
 use chronon_wire::status::{ConsensusReport, StatusReport};
 
@@ -183,6 +186,7 @@ impl<A: ChrApplication> Runtime<A> {
         let timeout = Duration::from_nanos(config.node.timeouts.attempt.as_nanos());
         let webhooks = Webhooks::new(config.node.cluster, config.webhooks, timeout, wake.clone())
             .map_err(io("start webhooks"))?;
+        let profile = profile_of(&directory);
         let disk = config.disk.start_with_fallback(directory, wake.clone()).map_err(io("start the disk"))?;
         let requests = listeners.requests.local_addr().map_err(io("read the listen address"))?;
         let peer_listener = listen(listeners.peers, PEER_LISTENER, &poll)?;
@@ -199,7 +203,14 @@ impl<A: ChrApplication> Runtime<A> {
             peer_listener,
             request_listener,
             peers: Peers::new(
-                LocalNode { cluster: identity.cluster, node: identity.node, requests, book: config.nodes },
+                LocalNode {
+                    cluster: identity.cluster,
+                    node: identity.node,
+                    requests,
+                    book: config.nodes,
+                    profile,
+                    raft: None,
+                },
                 &config.peers,
                 now,
             ),
@@ -223,6 +234,22 @@ impl<A: ChrApplication> Runtime<A> {
             wake,
             next_transfer: None,
         })
+    }
+
+    /// Sets the options of Raft groups.
+    pub(crate) fn with_raft(
+        mut self,
+        snapshot_threshold: Option<NonZeroU64>,
+        port: Option<RaftPort>,
+    ) -> Self {
+        if let Some(entries) = snapshot_threshold {
+            self.node = self.node.with_snapshot_threshold(entries);
+        }
+        if let Some(port) = port {
+            port.inbox.attach(self.wake.clone());
+            self.peers.attach(port);
+        }
+        self
     }
 
     /// Returns a handle that stops the node.
@@ -455,10 +482,23 @@ impl<A: ChrApplication> Runtime<A> {
     }
 
     fn consensus_report(&self) -> ConsensusReport {
-        ConsensusReport::of(&self.node, Vec::new())
+        ConsensusReport::of(&self.node, self.peers.refusals())
+    }
+
+    /// Tells the `RaftService` which nodes may call it.
+    fn publish_memberships(&self) {
+        let Some(carrier) = self.peers.raft_carrier() else { return };
+        for status in self.node.status().groups {
+            if self.node.protocol(status.group) == Some(Protocol::Raft)
+                && let Some(membership) = self.node.membership(status.group)
+            {
+                carrier.set_membership(status.group, membership, status.view);
+            }
+        }
     }
 
     fn publish(&mut self) {
+        self.publish_memberships();
         self.node.hold_archives(self.status.are_archives_held());
         let report = self.report();
         let groups = report.groups.iter().map(|group| GroupId::new(group.group));
@@ -506,6 +546,21 @@ fn since_boot() -> Duration {
 /// Converts to nanoseconds, saturating at 584 years.
 fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Reads the groups' protocols, which peers compare before the node has recovered.
+fn profile_of(directory: &DataDirectory) -> Profile {
+    match directory.identity().and_then(|identity| Ok((identity.groups, directory.protocols()?))) {
+        Ok((groups, protocols)) => {
+            let groups = groups.iter().map(|init| (init.group, protocols.of(init.group))).collect();
+            Profile { groups, raft_address: None }
+        }
+        // The node reads the same manifest, and halts with its own error.
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the consensus protocols of the groups");
+            Profile::default()
+        }
+    }
 }
 
 fn listen(listener: StdListener, token: Token, poll: &Poll) -> Result<TcpListener, RuntimeError> {

@@ -1,6 +1,7 @@
 //! Types that clients and servers share: the node protocol, status reports and the gRPC messages.
 
 pub mod causes;
+pub mod handshake;
 pub mod limits;
 pub mod proto;
 pub mod protocol;

@@ -13,7 +13,15 @@ pub mod cronos_db {
 }
 pub use cronos_db::ext::v1 as ext;
 
-/// The encoded file descriptors of both packages, for reflection.
+/// Package `chronik.raft`, which has a port of its own.
+pub mod raft {
+    tonic::include_proto!("chronik.raft");
+
+    /// The encoded file descriptors of this package.
+    pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/raft_rpc.bin"));
+}
+
+/// The encoded file descriptors of both `cronos_db` packages, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/cronos_db.bin"));
 
 impl From<ext::backup_record::What> for ext::BackupRecord {

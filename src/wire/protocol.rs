@@ -5,6 +5,7 @@
 //! a peer link (port 9200), one per pair; the node with the higher id dials
 //!   dialler  -- HELLO --------------->  acceptor
 //!   dialler  <-------------- HELLO ---  acceptor      (also on rejection, so both can log why)
+//!            <== PROFILE ==============>                (kind 16; see `handshake`)
 //!            <== LISTENING ============>                (since version 3; once, at the start)
 //!            <== MESSAGES, many / frame ==>
 //!

@@ -3,6 +3,7 @@
 
 mod banner;
 pub(super) mod chronosdb_layout;
+mod raft;
 pub(super) mod shutdown;
 mod temporary;
 
@@ -27,11 +28,11 @@ use banner::Banner;
 use chronon_frontend::grpc::{self, NodeHandle};
 use chronon_frontend::http;
 use chronon_frontend::tls::ServerTls;
-use chronon_server::any_runtime::{RuntimeParts, Started, start_builtin};
+use chronon_server::any_runtime::{RaftParts, RuntimeParts, Started, start_builtin};
 use chronon_server::bootstrap::{lone_chronosdb_node, lone_node_with, require_protocol};
 use chronon_server::broker::{self, ClusterMap};
 use chronon_server::config::{
-    Given, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
+    Given, RaftSettings, ServeConfig, Settings, Source, TlsFiles, flag, keys, read_file, switch, variable,
 };
 use chronon_server::disk::DataDirectory;
 use chronon_server::disk::usage::DiskUsage;
@@ -138,6 +139,22 @@ pub(super) struct ServeArgs {
     /// always overlap [default: 1].
     #[arg(long, env = "CHRONON_FLUSHES_IN_FLIGHT", value_name = "N")]
     flushes_in_flight: Option<String>,
+    /// Serve the gRPC RaftService on this address. Raft groups use it between nodes that both have
+    /// one, and the peer links otherwise [default: off].
+    #[arg(long, env = "CHRONON_RAFT_LISTEN", value_name = "ADDRESS")]
+    raft_listen: Option<String>,
+    /// The host and port at which other nodes reach --raft-listen [default: that address; for a
+    /// wildcard, this node's host in their --peers].
+    #[arg(long, env = "CHRONON_RAFT_ADVERTISE", value_name = "ADDRESS")]
+    raft_advertise: Option<String>,
+    /// The CA that signs every node's --grpc-certificate, for mutual TLS on --raft-listen (PEM)
+    /// [default: --grpc-client-ca].
+    #[arg(long, env = "CHRONON_RAFT_CA", value_name = "FILE")]
+    raft_ca: Option<String>,
+    /// Take a snapshot of a Raft group after this many entries, and compact its log [default: by
+    /// the journal's size only].
+    #[arg(long, env = "CHRONON_RAFT_SNAPSHOT_THRESHOLD", value_name = "N")]
+    raft_snapshot_threshold: Option<String>,
 }
 
 /// An application, and the settings that `serve` needs for it.
@@ -192,6 +209,7 @@ pub(super) fn run(
 pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> anyhow::Result<Answer> {
     let for_chronosdb = switch(&launch.settings, "chronosdb")?;
     let buffers = chronon_server::config::buffers(&launch.settings)?;
+    let raft = RaftSettings::resolve(&launch.settings)?;
     // Declared first and so dropped last: the directory is removed after the node has closed it.
     let (mut temporary, mut shutdown) = (None, None);
     if launch.dev && !launch.settings.contains_key("data_dir") {
@@ -219,6 +237,8 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     }
     let directory = DataDirectory::open_to_serve(&config.data_dir)?;
     let groups = directory.identity()?.groups;
+    let protocols = directory.protocols()?;
+    raft::check_groups(&launch.settings, &protocols)?;
     check_kinds(served.groups, &groups)
         .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     if for_chronosdb {
@@ -263,12 +283,14 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let clients_max = room.requests;
     let runtime_config = RuntimeConfig { node, disk: config.disk, peers, nodes, webhooks, clients_max };
     let metrics = Metrics::default();
+    let port = raft::start(&raft, &runtime_config.node, &protocols, &metrics)?;
     let runtime = (served.start)(RuntimeParts {
         config: runtime_config,
         directory,
         listeners,
         status: status.clone(),
         metrics: metrics.driver.clone(),
+        raft: RaftParts { snapshot_threshold: raft.snapshot_threshold, port },
     })?;
     let disk = DiskUsage { data_dir: config.data_dir.clone() };
     let beside = NodeHandle { status: status.clone(), disk, metrics: metrics.gateway.clone(), room };

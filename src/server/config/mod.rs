@@ -4,6 +4,8 @@
 //! default. Values from all sources are parsed by the same rules. An error names the source, the
 //! key, the value and what is allowed.
 
+mod raft;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
@@ -19,6 +21,7 @@ use toml::Spanned;
 use super::allowed::Allowed;
 use crate::disk::backend::{Backend, HAS_IO_URING};
 use crate::net::peer_resolver::Place;
+pub use raft::RaftSettings;
 
 /// The validated configuration of a node.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -97,9 +100,13 @@ pub const KEYS: [(&str, &str); 17] = [
 ];
 
 /// Keys that the command line reads itself, because [`ServeConfig`] has no field for them.
-const OTHER_KEYS: [(&str, &str); 2] = [
+const OTHER_KEYS: [(&str, &str); 6] = [
     ("chronosdb", "true or false"),
     ("buffer_memory", "a size from 128MiB to 1024GiB, such as 512MiB or 2GiB"),
+    ("raft_listen", "an IP address and a port, such as 10.0.0.1:9300"),
+    ("raft_advertise", "a host and a port that other nodes can reach, such as node-1.example.com:9300"),
+    ("raft_ca", "the path of the CA certificate (PEM) that signs the nodes' `grpc_certificate`"),
+    ("raft_snapshot_threshold", "a number of entries from 1 to 1000000000"),
 ];
 
 const AUTHORITY: &str = "the path of a CA certificate in PEM";

@@ -138,7 +138,7 @@ fn a_flag_overrides_the_file() {
 fn errors_name_the_source_key_value_and_allowed_values() {
     assert_eq!(
         error("node = 1\n  colour = 3"),
-        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, chronosdb, buffer_memory"
+        "c.toml:2:3: unknown key `colour`; allowed are data_dir, disk, cluster, node, requests, peers_listen, http, grpc, grpc_certificate, grpc_key, grpc_client_ca, peers, peers_requests, webhooks, webhook_ca, clock_tolerance_ms, flushes_in_flight, chronosdb, buffer_memory, raft_listen, raft_advertise, raft_ca, raft_snapshot_threshold"
     );
     assert_eq!(
         error(&WHOLE.replace("node = 2", "node = 0")),
@@ -190,4 +190,38 @@ fn a_size_is_read_as_people_write_it() {
     for nonsense in ["", "MiB", "-1G", "1.5G", "1 tons", "99999999999999999999", "9999999999999GiB"] {
         assert_eq!(super::parse_size(nonsense), None, "{nonsense}");
     }
+}
+
+fn raft(keys: &[(&'static str, &str)]) -> Result<super::RaftSettings, String> {
+    let given =
+        keys.iter().map(|(key, text)| (*key, Given { text: (*text).to_owned(), source: Source::Default }));
+    super::RaftSettings::resolve(&given.collect()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn the_snapshot_threshold_may_have_digit_separators() {
+    let read =
+        |text| raft(&[("raft_snapshot_threshold", text)]).map(|raft| raft.snapshot_threshold.unwrap().get());
+    for text in ["10000", " 10_000 ", "10,000"] {
+        assert_eq!(read(text), Ok(10_000));
+    }
+    for text in ["", "0", "-1", "1,5", "10.000", "1000000001"] {
+        assert!(read(text).unwrap_err().contains("from 1 to 1000000000"), "{text}");
+    }
+}
+
+#[test]
+fn no_raft_key_is_ignored_and_its_tls_is_always_mutual() {
+    let (listen, ca) = (("raft_listen", "0.0.0.0:9300"), ("raft_ca", "nodes"));
+    let all = [listen, ("grpc_certificate", "c"), ("grpc_key", "k"), ("grpc_client_ca", "clients"), ca];
+    for (keys, error) in [
+        (&[("raft_advertise", "node-1:9300")][..], "`raft_listen` is missing"),
+        (&[listen, ("raft_advertise", "[::]:9300")], "that other nodes can reach"),
+        (&[listen, ca], "`grpc_certificate` is missing"),
+        (&all[..3], "`raft_ca` is missing"),
+    ] {
+        assert!(raft(keys).unwrap_err().contains(error), "{error}");
+    }
+    let authority = |keys| raft(keys).unwrap().tls.unwrap().client_ca.unwrap();
+    assert_eq!([&all[..4], &all].map(authority), ["clients", "nodes"].map(PathBuf::from));
 }

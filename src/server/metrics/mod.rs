@@ -9,6 +9,7 @@ mod driver;
 mod gateway;
 mod labels;
 mod node;
+mod raft_service;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
@@ -22,6 +23,7 @@ use chronon_wire::status::{ConsensusReport, StatusReport};
 pub use driver::{Counted, DriverMetrics};
 pub use gateway::{ConsumerTotals, GatewayMetrics, HandshakeFailure, TopicTotals};
 use node::NodeMetrics;
+pub use raft_service::{Direction, RaftServiceMetrics};
 
 type Labels = Vec<(&'static str, String)>;
 type Seconds = Gauge<f64, AtomicU64>;
@@ -35,6 +37,8 @@ pub struct Metrics {
     pub driver: DriverMetrics,
     /// The metrics of the gateway.
     pub gateway: GatewayMetrics,
+    /// The metrics of the `RaftService`.
+    pub raft_service: RaftServiceMetrics,
 }
 
 impl Default for Metrics {
@@ -45,7 +49,9 @@ impl Default for Metrics {
         node.register(&mut registry);
         driver.register(&mut registry);
         gateway.register(&mut registry);
-        Self { registry: Arc::new(Mutex::new(registry)), node, driver, gateway }
+        let raft_service = RaftServiceMetrics::default();
+        raft_service.register(&mut registry);
+        Self { registry: Arc::new(Mutex::new(registry)), node, driver, gateway, raft_service }
     }
 }
 

@@ -127,6 +127,11 @@ impl Connection {
         Ok(read_timeless_frame(&mut self.incoming)?)
     }
 
+    /// Returns the received bytes that have not been consumed as a frame.
+    pub(crate) fn input(&self) -> &[u8] {
+        &self.incoming
+    }
+
     /// Returns true if some received bytes have not been consumed as a frame.
     pub(crate) fn has_input(&self) -> bool {
         !self.incoming.is_empty()

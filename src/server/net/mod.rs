@@ -9,3 +9,4 @@ pub mod listening;
 pub(crate) mod local;
 pub mod peer_resolver;
 pub(super) mod peers;
+pub mod raft_carrier;

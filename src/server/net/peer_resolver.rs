@@ -51,7 +51,26 @@ impl fmt::Display for Place {
     }
 }
 
+impl From<SocketAddr> for Place {
+    fn from(address: SocketAddr) -> Self {
+        Self(address.to_string())
+    }
+}
+
 impl Place {
+    /// Returns the host. An IPv6 address keeps its brackets.
+    pub fn host(&self) -> &str {
+        self.0.rsplit_once(':').map_or(&self.0, |(host, _)| host)
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.0[self.host().len() + 1..].parse().expect("a place ends in a port")
+    }
+
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.0.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
+    }
+
     /// Resolves the address with the system resolver, which may block for a long time.
     ///
     /// # Errors
@@ -91,6 +110,15 @@ impl PeerResolver {
         Self { place, found }
     }
 
+    /// Completes an address that this peer announces: a wildcard becomes the peer's host.
+    pub(crate) fn complete(&self, announced: Place) -> Place {
+        if announced.is_wildcard() {
+            Place(format!("{}:{}", self.place.host(), announced.port()))
+        } else {
+            announced
+        }
+    }
+
     /// Returns `None` until the name has been resolved once.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         *self.found.lock().unwrap_or_else(PoisonError::into_inner)
@@ -108,7 +136,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
-    use super::Place;
+    use super::{PeerResolver, Place};
+
+    #[test]
+    fn an_announced_wildcard_becomes_the_host_of_the_peer() {
+        let peer = PeerResolver::new("[fd00::1]:9200".parse().unwrap());
+        let complete = |announced: &str| peer.complete(announced.parse().unwrap()).to_string();
+        assert_eq!(
+            ["0.0.0.0:1", "[::]:2", "node-1:3"].map(complete),
+            ["[fd00::1]:1", "[fd00::1]:2", "node-1:3"]
+        );
+    }
 
     #[test]
     fn a_peer_location_is_an_address_or_a_host_name_with_a_port() {

@@ -3,7 +3,8 @@
 //! The node with the higher id dials, and redials with exponential backoff. A link is up once both
 //! sides have exchanged hellos with matching cluster and node ids. The dialler's hello uses its
 //! latest protocol version. The response uses the latest version that both support, and so does the
-//! link. Each side then announces its address for client requests.
+//! link. Nodes that know Raft also compare their profiles first, and a node with a Raft group refuses
+//! a peer that has none to show. Each side then announces its address for client requests.
 //!
 //! Messages that cannot be sent are dropped, oldest first. The protocol tolerates loss, and fresh
 //! messages are worth more than stale ones.
@@ -24,7 +25,9 @@ use mio::{Registry, Token};
 
 use super::address_book::AddressBook;
 use super::connection::{Connection, ConnectionError, set_user_timeout};
-use super::peer_resolver::{PeerResolver, Place};
+use super::peer_resolver::{NoPlace, PeerResolver, Place};
+use super::raft_carrier::{RaftCarrier, RaftPort};
+use chronon_wire::handshake::{Incompatible, PROFILE, Profile, offers_profile, write_hello};
 use chronon_wire::protocol::{HELLO, Hello, LISTENING, Listening, MESSAGES, Packer, write_one};
 use chronon_wire::status::PeerReport;
 
@@ -47,6 +50,9 @@ pub(crate) struct LocalNode {
     /// This node's address for client requests.
     pub requests: SocketAddr,
     pub book: AddressBook,
+    pub profile: Profile,
+    /// The transport that takes Raft messages before the links do.
+    pub raft: Option<RaftPort>,
 }
 
 #[derive(Debug)]
@@ -56,6 +62,8 @@ struct Link {
     pause: Duration,
     /// True if the current outage has been logged.
     outage_logged: bool,
+    /// The reason for which the peer was last refused, until the link is up.
+    refusal: Option<Incompatible>,
     messages: VecDeque<Message>,
     packer: Packer,
 }
@@ -64,10 +72,24 @@ struct Link {
 enum LinkState {
     /// Disconnected. `redial` is `None` if the other side dials.
     Down { redial: Option<Instant> },
-    /// Dialled, and waiting for the other side's hello.
-    Dialling { connection: Connection, deadline: Instant },
+    /// Waiting for the other side's next frame of the handshake.
+    Handshake { connection: Connection, deadline: Instant, awaits: Awaited },
     /// Connected, with this protocol version.
     Up { version: ProtocolVersion, connection: Connection },
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Awaited {
+    Hello,
+    Profile,
+}
+
+/// The protocol that a peer's hello offers.
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    /// The latest version that both sides support.
+    version: ProtocolVersion,
+    has_profile: bool,
 }
 
 #[derive(Debug)]
@@ -81,6 +103,10 @@ struct Unidentified {
 enum HelloError {
     #[error(transparent)]
     Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    Incompatible(#[from] Incompatible),
+    #[error("it announces an unusable RaftService: {0}")]
+    RaftAddress(#[from] NoPlace),
     #[error(
         "it belongs to cluster {found:032x}, this node to {own:032x}; check the addresses in the key \
          `peers`"
@@ -107,6 +133,24 @@ impl Peers {
         let links = links.collect();
         let (unidentified, unknown_logged) = Default::default();
         Self { own, links, unidentified, unknown_logged }
+    }
+
+    /// Announces `port` to the peers, and offers it every outgoing message.
+    pub(crate) fn attach(&mut self, port: RaftPort) {
+        self.own.profile.raft_address = Some(port.address.to_string());
+        self.own.raft = Some(port);
+    }
+
+    pub(crate) fn raft_carrier(&self) -> Option<&dyn RaftCarrier> {
+        self.own.raft.as_ref().map(|port| &*port.carrier)
+    }
+
+    /// Returns the peers that are refused as incompatible, each with the reason.
+    pub(crate) fn refusals(&self) -> Vec<(NodeId, String)> {
+        self.links
+            .iter()
+            .filter_map(|(peer, link)| Some((*peer, link.refusal.as_ref()?.to_string())))
+            .collect()
     }
 
     /// Adds a link to a node that has joined the cluster. A configured address takes precedence.
@@ -170,16 +214,15 @@ impl Peers {
 
     /// Starts the dials that are due, and closes connections whose hello has timed out.
     pub(crate) fn tend(&mut self, registry: &Registry, new_token: &mut impl FnMut() -> Token, now: Instant) {
-        let (cluster, from) = (self.own.cluster, self.own.node);
         for (peer, link) in &mut self.links {
             match &link.state {
                 LinkState::Down { redial: Some(due) } if *due <= now => {
-                    link.dial(Hello { cluster, from, to: *peer }, new_token(), registry, now);
+                    link.dial(&self.own, *peer, new_token(), registry, now);
                 }
-                LinkState::Dialling { deadline, .. } if *deadline <= now => {
-                    link.lost(*peer, self.own.node, &"the handshake timed out", now);
+                LinkState::Handshake { deadline, .. } if *deadline <= now => {
+                    link.lost(*peer, &self.own, &"the handshake timed out", now);
                 }
-                LinkState::Down { .. } | LinkState::Dialling { .. } | LinkState::Up { .. } => {}
+                LinkState::Down { .. } | LinkState::Handshake { .. } | LinkState::Up { .. } => {}
             }
         }
         self.unidentified.retain(|pending| {
@@ -196,7 +239,7 @@ impl Peers {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let links = self.links.values().filter_map(|link| match &link.state {
             LinkState::Down { redial } => *redial,
-            LinkState::Dialling { deadline, .. } => Some(*deadline),
+            LinkState::Handshake { deadline, .. } => Some(*deadline),
             LinkState::Up { .. } => None,
         });
         links.chain(self.unidentified.iter().map(|pending| pending.deadline)).min()
@@ -206,7 +249,7 @@ impl Peers {
     pub(crate) fn is_readable(&self) -> bool {
         let linked = self.links.values().any(|link| match &link.state {
             LinkState::Down { .. } => false,
-            LinkState::Dialling { connection, .. } | LinkState::Up { connection, .. } => {
+            LinkState::Handshake { connection, .. } | LinkState::Up { connection, .. } => {
                 connection.is_readable()
             }
         });
@@ -220,16 +263,24 @@ impl Peers {
         messages: &mut Vec<(NodeId, Message)>,
         now: Instant,
     ) {
-        self.identify(scratch);
+        if let Some(port) = &self.own.raft {
+            port.inbox.receive(messages);
+        }
+        self.identify(scratch, now);
         for (peer, link) in &mut self.links {
-            if let Err(error) = link.receive(&self.own, *peer, scratch, messages) {
-                link.lost(*peer, self.own.node, &error, now);
+            if let Err(error) = link.receive(&self.own, *peer, scratch, messages, now) {
+                link.fail(*peer, &self.own, &error, now);
             }
         }
     }
 
     /// Queues a message. It is dropped if the link is down, which the protocol tolerates.
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
+        let left = match self.raft_carrier() {
+            Some(carrier) => carrier.send(to, message),
+            None => Some(message),
+        };
+        let Some(message) = left else { return };
         let Some(link) = self.links.get_mut(&to) else {
             if self.unknown_logged.insert(to) {
                 tracing::warn!(peer = %to, "no address is configured for this peer; add it to the key `peers`");
@@ -250,13 +301,13 @@ impl Peers {
     pub(crate) fn flush(&mut self, now: Instant) {
         for (peer, link) in &mut self.links {
             if let Err(error) = link.flush() {
-                link.lost(*peer, self.own.node, &error, now);
+                link.lost(*peer, &self.own, &error, now);
             }
         }
     }
 
     /// Reads the unidentified connections, and promotes each with a valid hello to a link.
-    fn identify(&mut self, scratch: &mut [u8]) {
+    fn identify(&mut self, scratch: &mut [u8], now: Instant) {
         let mut index = 0;
         while let Some(pending) = self.unidentified.get_mut(index) {
             let hello = read_hello(&mut pending.connection, scratch);
@@ -267,7 +318,7 @@ impl Peers {
             let mut connection = self.unidentified.swap_remove(index).connection;
             let address = connection.address();
             match hello.map_err(HelloError::from).and_then(|hello| self.check_hello(hello, &mut connection)) {
-                Ok((peer, version)) => self.link_up(peer, version, connection),
+                Ok((peer, offer)) => self.adopt(peer, offer, connection, now),
                 Err(error @ HelloError::Unknown { found }) if !self.unknown_logged.insert(found) => {
                     tracing::debug!(%address, "peer connection closed: {error}");
                 }
@@ -276,13 +327,13 @@ impl Peers {
         }
     }
 
-    /// Validates and answers a hello. Returns the peer's id and the agreed protocol version.
+    /// Validates and answers a hello. Returns the peer's id and its offer.
     fn check_hello(
         &self,
-        hello: Option<(ProtocolVersion, Hello)>,
+        hello: Option<(Offer, Hello)>,
         connection: &mut Connection,
-    ) -> Result<(NodeId, ProtocolVersion), HelloError> {
-        let Some((version, Hello { cluster, from, to })) = hello else {
+    ) -> Result<(NodeId, Offer), HelloError> {
+        let Some((offer, Hello { cluster, from, to })) = hello else {
             return Err(ConnectionError::Closed.into());
         };
         // A node that has not been added yet gets no response, so its redials back off.
@@ -291,7 +342,12 @@ impl Peers {
             return Err(HelloError::Unknown { found: from });
         }
         let answer = Hello { cluster: own.cluster, from: own.node, to: from };
-        write_one(version, HELLO, &answer, &mut connection.outgoing);
+        // An older node that will be refused gets no response either, for the same reason.
+        if offer.has_profile {
+            write_hello(&answer, &mut connection.outgoing);
+        } else if own.profile.check_older(from, offer.version).is_ok() {
+            write_one(offer.version, HELLO, &answer, &mut connection.outgoing);
+        }
         connection.flush()?;
         if cluster != own.cluster {
             return Err(HelloError::Cluster { found: cluster.get(), own: own.cluster.get() });
@@ -299,14 +355,24 @@ impl Peers {
         if to != own.node {
             return Err(HelloError::Address { wanted: to, own: own.node });
         }
-        Ok((from, version))
+        Ok((from, offer))
     }
 
     /// Replaces the peer's old connection, if any. A peer dials only after it has abandoned the old
     /// one.
-    fn link_up(&mut self, peer: NodeId, version: ProtocolVersion, connection: Connection) {
-        if let Some(link) = self.links.get_mut(&peer) {
-            link.up(&self.own, peer, version, connection);
+    fn adopt(&mut self, peer: NodeId, offer: Offer, connection: Connection, now: Instant) {
+        if let Some(link) = self.links.get_mut(&peer)
+            && let Err(error) = link.greeted(&self.own, peer, offer, connection, now)
+        {
+            link.fail(peer, &self.own, &error, now);
+        }
+    }
+}
+
+impl LocalNode {
+    fn set_raft_address(&self, peer: NodeId, address: Option<Place>) {
+        if let Some(port) = &self.raft {
+            port.carrier.set_peer(peer, address);
         }
     }
 }
@@ -320,6 +386,7 @@ impl Link {
             state: LinkState::Down { redial: dials.then_some(now) },
             pause: PAUSE_MIN,
             outage_logged: false,
+            refusal: None,
             messages: VecDeque::new(),
             packer: Packer::new(ProtocolVersion::LATEST, MESSAGES),
         }
@@ -328,8 +395,30 @@ impl Link {
     fn connection(&mut self) -> Option<&mut Connection> {
         match &mut self.state {
             LinkState::Down { .. } => None,
-            LinkState::Dialling { connection, .. } | LinkState::Up { connection, .. } => Some(connection),
+            LinkState::Handshake { connection, .. } | LinkState::Up { connection, .. } => Some(connection),
         }
+    }
+
+    /// Continues the handshake after the hellos.
+    fn greeted(
+        &mut self,
+        own: &LocalNode,
+        peer: NodeId,
+        offer: Offer,
+        mut connection: Connection,
+        now: Instant,
+    ) -> Result<(), HelloError> {
+        if offer.has_profile {
+            // Sent at once, so that a refused peer learns the reason too.
+            write_one(offer.version, PROFILE, &own.profile, &mut connection.outgoing);
+            connection.flush()?;
+            self.state =
+                LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits: Awaited::Profile };
+        } else {
+            own.profile.check_older(peer, offer.version)?;
+            self.up(own, peer, offer.version, connection);
+        }
+        Ok(())
     }
 
     fn up(&mut self, own: &LocalNode, peer: NodeId, version: ProtocolVersion, mut connection: Connection) {
@@ -339,46 +428,64 @@ impl Link {
         self.messages.clear();
         self.pause = PAUSE_MIN;
         self.outage_logged = false;
+        self.refusal = None;
         if version >= ProtocolVersion::V3 {
             write_one(version, LISTENING, &Listening::at(own.requests), &mut connection.outgoing);
         }
         self.state = LinkState::Up { version, connection };
     }
 
-    fn dial(&mut self, hello: Hello, token: Token, registry: &Registry, now: Instant) {
+    fn dial(&mut self, own: &LocalNode, peer: NodeId, token: Token, registry: &Registry, now: Instant) {
         let address =
             self.place.address().ok_or_else(|| io::Error::other("its host name has not been resolved yet"));
         match address.and_then(|address| Connection::dial(address, token, registry)) {
             Ok(mut connection) => {
-                write_one(ProtocolVersion::LATEST, HELLO, &hello, &mut connection.outgoing);
-                self.state = LinkState::Dialling { connection, deadline: now + HELLO_WAIT };
+                write_hello(
+                    &Hello { cluster: own.cluster, from: own.node, to: peer },
+                    &mut connection.outgoing,
+                );
+                self.state =
+                    LinkState::Handshake { connection, deadline: now + HELLO_WAIT, awaits: Awaited::Hello };
             }
-            Err(error) => self.lost(hello.to, hello.from, &error, now),
+            Err(error) => self.lost(peer, own, &error, now),
         }
     }
 
+    /// Like [`Link::lost`]. A new reason to refuse the peer is logged even during an outage.
+    fn fail(&mut self, peer: NodeId, own: &LocalNode, error: &HelloError, now: Instant) {
+        if let HelloError::Incompatible(reason) = error
+            && self.refusal.as_ref() != Some(reason)
+        {
+            tracing::error!(%peer, address = %self.place, "peer refused: {reason}");
+            (self.refusal, self.outage_logged) = (Some(reason.clone()), true);
+        }
+        self.lost(peer, own, error, now);
+    }
+
     /// Closes a failed connection, and schedules a redial if this node is the dialler.
-    fn lost(&mut self, peer: NodeId, node: NodeId, error: &dyn std::fmt::Display, now: Instant) {
+    fn lost(&mut self, peer: NodeId, own: &LocalNode, error: &dyn std::fmt::Display, now: Instant) {
         if self.outage_logged {
             tracing::debug!(%peer, address = %self.place, "peer link is still down: {error}");
         } else {
             tracing::warn!(%peer, address = %self.place, "peer link is down: {error}");
             self.outage_logged = true;
         }
-        self.state = LinkState::Down { redial: (node > peer).then_some(now + self.pause) };
+        own.set_raft_address(peer, None);
+        self.state = LinkState::Down { redial: (own.node > peer).then_some(now + self.pause) };
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         self.messages.clear();
     }
 
-    fn receive(
+    /// Handles the frames of the handshake that have arrived.
+    fn shake_hands(
         &mut self,
         own: &LocalNode,
         peer: NodeId,
         scratch: &mut [u8],
-        messages: &mut Vec<(NodeId, Message)>,
+        now: Instant,
     ) -> Result<(), HelloError> {
-        if let LinkState::Dialling { connection, .. } = &mut self.state {
-            let Some((version, hello)) = read_hello(connection, scratch)? else { return Ok(()) };
+        if let LinkState::Handshake { connection, awaits: Awaited::Hello, .. } = &mut self.state {
+            let Some((offer, hello)) = read_hello(connection, scratch)? else { return Ok(()) };
             if hello.cluster != own.cluster {
                 return Err(HelloError::Cluster { found: hello.cluster.get(), own: own.cluster.get() });
             }
@@ -389,10 +496,33 @@ impl Link {
                 return Err(HelloError::Address { wanted: hello.to, own: own.node });
             }
             let down = LinkState::Down { redial: None };
-            if let LinkState::Dialling { connection, .. } = std::mem::replace(&mut self.state, down) {
+            if let LinkState::Handshake { connection, .. } = std::mem::replace(&mut self.state, down) {
+                self.greeted(own, peer, offer, connection, now)?;
+            }
+        }
+        if let LinkState::Handshake { connection, awaits: Awaited::Profile, .. } = &mut self.state {
+            let received = connection.receive(scratch);
+            let Some((version, profile)) = take_frame(connection, PROFILE)? else { return Ok(received?) };
+            own.profile.check(peer, &profile)?;
+            let announced = profile.raft_address.map(|address| address.parse()).transpose()?;
+            own.set_raft_address(peer, announced.map(|address| self.place.complete(address)));
+            let down = LinkState::Down { redial: None };
+            if let LinkState::Handshake { connection, .. } = std::mem::replace(&mut self.state, down) {
                 self.up(own, peer, version, connection);
             }
         }
+        Ok(())
+    }
+
+    fn receive(
+        &mut self,
+        own: &LocalNode,
+        peer: NodeId,
+        scratch: &mut [u8],
+        messages: &mut Vec<(NodeId, Message)>,
+        now: Instant,
+    ) -> Result<(), HelloError> {
+        self.shake_hands(own, peer, scratch, now)?;
         let LinkState::Up { connection, .. } = &mut self.state else { return Ok(()) };
         let received = connection.receive(scratch);
         while let Some(frame) = connection.next_frame()? {
@@ -415,7 +545,7 @@ impl Link {
         let (messages, packer) = (&mut self.messages, &mut self.packer);
         match &mut self.state {
             LinkState::Down { .. } => Ok(()),
-            LinkState::Dialling { connection, .. } => connection.flush(),
+            LinkState::Handshake { connection, .. } => connection.flush(),
             LinkState::Up { version, connection } => {
                 while connection.backlog() + packer.bytes() < OUTGOING_BYTES_MAX {
                     let Some(message) = messages.pop_front() else { break };
@@ -440,10 +570,20 @@ impl Link {
 fn read_hello(
     connection: &mut Connection,
     scratch: &mut [u8],
-) -> Result<Option<(ProtocolVersion, Hello)>, ConnectionError> {
+) -> Result<Option<(Offer, Hello)>, ConnectionError> {
     let received = connection.receive(scratch);
-    let Some(frame) = connection.timeless_frame()? else { return received.map(|()| None) };
-    if frame.kind != HELLO {
+    let has_profile = offers_profile(connection.input());
+    let Some((version, hello)) = take_frame(connection, HELLO)? else { return received.map(|()| None) };
+    Ok(Some((Offer { version, has_profile }, hello)))
+}
+
+/// Decodes the next frame of the handshake, which must be of this kind.
+fn take_frame<T: codec::wire::Decode<()>>(
+    connection: &mut Connection,
+    kind: u16,
+) -> Result<Option<(ProtocolVersion, T)>, ConnectionError> {
+    let Some(frame) = connection.timeless_frame()? else { return Ok(None) };
+    if frame.kind != kind {
         return Err(ConnectionError::Kind { kind: frame.kind });
     }
     Ok(Some((frame.version, codec::decode(&frame.body)?)))

@@ -8,6 +8,7 @@ mod lost_disk;
 mod membership;
 mod mock_nodes;
 mod raft;
+mod raft_service;
 mod tls;
 mod transfer;
 mod unresponsive;

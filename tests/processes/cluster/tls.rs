@@ -19,14 +19,14 @@ use crate::folder::{CHRONON, Folder};
 use crate::support::wait_until;
 
 /// A certificate authority that writes its certificates to a folder.
-struct Authority<'a> {
+pub(super) struct Authority<'a> {
     folder: &'a Folder,
     name: &'a str,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl<'a> Authority<'a> {
-    fn new(folder: &'a Folder, name: &'a str) -> Self {
+    pub(super) fn new(folder: &'a Folder, name: &'a str) -> Self {
         let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new([]).unwrap());
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -34,12 +34,12 @@ impl<'a> Authority<'a> {
         Self { folder, name, issuer: Issuer::new(params, key) }
     }
 
-    fn file(&self) -> String {
+    pub(super) fn file(&self) -> String {
         text(self.folder.path().join(self.name))
     }
 
     /// Issues a certificate for 127.0.0.1. Returns the paths of the certificate and of its key.
-    fn sign(&self, name: &str) -> [String; 2] {
+    pub(super) fn sign(&self, name: &str) -> [String; 2] {
         self.sign_until(name, 4096)
     }
 

@@ -1,0 +1,45 @@
+//! Applies the `raft_` settings of `serve`, and starts the `RaftService`.
+
+use anyhow::Context as _;
+use chronon_core::node::NodeConfig;
+use chronon_core::types::Protocols;
+use chronon_frontend::raft::{RaftTransport, TransportConfig};
+use chronon_server::config::{RaftSettings, Settings};
+use chronon_server::metrics::Metrics;
+use chronon_server::net::raft_carrier::{RaftInbox, RaftPort};
+
+use super::{bind, transport_security};
+
+/// Fails if a `raft_` key is set for a node without a Raft group.
+pub(super) fn check_groups(settings: &Settings, protocols: &Protocols) -> anyhow::Result<()> {
+    match settings.iter().find(|(key, _)| key.starts_with("raft_")) {
+        Some((key, given)) if protocols.are_all_vsr() => anyhow::bail!(
+            "{}: key `{key}` is set, but this node has no Raft group; remove the key, or format a new \
+             directory with --consensus raft",
+            given.source
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Starts the `RaftService`, if the settings ask for it.
+pub(super) fn start(
+    settings: &RaftSettings,
+    node: &NodeConfig,
+    protocols: &Protocols,
+    metrics: &Metrics,
+) -> anyhow::Result<Option<RaftPort>> {
+    let Some(listen) = settings.listen else { return Ok(None) };
+    let mut config = TransportConfig::new(node.cluster, node.node, protocols.raft_groups());
+    (config.tls, config.metrics) = (settings.tls.clone(), metrics.clone());
+    let inbox = RaftInbox::default();
+    let queue = inbox.clone();
+    let transport = RaftTransport::start(bind("raft_listen", listen)?, config, move |from, message| {
+        queue.push(from, message)
+    })
+    .context("cannot serve RaftService")?;
+    let (listen, over) = (transport.address(), transport_security(settings.tls.as_ref()));
+    let address = settings.advertise.clone().unwrap_or_else(|| listen.into());
+    tracing::info!(%listen, advertised = %address, over, "RaftService is listening");
+    Ok(Some(RaftPort { carrier: Box::new(transport), inbox, address }))
+}

@@ -1,0 +1,166 @@
+//! The receiving side: validates a call, passes its message to the replica, and waits for the answer.
+//!
+//! Nothing reaches the replica, and no state changes here, until a message has passed every check.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use chronon_core::codec;
+use chronon_core::consensus::raft::RaftMessage;
+use chronon_core::node::Message;
+use chronon_core::types::{GroupId, NodeId};
+use chronon_server::metrics::Direction;
+use chronon_wire::proto::raft::raft_service_server::RaftService;
+use chronon_wire::proto::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    RequestVoteRequest, RequestVoteResponse, StepRequest, StepResponse,
+};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::convert;
+use super::state::{State, lock};
+
+pub(super) struct Service {
+    state: Arc<State>,
+    /// The sequence number of the latest append that was delivered, by sender and group.
+    sequences: Mutex<BTreeMap<(NodeId, GroupId), watch::Sender<u64>>>,
+}
+
+type Reply<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl RaftService for Service {
+    async fn append_entries(&self, request: Request<AppendEntriesRequest>) -> Reply<AppendEntriesResponse> {
+        self.reply("AppendEntries", self.append(request.into_inner()).await)
+    }
+
+    async fn request_vote(&self, request: Request<RequestVoteRequest>) -> Reply<RequestVoteResponse> {
+        self.reply("RequestVote", self.vote(request.into_inner()).await)
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<InstallSnapshotRequest>>,
+    ) -> Reply<InstallSnapshotResponse> {
+        self.reply("InstallSnapshot", self.install(request.into_inner()).await)
+    }
+
+    async fn step(&self, request: Request<StepRequest>) -> Reply<StepResponse> {
+        self.reply("Step", self.take_other(request.get_ref()).map(|()| StepResponse {}))
+    }
+}
+
+impl Service {
+    pub(super) fn new(state: Arc<State>) -> Self {
+        Self { state, sequences: Mutex::default() }
+    }
+
+    fn reply<T>(&self, method: &'static str, result: Result<T, Status>) -> Reply<T> {
+        self.state.count(Direction::Received, method, &result);
+        result.map(Response::new)
+    }
+
+    async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
+        let (from, sequence, pipelined) =
+            (NodeId::new(request.leader_id), request.sequence, request.pipelined);
+        let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
+        let append = convert::read_append(group, &request)?;
+        drop(request);
+        lock(&self.state.roster).check_member(group, from, append.term())?;
+        // HTTP/2 interleaves calls, so a short append overtakes a long one.
+        let latest = lock(&self.sequences).entry((from, group)).or_default().clone();
+        let is_next = |latest: &u64| *latest >= sequence.saturating_sub(1);
+        if pipelined && timeout(REORDER_TIMEOUT, latest.subscribe().wait_for(is_next)).await.is_err() {
+            tracing::debug!(%from, %group, sequence, "the append before this one has not arrived");
+        }
+        // The next append cannot run before this one is delivered: all calls share one thread.
+        latest.send_modify(|latest| *latest = if pipelined { sequence.max(*latest) } else { sequence });
+        self.ask(from, group, append, convert::append_response).await
+    }
+
+    async fn vote(&self, request: RequestVoteRequest) -> Result<RequestVoteResponse, Status> {
+        let from = NodeId::new(request.candidate_id);
+        let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
+        let vote = convert::read_vote(&request)?;
+        lock(&self.state.roster).check_member(group, from, vote.term())?;
+        self.ask(from, group, vote, convert::vote_response).await
+    }
+
+    async fn ask<T>(
+        &self,
+        from: NodeId,
+        group: GroupId,
+        request: RaftMessage,
+        response: fn(&RaftMessage) -> Option<T>,
+    ) -> Result<T, Status> {
+        let answer = lock(&self.state.calls).entry((from, group)).or_default().open(&request)?;
+        self.state.deliver(from, Message::Group { group, body: request.into() })?;
+        let Ok(Ok(answer)) = timeout(ANSWER_TIMEOUT, answer).await else {
+            return Err(Status::deadline_exceeded(format!(
+                "the replica gave no answer within {ANSWER_TIMEOUT:?}: it is starting, its disk is slow, or the \
+                 request does not fit its membership; the request may still take effect"
+            )));
+        };
+        Ok(response(&answer).expect("a call gets only answers of its own kind"))
+    }
+
+    async fn install(
+        &self,
+        mut chunks: Streaming<InstallSnapshotRequest>,
+    ) -> Result<InstallSnapshotResponse, Status> {
+        let silent =
+            |_| Status::deadline_exceeded(format!("no chunk came for {CHUNK_TIMEOUT:?}; open a new stream"));
+        let mut term = None;
+        while let Some(request) = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(silent)?? {
+            let from = NodeId::new(request.leader_id);
+            let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
+            let chunk = convert::read_chunk(group, &request)?;
+            lock(&self.state.roster).check_snapshot(group, from, Instant::now())?;
+            self.state.deliver(from, Message::SnapshotChunk(chunk))?;
+            term = Some(lock(&self.state.roster).term(group).get());
+        }
+        let term =
+            term.ok_or_else(|| Status::invalid_argument("the stream is empty; send at least one chunk"))?;
+        Ok(InstallSnapshotResponse { term, success: true })
+    }
+
+    fn take_other(&self, request: &StepRequest) -> Result<(), Status> {
+        let (from, recipient) = (NodeId::new(request.sender_id), request.recipient.as_ref());
+        lock(&self.state.roster).check_recipient(recipient)?;
+        if request.message.is_empty() {
+            return Ok(());
+        }
+        if !self.state.carries_all {
+            return Err(Status::unimplemented(
+                "this node takes no messages by Step; send them over its peer links",
+            ));
+        }
+        lock(&self.state.roster).check_known(from)?;
+        let message = codec::decode(&request.message).map_err(|error| {
+            Status::invalid_argument(format!("`message` is not a Chronon message: {error}"))
+        })?;
+        let has_own_call = match &message {
+            Message::Group { group, body } => {
+                lock(&self.state.roster).find(recipient, group.get().into())?;
+                RaftMessage::open(body).as_ref().is_some_and(convert::is_request)
+            }
+            other => matches!(other, Message::SnapshotChunk(_)),
+        };
+        if has_own_call {
+            return Err(Status::invalid_argument(
+                "`message` has a call of its own; use AppendEntries, RequestVote or InstallSnapshot",
+            ));
+        }
+        self.state.deliver(from, message)
+    }
+}
+
+/// Time for which an append waits for the one before it.
+const REORDER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a call waits for the replica. A later answer travels like any other message.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a snapshot stream may be silent.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,0 +1,50 @@
+//! The state that the transport's thread shares with the replica's.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use chronon_core::node::Message;
+use chronon_core::types::{GroupId, NodeId};
+use chronon_server::config::TlsFiles;
+use chronon_server::metrics::{Direction, RaftServiceMetrics};
+use tonic::{Code, Status};
+
+use super::open_calls::OpenCalls;
+use super::roster::Roster;
+
+pub(super) struct State {
+    pub carries_all: bool,
+    pub tls: Option<TlsFiles>,
+    pub metrics: RaftServiceMetrics,
+    pub roster: Mutex<Roster>,
+    /// Only senders that the roster admits get an entry.
+    pub calls: Mutex<BTreeMap<(NodeId, GroupId), OpenCalls>>,
+    pub receiver: Box<dyn Fn(NodeId, Message) -> bool + Send + Sync>,
+}
+
+impl State {
+    /// Passes a message to the replica. The caller must hold no lock: the replica may answer at once.
+    pub(super) fn deliver(&self, from: NodeId, message: Message) -> Result<(), Status> {
+        if (self.receiver)(from, message) {
+            return Ok(());
+        }
+        Err(Status::resource_exhausted("the replica's queue of messages is full; retry later"))
+    }
+
+    /// Counts a call that has ended.
+    pub(super) fn count<T>(&self, direction: Direction, method: &'static str, result: &Result<T, Status>) {
+        let result = match result {
+            Ok(_) => RaftServiceMetrics::OK,
+            Err(status) if status.code() == Code::DeadlineExceeded => "unanswered",
+            Err(status) => {
+                tracing::debug!(?direction, method, reason = status.message(), "a RaftService call failed");
+                "failed"
+            }
+        };
+        self.metrics.called(direction, method, result);
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
