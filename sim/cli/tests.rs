@@ -17,7 +17,8 @@ fn refused(arguments: &[&str]) -> String {
 
 #[test]
 fn wrong_arguments_are_named_with_what_is_allowed() {
-    let cases: [(&[&str], &str); 12] = [
+    let cases: [(&[&str], &str); 13] = [
+        (&["swarm", "--consensus", "paxos"], "use vsr or raft"),
         (&["swarm", "--start", "0xzz"], "`0xzz` is not a seed"),
         (&["swarm", "--for", "10"], "`10` is not a span"),
         (&["swarm", "--shard", "3/2"], "`3/2` is not a shard"),
@@ -187,4 +188,22 @@ fn man_writes_one_page_per_command() {
     }
     let error = man::run(root, &dir.join("chronon-sim.1"), true).expect_err("not a directory");
     assert!(error.starts_with("cannot write man pages into"), "{error}");
+}
+
+#[test]
+fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let swarm = |more: &[&str]| {
+        let out = folder.path().to_str().expect("a plain path");
+        let words = ["sim", "swarm", "--start", "5", "--seeds", "1", "--resume", "--out", out];
+        let cli = CustomCli::try_parse_from(words.iter().chain(more)).expect("a swarm");
+        super::run_one(&standard::simulation(), cli.command, false)
+    };
+    assert_eq!(swarm(&["--consensus", "raft"]), Ok(0));
+    assert_eq!(swarm(&[]), Ok(0));
+    assert!(swarm(&["--consensus", "vsr"]).is_err_and(|error| error.contains("--consensus raft, not")));
+    let past = crate::search::swarm::read(folder.path()).expect("results").expect("a header");
+    let [record] = &past.records[..] else { panic!("one run") };
+    assert!(record.replay.ends_with("replay 5 --trace --consensus raft"), "{}", record.replay);
+    assert!(record.compared.iter().any(|(invariant, count)| invariant == "OwnTermCommit" && count > 0));
 }

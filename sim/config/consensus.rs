@@ -48,3 +48,29 @@ impl Setup {
 
 /// Draw key for the protocols and the snapshot threshold.
 const CONSENSUS: u64 = 110;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{Protocol, Setup};
+
+    #[test]
+    fn seeds_run_vsr_raft_or_both_and_some_have_a_threshold() {
+        let setups = (0..60).map(|seed| Setup::of_seed(seed, &["bank"]));
+        let drawn: BTreeSet<_> =
+            setups.map(|setup| (setup.common_consensus(), setup.snapshot_threshold.is_some())).collect();
+        let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
+        assert_eq!(drawn, [(vsr, false), (raft, false), (raft, true), (None, false), (None, true)].into());
+    }
+
+    #[test]
+    fn choosing_a_protocol_changes_nothing_else_of_a_seed() {
+        for seed in 0..20 {
+            let mut setup = Setup::of_seed(seed, &["bank"]);
+            setup.draw_consensus(Some(Protocol::Raft));
+            assert_eq!(setup.common_consensus(), Some(Protocol::Raft));
+            assert_eq!(Setup::drawn(setup.world.clone()), setup.under(Protocol::Vsr));
+        }
+    }
+}

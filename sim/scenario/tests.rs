@@ -8,7 +8,7 @@ use crate::report::explain::explain_setup;
 use crate::run::NOTHING_COMPARED;
 use crate::standard;
 use crate::time::{SECOND, WorldTime};
-use chronon_core::types::NodeId;
+use chronon_core::types::{NodeId, Protocol};
 
 const HEAD: &str = "name = \"a test\"\nlength = \"20s\"\n\n[cluster]\nnodes = 3\n";
 
@@ -491,4 +491,50 @@ fn running_out_of_time_for_operations_is_not_a_stall() {
     let expected = "Heals: too few operations 5 s after all faults and changes ended, although the cluster \
                     still makes progress: ";
     assert!(cause.starts_with(expected) && cause.ends_with("and operations_min is 100000"), "{cause}");
+}
+
+#[test]
+fn a_scenario_is_for_both_protocols_unless_it_names_one() {
+    let drop = |kind| format!("[[fault]]\ndrop = {{ at = \"1s\", for = \"1s\", kind = \"{kind}\", to = 2 }}");
+    let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
+    let groups = "[[group]]\nkind = \"bank\"\n[[group]]\nkind = \"bank\"\nconsensus = \"raft\"";
+    for (key, rest, is_for_both, common) in [
+        ("", "", true, vsr),
+        ("", &drop("entries"), true, vsr),
+        ("", &drop("prepare"), false, vsr),
+        ("", &drop("pre-vote"), false, raft),
+        ("", "snapshot_threshold = 9", false, raft),
+        ("", "[expect]\nmarks = [\"vsr: nack truncation\"]", false, vsr),
+        ("", "[expect]\nnever = [\"raft: election won\"]", false, raft),
+        ("", groups, false, None),
+        ("consensus = \" Raft\"", groups, false, raft),
+        ("consensus = \"both\"", &drop("pre-vote"), true, vsr),
+    ] {
+        let read = |text: &str| {
+            Scenario::parse(text, standard::simulation().kinds())
+                .unwrap_or_else(|error| panic!("{}", error.show("a.toml", text)))
+        };
+        let scenario = read(&format!("{key}\n{HEAD}{rest}"));
+        let setup = scenario.setup();
+        assert_eq!(
+            (scenario.is_for_both_protocols(), setup.common_consensus()),
+            (is_for_both, common),
+            "{key} {rest}"
+        );
+        let saved = read(&text_of_setup("saved", &setup));
+        assert_eq!((saved.is_for_both_protocols(), saved.setup()), (false, setup));
+    }
+}
+
+#[test]
+fn a_wrong_or_contradictory_protocol_is_refused() {
+    for (word, rest, expected) in [
+        ("paxos", "", "\"paxos\" is not a consensus protocol; use vsr, raft or both"),
+        ("vsr", "snapshot_threshold = 9", "`snapshot_threshold` only applies to Raft"),
+        ("both", "[[group]]\nkind = \"bank\"\nconsensus = \"raft\"", "remove one of the keys"),
+        ("vsr", "[[group]]\nkind = \"bank\"\nconsensus = \"both\"", "use vsr or raft"),
+    ] {
+        let error = refuse(&format!("consensus = \"{word}\"\n{HEAD}{rest}"));
+        assert!(error.contains(expected), "{error}");
+    }
 }

@@ -6,9 +6,7 @@ use chronon_core::types::{GroupId, Hash};
 
 use super::fixtures::{FILE, empty_disk, real_writes, run};
 use crate::oracle::decode::journal;
-use crate::oracle::decode::journal::{
-    EntryRecord, Flush, HardState, Payload, Record, RecordKind, VerifiedEntries,
-};
+use crate::oracle::decode::journal::{EntryRecord, Flush, Payload, Record, RecordKind, VerifiedEntries};
 use crate::oracle::storage::shadow::{Broken, DiskShadow};
 
 /// A disk shadow that a test drives directly.
@@ -114,8 +112,7 @@ fn a_hard_state_with_a_commit_above_a_missing_entry_is_reported() {
         let payload = Payload { is_commands: false, bytes: Bytes::new() };
         RecordKind::Entry(EntryRecord { op, view: 1, hash: Hash::ZERO, parent: Hash::ZERO, payload, at: 0 })
     };
-    let hard_state =
-        |commit| RecordKind::HardState { hard_state: HardState { view: 1, log_view: 1 }, commit };
+    let hard_state = |commit| RecordKind::HardState([1, 1, commit].map(u64::to_le_bytes).concat().into());
     let violations = |kinds: Vec<RecordKind>| {
         let records = (1..).zip(kinds).map(|(ordinal, kind)| Record { group, ordinal, kind }).collect();
         let mut test = TestShadow::default();

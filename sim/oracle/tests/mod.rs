@@ -10,5 +10,6 @@ mod journal_decoder;
 mod linearizability;
 mod message_claims;
 mod quorums;
+mod raft;
 mod sessions;
 mod side_effects;
