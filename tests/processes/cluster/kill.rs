@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::folder::Folder;
 use crate::support::load::{self, Load};
 use crate::support::nemesis::{FaultCounts, inject_faults};
-use crate::support::{assert_replicas_converge, cluster_of_three, nodes, started, wait_until};
+use crate::support::{assert_replicas_converge, cluster_of_three, metric, nodes, started, wait_until};
 use chronon::cli::local_cluster::LocalCluster;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::types::{Prng, Protocol};
@@ -18,16 +18,32 @@ use chronon_sim::checker::{History, Limits, Verdict, check};
 #[test]
 fn nothing_is_lost_or_doubled_while_nodes_are_killed_and_paused() {
     let folder = Folder::new("kill");
-    kill_under_load(cluster_of_three(&folder), &folder);
+    kill_under_load(&mut cluster_of_three(&folder), &folder);
 }
 
 #[test]
 fn raft_survives_kills_and_pauses_over_peer_links() {
     let folder = Folder::new("kill-raft");
-    kill_under_load(started(nodes(&folder, 3).with_consensus(Protocol::Raft)), &folder);
+    kill_under_load(&mut raft_cluster(nodes(&folder, 3)), &folder);
 }
 
-fn kill_under_load(mut cluster: LocalCluster, folder: &Folder) {
+#[test]
+fn raft_survives_kills_and_pauses_over_raft_service() {
+    let folder = Folder::new("kill-raft-service");
+    let mut cluster = raft_cluster(nodes(&folder, 3).with_raft_service());
+    kill_under_load(&mut cluster, &folder);
+    // Without a working RaftService, the nodes would fall back to their peer links.
+    let appends = r#"raft_service_calls_total{direction="received",method="AppendEntries",result="ok"}"#;
+    assert!((0..3).any(|index| metric(&cluster, index, appends) > 0));
+}
+
+/// Starts Raft with frequent snapshots, so that restarted nodes often need one.
+fn raft_cluster(mut cluster: LocalCluster) -> LocalCluster {
+    (0..3).for_each(|index| cluster.add_serve_flags(index, ["--raft-snapshot-threshold=200"]));
+    started(cluster.with_consensus(Protocol::Raft))
+}
+
+fn kill_under_load(cluster: &mut LocalCluster, folder: &Folder) {
     let mut first = load::client(cluster.addresses());
     load::open_accounts(&mut first);
     let shared = Arc::new(Load::default());
@@ -40,7 +56,7 @@ fn kill_under_load(mut cluster: LocalCluster, folder: &Folder) {
         .collect();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).unwrap();
-    let faults = inject_faults(&mut cluster, &mut Prng::from_key(seed), Instant::now() + span(), |faults| {
+    let faults = inject_faults(cluster, &mut Prng::from_key(seed), Instant::now() + span(), |faults| {
         faults.kills >= 4
     });
     cluster.wait_ready(Duration::from_secs(30)).unwrap();
@@ -54,7 +70,7 @@ fn kill_under_load(mut cluster: LocalCluster, folder: &Folder) {
     let audit = load::client(cluster.addresses()).bank(load::BANK, &BankCommand::Audit).unwrap();
     let total = load::ACCOUNTS * load::PAID_IN;
     assert_eq!(audit, BankAnswer::Audit { accounts: load::ACCOUNTS, total }, "money came or went");
-    assert_replicas_converge(&mut cluster);
+    assert_replicas_converge(cluster);
     print_summary(&shared, &faults);
     assert_enough_was_tried(&shared, &faults);
     assert_linearizable(&shared, folder);

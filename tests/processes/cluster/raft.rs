@@ -7,11 +7,12 @@ use chronon::gateway::proto::cronos_db::RaftStatusRequest;
 use chronon::gateway::proto::cronos_db::raft_service_client::RaftServiceClient;
 use chronon::gateway::proto::ext::DescribeConsensusRequest;
 use chronon::gateway::proto::ext::consensus_service_client::ConsensusServiceClient;
+use chronon_core::demos::bank::BankCommand;
 use chronon_core::types::Protocol;
 use serde_json::Value;
 
 use crate::folder::{CHRONON, Folder};
-use crate::support::{http_body, nodes, started, wait_until};
+use crate::support::{assert_replicas_converge, http_body, load, metric, nodes, started, wait_until};
 
 /// Runs a command against one node, in the cluster's folder. Returns its output, with its errors if
 /// it failed.
@@ -40,12 +41,6 @@ fn leader(cluster: &LocalCluster, asked: usize) -> (usize, u64) {
         group["leader"].is_u64()
     });
     (usize::try_from(group["leader"].as_u64().unwrap()).unwrap() - 1, group["term"].as_u64().unwrap())
-}
-
-/// Returns the value of a series, or 0 if the node does not export it.
-fn metric(cluster: &LocalCluster, index: usize, series: &str) -> u64 {
-    let (text, name) = (http_body(cluster.http_address(index), "/metrics"), format!("chronon_{series} "));
-    text.lines().find_map(|line| line.strip_prefix(&name)).map_or(0, |value| value.parse().unwrap())
 }
 
 #[tokio::test]
@@ -160,4 +155,47 @@ fn a_backup_of_a_vsr_cluster_is_restored_into_a_raft_cluster() {
     assert_eq!(json(&new, 1, "subscribe orders --group billing --count 1")["payload"], "open");
     assert_eq!(json(&new, 2, "event show orders c")["status"], "scheduled");
     assert_eq!(json(&new, 2, "publish orders done --id a")["status"], "duplicate");
+}
+
+#[test]
+fn a_joining_node_needs_the_same_protocol_and_then_catches_up_by_snapshot() {
+    let folder = Folder::new("raft-join");
+    let cluster = nodes(&folder, 4).founded_with(3);
+    cluster.format_node(3).unwrap();
+    let mut cluster = cluster.with_consensus(Protocol::Raft);
+    for index in 0..3 {
+        cluster.format_node(index).unwrap();
+        cluster.add_serve_flags(index, ["--raft-snapshot-threshold=8"]);
+    }
+    cluster.start_all().unwrap();
+    let mut client = load::client(cluster.addresses()[..3].to_vec());
+    let has_dropped_op_1 = |cluster: &LocalCluster, index| {
+        run(cluster, index, "log entry --group 0 --op 1")
+            .is_err_and(|error| error.contains("no longer retains"))
+    };
+    load::open_accounts(&mut client);
+    wait_until("the logs are compacted", || {
+        for _ in 0..8 {
+            client.bank(load::BANK, &BankCommand::Audit).unwrap();
+        }
+        (0..3).all(|index| has_dropped_op_1(&cluster, index))
+    });
+
+    let add = format!("cluster add 4 --address {} --catch-up-timeout 30s", cluster.peer_address(3));
+    let refused = run(&cluster, 0, &format!("{add} --timeout 1s")).unwrap_err();
+    for text in [refused, run(&cluster, 0, "health").unwrap_err(), run(&cluster, 0, "status").unwrap()] {
+        println!("{text}");
+        assert!(text.contains("is incompatible with node") && text.contains("--consensus"), "{text}");
+    }
+    wait_until("the refusal is exported", || metric(&cluster, 0, "peers_refused") == 1);
+
+    cluster.kill(3);
+    std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
+    cluster.format_node(3).unwrap();
+    cluster.start(3).unwrap();
+    run(&cluster, 0, &add).unwrap();
+    assert_replicas_converge(&mut cluster);
+    // Node 4 has no threshold, so it would still hold op 1 if it had replayed the log.
+    assert!(has_dropped_op_1(&cluster, 3));
+    wait_until("the cluster is healthy", || run(&cluster, 0, "health").is_ok());
 }

@@ -92,6 +92,12 @@ pub fn http_body(address: SocketAddr, path: &str) -> String {
     response.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
+/// Returns the value of a series, or 0 if the node does not export it.
+pub fn metric(cluster: &LocalCluster, index: usize, series: &str) -> u64 {
+    let (text, name) = (http_body(cluster.http_address(index), "/metrics"), format!("chronon_{series} "));
+    text.lines().find_map(|line| line.strip_prefix(&name)).map_or(0, |value| value.parse().unwrap())
+}
+
 /// Writes a script that runs the shell command `line` and then `chronon`. Returns its path.
 pub fn program_after(folder: &Folder, line: &str) -> PathBuf {
     let program = folder.path().join("program");
