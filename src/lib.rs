@@ -7,12 +7,14 @@
 //! |---|---|
 //! | [`client`] | Publish and consume events, or send commands to an application |
 //! | [`embedded`] | Run a single node inside your process |
+//! | [`raft`] | Replicate a log of your own bytes with Raft |
 //! | [`cli`] | Give your own application the `format` and `serve` commands |
 //! | [`server`], [`gateway`] | Assemble a node from its parts |
 
 pub mod embedded;
 
 pub use chronon_client as client;
+pub use chronon_raft as raft;
 
 /// The command line, also for programs that serve their own application.
 pub mod cli {

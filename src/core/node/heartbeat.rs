@@ -42,7 +42,7 @@ use crate::types::{
 };
 
 /// A heartbeat from one node to another.
-#[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Heartbeat {
     /// The sender's boot id, or the default until it is announced. A new id cancels everything that

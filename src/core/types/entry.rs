@@ -297,11 +297,23 @@ impl Entry {
         Self { header, payload }
     }
 
+    /// Creates an entry of commands without a parent. A journal can store it, but no replica
+    /// accepts it.
+    ///
+    /// # Panics
+    /// Panics if the payload's length exceeds `u32::MAX`.
+    pub fn unchained(group: GroupId, view: View, op: Op, payload: Bytes) -> Self {
+        Self::without_parent(EntryKind::Commands, (group, view, op), payload)
+    }
+
     /// Creates an entry that belongs to no log and only carries `payload` in a message.
     pub(crate) fn envelope(payload: Bytes) -> Self {
-        let (group, view, op, time) = Default::default();
+        Self::without_parent(EntryKind::Genesis, Default::default(), payload)
+    }
+
+    fn without_parent(kind: EntryKind, (group, view, op): (GroupId, View, Op), payload: Bytes) -> Self {
         let (hash, bytes) = (Hash::of(&payload), length_field(&payload));
-        let header = EntryHeader::seal(group, EntryKind::Genesis, view, op, time, hash, Hash::ZERO, bytes);
+        let header = EntryHeader::seal(group, kind, view, op, Timestamp::default(), hash, Hash::ZERO, bytes);
         Self { header, payload }
     }
 

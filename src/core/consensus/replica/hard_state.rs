@@ -43,7 +43,7 @@ impl HardState {
         match protocol {
             Protocol::Vsr => Ok((codec::decode(bytes)?, None)),
             Protocol::Raft => {
-                let raft::HardState { term, vote, commit, membership } = codec::decode(bytes)?;
+                let raft::HardState { term, vote, commit, membership } = raft::HardState::from_bytes(bytes)?;
                 Ok((Self { view: term, log_view: term, commit, suffix: Vec::new(), membership }, vote))
             }
         }

@@ -291,6 +291,21 @@ impl Replica {
         }
     }
 
+    /// Returns this group's part of the node's next heartbeat.
+    pub fn beat(&self) -> Beat {
+        let leads = self.leads();
+        let (commit, head) =
+            if leads { (self.commit(), self.head()) } else { (CommitIndex::None, self.durable_to()) };
+        Beat {
+            view: self.view,
+            leads,
+            commit,
+            head,
+            released: self.released(),
+            complete_to: self.complete_to(),
+        }
+    }
+
     /// Handles this group's part of a heartbeat from `from`.
     pub fn on_beat(&mut self, ctx: &mut StepContext<'_>, from: NodeId, beat: Beat) {
         if beat.view.epoch() > self.view.epoch() {

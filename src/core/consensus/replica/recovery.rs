@@ -186,8 +186,8 @@ impl Replica {
 
     /// Starts the recovered replica. This must be its first input.
     pub fn begin(&mut self, ctx: &mut StepContext<'_>) {
-        if self.durable != (self.view, self.log_view) {
-            let cut = self.drop_stale_noops(ctx);
+        let cut = self.drop_stale_noops(ctx);
+        if cut.is_some() || self.durable != (self.view, self.log_view) {
             self.write_hard_state(ctx, cut);
         }
         if self.is_raft() {

@@ -27,8 +27,8 @@ use crate::node::io::{Answer, Effect, Effects, Reply, Request, Route};
 use crate::node::queries::Queries;
 use crate::node::status::{ArchiveRot, GroupStatus, Role};
 use crate::types::{
-    ClientId, CommitIndex, EntryHeader, EntryKind, Epoch, GroupId, Hash, Mark, Marks, Monotonic, Nanos,
-    NodeId, Op, Quorums, RequestNumber, Timestamp, u64_of, usize_of,
+    ClientId, EntryHeader, EntryKind, Epoch, GroupId, Hash, Mark, Marks, Monotonic, Nanos, NodeId, Op,
+    Quorums, RequestNumber, Timestamp, u64_of, usize_of,
 };
 
 /// Time for which a replica may hold the floor back before it takes a snapshot that its own journal
@@ -518,15 +518,8 @@ impl<A: ChrApplication> Group<A> {
     }
 
     pub(in crate::node) fn beat(&self) -> GroupBeat {
-        let (view, _) = self.replica.views();
-        let (released, complete_to) = (self.replica.released(), self.replica.complete_to());
-        if self.replica.leads() {
-            let (commit, head) = (self.replica.commit(), self.replica.head());
-            GroupBeat { group: self.id(), view, leads: true, commit, head, released, complete_to }
-        } else {
-            let (commit, head) = (CommitIndex::None, self.replica.durable_to());
-            GroupBeat { group: self.id(), view, leads: false, commit, head, released, complete_to }
-        }
+        let Beat { view, leads, commit, head, released, complete_to } = self.replica.beat();
+        GroupBeat { group: self.id(), view, leads, commit, head, released, complete_to }
     }
 
     /// Returns the group's status, including its storage figures from `engine`.

@@ -21,7 +21,6 @@ use bytes::Bytes;
 use progress::Progress;
 
 use super::{Replica, Status};
-use crate::codec;
 use crate::consensus::raft::{HardState, RaftMessage};
 use crate::consensus::{Discard, StepContext, VsrMessage};
 use crate::engine::Record;
@@ -195,7 +194,7 @@ impl Replica {
     pub(super) fn raft_hard_state(&self) -> Bytes {
         let membership = self.membership().clone();
         let state = HardState { term: self.view, vote: self.term.vote, commit: self.commit, membership };
-        Bytes::from(codec::encode(&state))
+        Bytes::from(state.to_bytes())
     }
 
     /// Returns true if a restart would recover the term and the vote.

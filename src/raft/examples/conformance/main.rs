@@ -1,0 +1,33 @@
+//! Runs tables of Raft cases against the protocol code. `docs/internals/raft.md` has the format.
+//!
+//! ```sh
+//! cargo run -p chronon-raft --example conformance -- CASES.jsonl...
+//! ```
+
+mod cases;
+mod peer;
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+
+fn main() -> Result<()> {
+    let (mut passed, mut failed) = (0, 0);
+    for path in std::env::args().skip(1) {
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+        for (number, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
+            match cases::run(line) {
+                Ok(()) => passed += 1,
+                Err(error) => {
+                    failed += 1;
+                    println!("{path}:{number}: {error:#}");
+                }
+            }
+        }
+    }
+    ensure!(passed + failed > 0, "no cases; usage: conformance CASES.jsonl...");
+    println!("{passed} passed, {failed} failed");
+    ensure!(failed == 0, "{failed} cases failed");
+    Ok(())
+}
