@@ -159,15 +159,25 @@ impl Replica {
     }
 
     /// Returns true for a Raft leader that has not committed its no-op. It may not know the latest
-    /// commit, and its no-op may be dropped at the end of an epoch.
+    /// commit.
     fn awaits_first_commit(&self) -> bool {
         self.is_raft()
             && matches!(&self.status, Status::Primary(primary) if self.commit < primary.read_rounds.began_with)
     }
 
+    /// Returns true if an earlier view prepared the end of this epoch. That view may have committed
+    /// it, and a quorum of the next epoch need not meet the one that confirms this view.
+    fn may_be_in_old_epoch(&self) -> bool {
+        let membership = self.pending_membership().and_then(|op| self.log.header(op));
+        membership.is_some_and(|header| header.view() < self.view)
+    }
+
     fn begin_round(&mut self, ctx: &mut StepContext<'_>) {
         if self.awaits_first_commit() {
             return ctx.marks.hit_raft(RaftMark::ReadWaitsForNoop);
+        }
+        if self.may_be_in_old_epoch() {
+            return;
         }
         let (commit, me) = (self.commit, self.members.me());
         let Status::Primary(primary) = &mut self.status else { return };
