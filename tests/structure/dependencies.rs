@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::sources::{all_files, crate_folders, is_rust, read, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 13] = [
+const CRATES: [(&str, &[&str]); 14] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
@@ -20,9 +20,10 @@ const CRATES: [(&str, &[&str]); 13] = [
     ("client", &["core", "text", "wire"]),
     ("server", &["core", "text", "wire", "broker"]),
     ("frontend", &["core", "text", "wire", "server", "broker"]),
+    ("raft", &["core", "server", "frontend"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
     ("cli", &["core", "text", "wire", "client", "server", "frontend", "lab"]),
-    ("chronon", &["core", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit"]),
+    ("chronon", &["core", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"]),
 ];
 
 /// The packages that the core may link, directly or indirectly, grouped by the package that needs

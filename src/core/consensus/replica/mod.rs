@@ -502,7 +502,10 @@ impl Replica {
 
     fn primary_index(&self) -> usize {
         let elected = if self.is_raft() { self.likely_leader() } else { None };
-        elected.unwrap_or_else(|| self.primary_of(self.view))
+        let index = elected.unwrap_or_else(|| self.primary_of(self.view));
+        // A replica that is cut off from its group must not send clients back to itself.
+        let is_stranded = index == self.members.me() && matches!(self.status, Status::Election(_));
+        if is_stranded { (index + 1) % self.members.voters().len() } else { index }
     }
 
     /// Returns the primary of a VSR view, or of an epoch's first view.

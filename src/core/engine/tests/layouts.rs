@@ -10,7 +10,7 @@ use crate::engine::journal::flush::{
 };
 use crate::engine::journal::log_writer::LogWriter;
 use crate::engine::manifest::{AREA_BYTES, COPY_BYTES, Manifest, places};
-use crate::types::{Archiving, CommitIndex, Hash};
+use crate::types::{Archiving, CommitIndex, Hash, Protocol};
 
 #[test]
 fn foreign_and_unformatted_directories_are_refused_by_name() {
@@ -78,6 +78,17 @@ fn the_manifest_opens_at_the_highest_sequence_with_two_equal_copies() {
     one_left[..3 * COPY_BYTES].fill(0);
     assert_eq!(open(file(one_left)).as_ref(), Ok(&older), "one stray copy decides nothing");
     assert!(open(vec![0; 2 * AREA_BYTES]).is_err());
+}
+
+#[test]
+fn only_a_directory_with_a_raft_group_has_format_15() {
+    for (protocol, version) in [(Protocol::Vsr, 14), (Protocol::Raft, 15)] {
+        let mut manifest = Manifest::first(identity());
+        manifest.body.protocols.set(GROUP, protocol);
+        let area = manifest.to_area().expect("it fits");
+        assert_eq!(area[8..12], [version, 0, 0, 0]);
+        assert_eq!(open(area.repeat(2)), Ok(manifest));
+    }
 }
 
 fn sample_flush() -> Vec<u8> {

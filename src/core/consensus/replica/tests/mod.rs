@@ -2,6 +2,7 @@
 //! clusters.
 
 mod members;
+mod raft;
 mod reads;
 mod repair;
 
