@@ -15,7 +15,7 @@
 //! 5  events       the event store application
 //!    demos        example applications: bank, post, register
 //! 4  kernel       ChrApplication, executor, client sessions, side-effect outbox
-//! 3  consensus    Viewstamped Replication
+//! 3  consensus    Viewstamped Replication and Raft
 //! 2  engine       storage: journal, manifest, snapshots, archive; emits DiskOp, takes DiskDone
 //! 1  types        ids, units, log entries, the text notation
 //! 0  codec        serialisation and framing; the only user of bincode

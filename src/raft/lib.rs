@@ -2,10 +2,13 @@
 //!
 //! A [`PartitionReplica`] runs the same protocol code as the server, on a [`RaftLogStorage`]. It
 //! reads no clock and opens no socket: you pass it the time and its peers' messages, and take the
-//! results from [`PartitionReplica::ready`]. See `docs/raft-library.md`.
+//! results from [`PartitionReplica::ready`]. A [`RaftNode`] does that over gRPC. See
+//! `docs/raft-library.md`.
 
 mod config;
 mod error;
+mod message;
+mod node;
 mod replica;
 mod storage;
 #[cfg(test)]
@@ -13,7 +16,16 @@ mod tests;
 
 pub use chronon_core::consensus::raft::HardState;
 pub use chronon_core::node::Message;
+pub use chronon_server::config::TlsFiles;
 pub use config::{ENTRY_BYTES_MAX, RaftConfig, SNAPSHOT_BYTES_MAX};
 pub use error::RaftError;
+pub use message::{decode_message, encode_message};
+pub use node::RaftNode;
 pub use replica::{Committed, PartitionInfo, PartitionReplica, Proposal, RaftRole, Ready};
 pub use storage::{MemoryLogStorage, RaftEntry, RaftLogStorage, RaftSnapshot, WalLogStorage};
+
+/// The gRPC `RaftService`: its generated types, and the transport that [`RaftNode`] uses.
+pub mod service {
+    pub use chronon_frontend::raft::*;
+    pub use chronon_wire::proto::raft as proto;
+}

@@ -20,7 +20,7 @@ const CRATES: [(&str, &[&str]); 14] = [
     ("client", &["core", "text", "wire"]),
     ("server", &["core", "text", "wire", "broker"]),
     ("frontend", &["core", "text", "wire", "server", "broker"]),
-    ("raft", &["core", "server", "frontend"]),
+    ("raft", &["core", "wire", "server", "frontend"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
     ("cli", &["core", "text", "wire", "client", "server", "frontend", "lab"]),
     ("chronon", &["core", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"]),

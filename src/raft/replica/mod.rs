@@ -225,8 +225,16 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         }
     }
 
-    /// Returns the time until the next [`Self::tick`] is due.
+    /// Returns the time until the next [`Self::tick`] is due, or zero if `ready` has work.
     pub fn next_tick(&self) -> Duration {
+        let has_read = self.reads.front().is_some_and(|(_, ticket)| is_readable(&self.core, *ticket));
+        if has_read
+            || self.staged.staged() > 0
+            || !self.pending.messages.is_empty()
+            || self.core.next_to_apply().is_some()
+        {
+            return Duration::ZERO;
+        }
         let due = self.core.deadline().map_or(self.next_heartbeat, |due| due.min(self.next_heartbeat));
         Duration::from_nanos(due.since(self.now).as_nanos())
     }
@@ -249,10 +257,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             self.core.mark_applied();
         }
         let applied = self.core.applied();
-        let is_due = |(_, ticket): &mut (u64, ReadTicket)| {
-            self.core.read_index(*ticket).is_some_and(|op| op <= applied)
-        };
-        while let Some((id, _)) = self.reads.pop_front_if(is_due) {
+        while let Some((id, _)) = self.reads.pop_front_if(|(_, ticket)| is_readable(&self.core, *ticket)) {
             self.pending.reads.push(id);
         }
         self.pending.wants_snapshot = applied.above(self.snapshot_op()) >= self.config.snapshot_threshold;
@@ -313,6 +318,10 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             Err(RaftError::NotLeader { leader: self.core.leader().map(NodeId::get) })
         }
     }
+}
+
+fn is_readable(core: &Replica, ticket: ReadTicket) -> bool {
+    core.read_index(ticket).is_some_and(|op| op <= core.applied())
 }
 
 fn busy() -> RaftError {

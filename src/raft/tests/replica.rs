@@ -69,6 +69,7 @@ fn a_lagging_replica_fetches_a_snapshot_of_several_chunks() {
             }
             fetched = fetched.or(ready.snapshot);
             for (to, message) in ready.messages.into_iter().filter(|(to, _)| *to <= up as u64) {
+                let message = crate::decode_message(&crate::encode_message(&message)).unwrap();
                 replicas[to as usize - 1].step(from as u64 + 1, message).unwrap();
             }
         }
