@@ -29,7 +29,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         self.change(&MembershipChange::Promote { node: NodeId::new(node) })
     }
 
-    /// Proposes to remove a member, which may be the leader.
+    /// Proposes to remove a member, which may be the leader. Keep it running until `info` shows
+    /// the change on a remaining voter, which may have no other source for it.
     ///
     /// # Errors
     /// As for [`Self::add_learner`].

@@ -47,7 +47,11 @@ pub struct PartitionReplica<S = MemoryLogStorage> {
     applied_membership: Membership,
     snapshot: Option<RaftSnapshot>,
     download: Download,
+    /// The snapshot that a peer is fetching, and the time until which it is retained for that.
+    lent: Option<(RaftSnapshot, Monotonic)>,
+    /// Reads that wait for their index, and reads that wait until it is applied.
     reads: VecDeque<(u64, ReadTicket)>,
+    indexed_reads: VecDeque<(u64, Op)>,
     pending: Ready,
 }
 
@@ -107,7 +111,9 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             heard: BTreeMap::new(),
             applied_membership,
             download: Download::default(),
+            lent: None,
             reads: VecDeque::new(),
+            indexed_reads: VecDeque::new(),
             pending: Ready { snapshot: snapshot.clone(), ..Ready::default() },
             snapshot,
         };
@@ -171,8 +177,9 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
     /// [`RaftError::Busy`] if 16,384 reads are waiting.
     pub fn read_index(&mut self, id: u64) -> Result<(), RaftError> {
         self.check_running()?;
-        if self.reads.len() >= self.config.limits().queue_requests_max as usize {
-            return Err(RaftError::Busy(format!("{} reads are waiting for a quorum", self.reads.len())));
+        let waiting = self.reads.len() + self.indexed_reads.len();
+        if waiting >= self.config.limits().queue_requests_max as usize {
+            return Err(RaftError::Busy(format!("{waiting} reads are waiting")));
         }
         let ticket = self.with_core(Replica::ask_read_index);
         self.reads.push_back((id, ticket));
@@ -222,12 +229,13 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         if self.next_heartbeat <= self.now {
             self.send_heartbeats();
             self.resume_download();
+            self.lent.take_if(|(_, until)| *until <= self.now);
         }
     }
 
     /// Returns the time until the next [`Self::tick`] is due, or zero if `ready` has work.
     pub fn next_tick(&self) -> Duration {
-        let has_read = self.reads.front().is_some_and(|(_, ticket)| is_readable(&self.core, *ticket));
+        let has_read = self.reads.front().is_some_and(|(_, ticket)| self.core.read_index(*ticket).is_some());
         if has_read
             || self.staged.staged() > 0
             || !self.pending.messages.is_empty()
@@ -257,7 +265,13 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             self.core.mark_applied();
         }
         let applied = self.core.applied();
-        while let Some((id, _)) = self.reads.pop_front_if(|(_, ticket)| is_readable(&self.core, *ticket)) {
+        while let Some(&(id, ticket)) = self.reads.front()
+            && let Some(index) = self.core.read_index(ticket)
+        {
+            self.reads.pop_front();
+            self.indexed_reads.push_back((id, index));
+        }
+        while let Some((id, _)) = self.indexed_reads.pop_front_if(|(_, index)| *index <= applied) {
             self.pending.reads.push(id);
         }
         self.pending.wants_snapshot = applied.above(self.snapshot_op()) >= self.config.snapshot_threshold;
@@ -318,10 +332,6 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             Err(RaftError::NotLeader { leader: self.core.leader().map(NodeId::get) })
         }
     }
-}
-
-fn is_readable(core: &Replica, ticket: ReadTicket) -> bool {
-    core.read_index(ticket).is_some_and(|op| op <= core.applied())
 }
 
 fn busy() -> RaftError {

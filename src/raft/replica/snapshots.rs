@@ -40,8 +40,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         self.save(RaftSnapshot::new(self.genesis(), last, self.applied_membership.clone(), state))?;
         self.core.set_released(last.op(), &mut NoMarks);
         // The newest entries stay in memory, so that a slightly lagging peer needs no snapshot.
-        self.core
-            .forget_to(Op::new(last.op().get().saturating_sub(self.config.snapshot_threshold)).max(previous));
+        let floor = Op::new(last.op().get().saturating_sub(self.config.snapshot_threshold)).max(previous);
+        self.core.forget_to(self.lent.as_ref().map_or(floor, |(lent, _)| floor.min(lent.last.op())));
         Ok(())
     }
 
@@ -57,8 +57,11 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
 
     /// Sends the requested chunk, or the first one if the request names another snapshot.
     pub(super) fn on_snapshot_request(&mut self, from: NodeId, request: &RequestSnapshot) {
-        let is_served = self.core.membership().concerns(from) && self.snapshot_op() >= request.at_least;
-        let Some(snapshot) = self.snapshot.as_ref().filter(|_| is_served) else { return };
+        // A transfer that restarted at each compaction might never end.
+        let mut snapshots = self.lent.iter().map(|(lent, _)| lent).chain(&self.snapshot);
+        let snapshot = snapshots.find(|snapshot| snapshot.last.op() >= request.at_least).cloned();
+        let Some(snapshot) = snapshot.filter(|_| self.core.membership().concerns(from)) else { return };
+        self.lent = Some((snapshot.clone(), self.now.after(self.config.timeouts().abdicate)));
         let all = snapshot.as_bytes();
         let name = SnapshotName {
             op: snapshot.last.op(),

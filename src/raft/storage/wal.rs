@@ -65,7 +65,7 @@ impl WalLogStorage {
         let mut wal = Self { group, cache, engine, disk, wake, in_flight: 0, began: Instant::now() };
         let nonce = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         wal.drive(|engine, _, out| engine.start(cluster, node, nonce, out));
-        wal.wait_until(|engine| engine.writer().is_some())?;
+        wal.wait_until(|wal| wal.engine.writer().is_some())?;
         Ok(wal)
     }
 
@@ -94,7 +94,7 @@ impl WalLogStorage {
         result
     }
 
-    fn wait_until(&mut self, is_done: impl Fn(&mut Engine) -> bool) -> io::Result<()> {
+    fn wait_until(&mut self, is_done: impl Fn(&mut Self) -> bool) -> io::Result<()> {
         loop {
             let mut completions = Vec::new();
             self.disk.poll(&mut completions);
@@ -106,7 +106,7 @@ impl WalLogStorage {
                 }
             }
             self.drive(Engine::flush);
-            if is_done(&mut self.engine) {
+            if is_done(self) {
                 return Ok(());
             }
             if self.in_flight == 0 {
@@ -115,6 +115,16 @@ impl WalLogStorage {
             }
             self.wake.wait()?;
         }
+    }
+
+    /// Writes the barrier mark that tells recovery that the last flush was durable. Without it, a
+    /// corrupt last flush looks torn and is dropped.
+    fn close(&mut self) -> io::Result<()> {
+        self.sync()?;
+        if let Some(due) = self.engine.deadline() {
+            self.drive(|engine, now, out| engine.flush(now.max(due), out));
+        }
+        self.wait_until(|wal| wal.in_flight == 0)
     }
 
     fn writer(&mut self) -> io::Result<&mut LogWriter> {
@@ -193,16 +203,26 @@ impl RaftLogStorage for WalLogStorage {
             self.set_hard_state(state)?;
         }
         self.sync()?;
-        self.wait_until(|engine| engine.can_save_snapshot())?;
+        self.wait_until(|wal| wal.engine.can_save_snapshot())?;
         self.drive(|engine, _, out| engine.save_snapshot(group, op, body, out));
-        self.wait_until(|engine| engine.saved(group) >= op)?;
+        self.wait_until(|wal| wal.engine.saved(group) >= op)?;
         self.drive(|engine, _, out| engine.set_floors([(group, op)].into_iter(), out))
             .map_err(io::Error::other)
     }
 
     fn sync(&mut self) -> io::Result<()> {
         let last = self.writer()?.last();
-        self.wait_until(|engine| engine.writer().is_some_and(|writer| writer.durable() >= last))
+        self.wait_until(|wal| wal.engine.writer().is_some_and(|writer| writer.durable() >= last))
+    }
+}
+
+impl Drop for WalLogStorage {
+    fn drop(&mut self) {
+        if self.engine.writer().is_some()
+            && let Err(error) = self.close()
+        {
+            tracing::warn!("cannot close the journal of partition {}: {error}", self.group);
+        }
     }
 }
 

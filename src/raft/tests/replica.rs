@@ -51,14 +51,15 @@ fn another_partitions_messages_and_storage_are_refused() {
 }
 
 #[test]
-fn a_lagging_replica_fetches_a_snapshot_of_several_chunks() {
+fn a_lagging_replica_fetches_a_snapshot_of_several_chunks_under_load() {
     let mut replicas: Vec<_> =
         (1..=3).map(|id| PartitionReplica::new("orders", 0, config(id, 3)).unwrap()).collect();
     let state: Vec<u8> = (0..2_500_000_u32).map(|at| (at % 251) as u8).collect();
     let mut fetched = None;
     for round in 0..200 {
         let up = if round < 30 { 2 } else { 3 };
-        if round < 25 {
+        // The others compact more often than one transfer takes.
+        for _ in (0..8).filter(|_| round < 60) {
             replicas[0].propose("a").unwrap();
         }
         for from in 0..up {
@@ -67,7 +68,7 @@ fn a_lagging_replica_fetches_a_snapshot_of_several_chunks() {
             if ready.wants_snapshot {
                 replicas[from].compact(&state).unwrap();
             }
-            fetched = fetched.or(ready.snapshot);
+            fetched = fetched.or(ready.snapshot.filter(|_| round < 60));
             for (to, message) in ready.messages.into_iter().filter(|(to, _)| *to <= up as u64) {
                 let message = crate::decode_message(&crate::encode_message(&message)).unwrap();
                 replicas[to as usize - 1].step(from as u64 + 1, message).unwrap();
@@ -75,5 +76,5 @@ fn a_lagging_replica_fetches_a_snapshot_of_several_chunks() {
         }
     }
     assert!(fetched.unwrap().data()[..] == state);
-    assert_eq!((replicas[2].info().commit_index, replicas[0].info().lag[&3]), (25, 0));
+    assert_eq!((replicas[2].info().commit_index, replicas[0].info().lag[&3]), (480, 0));
 }

@@ -62,7 +62,7 @@ fn the_journal_refuses_another_replica_and_entries_that_it_could_not_recover() {
 }
 
 #[test]
-fn a_corrupt_entry_keeps_its_place_in_the_journal() {
+fn a_corrupt_last_entry_keeps_its_place_in_the_journal() {
     let folder = tempfile::tempdir().unwrap();
     let mut wal = open(&folder);
     for index in 1..=3 {
@@ -77,14 +77,14 @@ fn a_corrupt_entry_keeps_its_place_in_the_journal() {
             continue;
         }
         let mut bytes = fs::read(&path).unwrap();
-        if let Some(at) = bytes.windows(7).take(1 << 16).position(|window| window == b"entry 2") {
+        if let Some(at) = bytes.windows(7).take(1 << 16).position(|window| window == b"entry 3") {
             bytes[at] ^= 1;
             fs::write(path, bytes).unwrap();
         }
     }
     let intact: Vec<bool> =
         open(&folder).range(1, 9).unwrap().iter().map(|entry| entry.data().is_some()).collect();
-    assert_eq!(intact, [true, false, true]);
+    assert_eq!(intact, [true, true, false]);
 }
 
 #[test]
