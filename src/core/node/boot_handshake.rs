@@ -111,6 +111,11 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let shared = groups
             .iter()
             .filter(|group| !group.awaits_handshake() && group.replica.membership().concerns(to));
+        // A late append can make a peer follow a Raft leader that has stepped down.
+        for group in shared.clone().filter(|group| group.replica.leader().is_none() && group.replica.votes())
+        {
+            heartbeats.report_again(to, group.id());
+        }
         let own =
             LocalState { flush: self.engine.durable_flush(), full: self.engine.is_full(), schema: A::SCHEMA };
         let beat = heartbeats.beat(self.now, to, own, shared.map(Group::beat), &mut self.marks);

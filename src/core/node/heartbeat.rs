@@ -258,6 +258,13 @@ impl Heartbeats {
         !core::mem::replace(&mut self.is_announced, true)
     }
 
+    /// Includes `group` in the next heartbeat to `peer`, even if its state is unchanged.
+    pub(in crate::node) fn report_again(&mut self, peer: NodeId, group: GroupId) {
+        if let Some(pair) = self.pairs.get_mut(&peer) {
+            pair.known.remove(&group);
+        }
+    }
+
     /// Builds the next heartbeat to `peer`. `groups` is the current state of the groups that the
     /// two nodes share.
     pub(in crate::node) fn beat(
@@ -423,6 +430,8 @@ impl Pair {
             // While entries are uncommitted, the peer's acknowledgement may have been lost. This
             // report makes it repeat the acknowledgement.
             Some(known) if beat.leads => known != beat || !beat.commit.covers(beat.head),
+            // No other message may tell the peer that the membership has changed.
+            Some(known) if known.view.epoch() != beat.view.epoch() => true,
             Some(known) => {
                 let facts = |beat: &GroupBeat| (beat.released, beat.complete_to, beat.head);
                 known.leads || facts(known) != facts(beat) || self.may_believe(beat.group)
@@ -459,11 +468,11 @@ impl Pair {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::{ClockBeat, Heard, Heartbeat, Heartbeats, LocalState};
+    use super::{ClockBeat, GroupBeat, Heard, Heartbeat, Heartbeats, LocalState};
     use crate::consensus::{ClockSample, Timeouts};
     use crate::engine::Witnessed;
     use crate::kernel::Schema;
-    use crate::types::{BootId, Incarnation, Monotonic, Nanos, NoMarks, NodeId, Now, Wall};
+    use crate::types::{BootId, Epoch, Incarnation, Monotonic, Nanos, NoMarks, NodeId, Now, View, Wall};
 
     const A: NodeId = NodeId::new(1);
     const B: NodeId = NodeId::new(2);
@@ -490,6 +499,24 @@ mod tests {
 
     fn hear(heartbeats: &mut Heartbeats, from: NodeId, beat: &Heartbeat) -> Heard {
         heartbeats.hear((Monotonic::default(), Timeouts::default().trust()), from, beat, &mut NoMarks)
+    }
+
+    #[test]
+    fn an_acknowledged_group_is_reported_again_in_a_new_epoch_or_on_request() {
+        let (mut a, mut b) = (node(7, B, known(3, 40)), node(3, A, known(7, 5)));
+        let (group, commit, head, released, complete_to) = Default::default();
+        let mut reports = |a: &mut Heartbeats, epoch| {
+            hear(a, B, &beat_of(&mut b, A, 40));
+            let view = View::of(Epoch::new(epoch), 1);
+            let state = GroupBeat { group, view, leads: false, commit, head, released, complete_to };
+            let own = LocalState { flush: 5, full: false, schema: Schema::FIRST };
+            let beat = a.beat(Now::default(), B, own, [state].into_iter(), &mut NoMarks);
+            hear(&mut b, A, &beat);
+            beat.groups.len()
+        };
+        assert_eq!([0, 0, 1, 1].map(|epoch| reports(&mut a, epoch)), [1, 0, 1, 0]);
+        a.report_again(B, group);
+        assert_eq!(reports(&mut a, 1), 1);
     }
 
     #[test]

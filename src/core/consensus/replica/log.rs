@@ -289,6 +289,7 @@ impl Log {
         } else {
             self.slots.truncate(0);
             self.durable_to = header.op();
+            self.recorded_to = self.recorded_to.min(header.op());
         }
         self.base = Base::entry(header);
         self.cover(header.op());

@@ -57,6 +57,9 @@ impl Replica {
         if !beat.leads && beat.view >= self.view {
             self.on_not_leading(ctx, from);
         }
+        if !beat.leads {
+            self.on_follower_head(ctx, from, beat.head);
+        }
         let is_leader = beat.leads && beat.view.epoch() == self.view.epoch() && self.members.is_voter(from);
         if is_leader && self.hear_leader(ctx, from, beat.view).is_ok() {
             // Only the leader makes entries of this term. After a restart, no append may come to

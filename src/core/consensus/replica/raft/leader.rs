@@ -113,7 +113,8 @@ impl Replica {
         let lagging = self.members.others().filter(|to| self.match_index(*to) < self.log.head_op());
         for to in lagging.collect::<Vec<_>>() {
             self.schedule_resend(ctx);
-            if ctx.now.monotonic.since(self.term.progress[to].waiting_since) >= ctx.timeouts.resend {
+            let waited = ctx.now.monotonic.since(self.term.progress[to].waiting_since);
+            if waited >= ctx.timeouts.resend && ctx.is_alive(self.members.node(to)) {
                 self.probe(ctx, to);
             }
         }
@@ -145,6 +146,10 @@ impl Replica {
         prev_op: Op,
         (hint_term, hint_op): LogEnd,
     ) -> Result<(), Discard> {
+        // The follower rejects the very op that the leader went back to.
+        if self.term.progress[from].guesses(prev_op) {
+            self.lower_match(from, hint_op);
+        }
         let matched = self.match_index(from);
         if prev_op <= matched || !self.term.progress[from].expects_rejection_at(prev_op) {
             return Err(Discard::OutOfPlace);
@@ -156,6 +161,23 @@ impl Replica {
         self.term.progress[from].rewind(guess);
         self.replicate_to(ctx, from);
         Ok(())
+    }
+
+    /// Probes a follower whose heartbeat reports less than it has acknowledged.
+    pub(super) fn on_follower_head(&mut self, ctx: &mut StepContext<'_>, from: usize, head: Op) {
+        if head < self.match_index(from) {
+            self.lower_match(from, head);
+            self.probe(ctx, from);
+            self.schedule_resend(ctx);
+        }
+    }
+
+    /// Forgets acknowledgements above `op`, which is always safe. A follower loses entries if its
+    /// last flush is corrupt and recovery takes it for a torn one.
+    fn lower_match(&mut self, member: usize, op: Op) {
+        if let Status::Primary(primary) = &mut self.status {
+            primary.acknowledged[member] = primary.acknowledged[member].min(op);
+        }
     }
 
     /// Returns the op up to which a member is known to hold the leader's log durably.

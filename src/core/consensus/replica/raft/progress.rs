@@ -57,6 +57,10 @@ impl Progress {
         prev <= self.sent && self.guess.is_none_or(|guess| prev <= guess)
     }
 
+    pub(super) fn guesses(&self, op: Op) -> bool {
+        self.guess == Some(op)
+    }
+
     /// Notes an empty append after `sent`. It replaces the test of an earlier guess.
     pub(super) fn on_probe(&mut self, now: Monotonic) {
         self.waiting_since = now;

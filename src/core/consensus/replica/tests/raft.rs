@@ -232,3 +232,27 @@ fn an_envelope_survives_the_wire_and_the_notation() {
         assert_eq!(RaftMessage::open(&codec::decode(&codec::encode(&carried)).unwrap()), Some(message));
     }
 }
+
+#[test]
+fn a_follower_that_lost_an_acknowledged_entry_gets_it_again() {
+    let rejected = |prev| {
+        let (hint_op, hint_term) = Default::default();
+        RaftMessage::AppendRejected { term: View::new(1), prev_op: Op::new(prev), hint_op, hint_term }
+    };
+    for is_idle in [true, false] {
+        let mut leader = start(1, &RecoveredLog::default());
+        leader.propose("a");
+        leader.accept(1);
+        if is_idle {
+            let beat = follower(&[]).replica.beat();
+            assert_eq!(leader.step(|replica, ctx| replica.on_beat(ctx, NodeId::new(3), beat)).1.len(), 1);
+        } else {
+            leader.propose("b");
+            leader.tell(3, rejected(2));
+        }
+        let sent = leader.tell(3, rejected(1));
+        assert!(
+            matches!(&sent[..], [RaftMessage::AppendEntries { prev_op: Op::GENESIS, entries, .. }] if !entries.is_empty())
+        );
+    }
+}
