@@ -239,6 +239,7 @@ pub(super) fn launch(served: Served<'_>, mut launch: Launch, output: Format) -> 
     let groups = directory.identity()?.groups;
     let protocols = directory.protocols()?;
     raft::check_groups(&launch.settings, &protocols)?;
+    raft::check_first_start(&directory, &protocols, &config.peers)?;
     check_kinds(served.groups, &groups)
         .with_context(|| format!("data directory {}", config.data_dir.display()))?;
     if for_chronosdb {

@@ -9,4 +9,5 @@ pub mod listening;
 pub(crate) mod local;
 pub mod peer_resolver;
 pub(super) mod peers;
+pub mod preflight;
 pub mod raft_carrier;

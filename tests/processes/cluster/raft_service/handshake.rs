@@ -46,12 +46,21 @@ fn assert_refuses(cluster: &LocalCluster, index: usize, reason: &str) {
 }
 
 #[test]
-fn a_peer_without_raft_gets_no_message_whichever_side_dials() {
+fn a_peer_without_raft_prevents_founding_and_gets_no_message_whichever_side_dials() {
     let folder = Folder::new("raft-older-peers");
     let mut cluster = nodes(&folder, 3).with_consensus(Protocol::Raft);
     let first = TcpListener::bind(cluster.peer_address(0)).unwrap();
     cluster.format_node(1).unwrap();
     cluster.start(1).unwrap();
+    assert_eq!(greet_as_older(first.accept().unwrap().0, 1), [HELLO]);
+    assert_logged(&cluster, 1, "cannot found a Raft group");
+    assert_logged(&cluster, 1, "node 1 runs a release without Raft (peer protocol 4)");
+    assert!(!log_of(&cluster, 1).contains("serving"));
+
+    // An older peer that is down at the first start is refused when it comes.
+    cluster.kill(1);
+    cluster.start(1).unwrap();
+    drop(first.accept().unwrap());
     assert_logged(&cluster, 1, "serving");
     assert_eq!(greet_as_older(first.accept().unwrap().0, 1), [HELLO]);
     assert!(greet_as_older(TcpStream::connect(cluster.peer_address(1)).unwrap(), 3).is_empty());
