@@ -17,7 +17,8 @@ use crate::workload::Workload;
 /// Run scenario files.
 ///
 /// A scenario runs under both VSR and Raft, unless it names a protocol, or the messages or coverage
-/// marks of one.
+/// marks of one. The Raft run checks only the invariants, and not the file's expectations, unless
+/// the file has `consensus = "both"` or --consensus is given.
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
     /// Scenario files, or directories that contain them.
@@ -44,7 +45,10 @@ pub(super) fn run<A: ChrApplication, W: Workload<A>>(
     let mut codes = Vec::new();
     for (file, scenario) in files.iter().zip(&scenarios) {
         let run_under = |consensus| {
-            let report = scenario.judge(simulation.run_and_confirm_setup(scenario.setup_under(consensus)));
+            let mut report = simulation.run_and_confirm_setup(scenario.setup_under(consensus));
+            if args.consensus.is_some() || scenario.has_expectations_for(consensus) {
+                report = scenario.judge(report);
+            }
             let record = Record::of_scenario(&report, &scenario.name, &file.display().to_string());
             print_record(&record.under(consensus), json);
             report.exit_code()

@@ -76,6 +76,7 @@ pub struct Scenario {
     parsed: Setup,
     expect: Expect,
     is_for_both: bool,
+    has_consensus_key: bool,
 }
 
 impl Scenario {
@@ -138,7 +139,15 @@ impl Scenario {
         config.steps_max = config.steps_max.max(config.faults_ns / SECOND * STEPS_A_SECOND_MAX);
         let expect = Expect::read(std::mem::take(&mut file.expect), file.beyond_budget)?;
         let is_for_both = consensus::apply(&file, &expect, &mut config)?;
-        Ok(Self { name: file.name, config: config.world.clone(), parsed: config, expect, is_for_both })
+        let has_consensus_key = file.consensus.is_some();
+        Ok(Self {
+            name: file.name,
+            config: config.world.clone(),
+            parsed: config,
+            expect,
+            is_for_both,
+            has_consensus_key,
+        })
     }
 
     /// Returns the run that the file describes, with any changes made to [`Self::config`].
@@ -159,6 +168,12 @@ impl Scenario {
     /// and none of a protocol's messages or marks. [`Self::setup`] then runs VSR.
     pub fn is_for_both_protocols(&self) -> bool {
         self.is_for_both
+    }
+
+    /// Returns true if the expectations were written for a run under `consensus`. A file that names
+    /// no protocol may predate Raft, and depend on VSR's order of primaries.
+    pub(crate) fn has_expectations_for(&self, consensus: Option<Protocol>) -> bool {
+        consensus != Some(Protocol::Raft) || !self.is_for_both || self.has_consensus_key
     }
 
     /// Returns the scenario's `[expect]` table as TOML, to append to the output of [`text_of`].

@@ -521,6 +521,8 @@ fn a_scenario_is_for_both_protocols_unless_it_names_one() {
             (is_for_both, common),
             "{key} {rest}"
         );
+        assert!(scenario.has_expectations_for(vsr));
+        assert_eq!(scenario.has_expectations_for(raft), !(is_for_both && key.is_empty()), "{key} {rest}");
         let saved = read(&text_of_setup("saved", &setup));
         assert_eq!((saved.is_for_both_protocols(), saved.setup()), (false, setup));
     }
