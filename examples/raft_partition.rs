@@ -20,6 +20,7 @@ const PARTITION: u32 = 0;
 struct Member {
     node: RaftNode<WalLogStorage>,
     last_order: u64,
+    has_loaded_snapshot: bool,
 }
 
 impl Member {
@@ -34,6 +35,7 @@ impl Member {
         Ok(Self {
             node: RaftNode::with_listener(replica, ports[&node_id].try_clone()?, None)?,
             last_order: 0,
+            has_loaded_snapshot: false,
         })
     }
 
@@ -42,6 +44,7 @@ impl Member {
         let ready = self.node.poll(Duration::from_millis(1))?;
         if let Some(snapshot) = ready.snapshot {
             self.last_order = number(snapshot.data())?;
+            self.has_loaded_snapshot = true;
             println!(
                 "node {} loaded a snapshot at order {}",
                 self.node.replica().info().node_id,
@@ -115,11 +118,13 @@ fn main() -> Result<()> {
 
     println!("node {leader} stops");
     members.remove(&leader);
-    run_to(45, &mut members)?;
+    // More orders than the leader keeps in flight to one follower.
+    run_to(195, &mut members)?;
 
     println!("node {leader} restarts");
     members.insert(leader, Member::start(folder.path(), leader, &ports)?);
-    run_to(50, &mut members)?;
+    run_to(200, &mut members)?;
+    ensure!(members[&leader].has_loaded_snapshot, "node {leader} caught up without a snapshot");
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use chronon_core::engine::{SnapshotChunk, SnapshotName};
 use chronon_core::node::{Message, RequestSnapshot};
-use chronon_core::types::{Blob, Hash, Monotonic, NoMarks, NodeId, Op, Protocol};
+use chronon_core::types::{Hash, Monotonic, NoMarks, NodeId, Op, Protocol};
 
 use super::PartitionReplica;
 use crate::config::SNAPSHOT_BYTES_MAX;
@@ -18,6 +18,7 @@ pub(super) struct Download {
     source: Option<(NodeId, Monotonic)>,
     name: Option<SnapshotName>,
     bytes: Vec<u8>,
+    next_chunk: u32,
     complete: Option<RaftSnapshot>,
 }
 
@@ -70,9 +71,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
             hash: snapshot.hash,
         };
         let index = request.chunks.first().copied().filter(|_| request.name == Some(name)).unwrap_or(0);
-        if let Some(bytes) = all.chunks(CHUNK_BYTES).nth(index as usize) {
-            let chunk =
-                SnapshotChunk { group: request.group, name, index, bytes: Blob(all.slice_ref(bytes)) };
+        if let Some(bytes) = name.chunk_of(request.group, index, all) {
+            let chunk = SnapshotChunk { group: request.group, name, index, bytes };
             self.pending.messages.push((from.get(), Message::SnapshotChunk(chunk)));
         }
     }
@@ -90,7 +90,7 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
 
     fn request_chunk(&mut self, peer: NodeId) {
         self.download.source = Some((peer, self.now.after(self.config.timeouts().primary_silence)));
-        let chunks = vec![(self.download.bytes.len() / CHUNK_BYTES) as u32];
+        let chunks = vec![self.download.next_chunk];
         let at_least = self.core.applied().next();
         let request =
             RequestSnapshot { group: self.core.group(), at_least, name: self.download.name, chunks };
@@ -99,23 +99,25 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
 
     pub(super) fn on_snapshot_chunk(&mut self, from: NodeId, chunk: &SnapshotChunk) -> Result<(), RaftError> {
         let invalid = |cause: &str| RaftError::Invalid(format!("the snapshot from node {from} {cause}"));
-        let (offset, data) = (u64::from(chunk.index) * CHUNK_BYTES as u64, chunk.bytes.as_slice());
         if chunk.name.bytes > (SNAPSHOT_BYTES_MAX + CHUNK_BYTES) as u64
-            || data.len() as u64 != chunk.name.bytes.saturating_sub(offset).min(CHUNK_BYTES as u64)
+            || chunk.name.chunk_bytes as usize != CHUNK_BYTES
         {
-            return Err(invalid("is too large, or has a chunk of the wrong size"));
+            return Err(invalid("is too large, or has chunks of the wrong size"));
         }
+        let data = chunk.name.open(chunk.group, chunk.index, &chunk.bytes.0);
+        let data = data.ok_or_else(|| invalid("has a corrupt chunk"))?;
         let download = &mut self.download;
         if download.source.is_none_or(|(peer, _)| peer != from) {
             return Ok(());
         }
-        if offset == 0 && download.name != Some(chunk.name) {
-            (download.name, download.bytes) = (Some(chunk.name), Vec::new());
+        if chunk.index == 0 && download.name != Some(chunk.name) {
+            (download.name, download.bytes, download.next_chunk) = (Some(chunk.name), Vec::new(), 0);
         }
-        if download.name != Some(chunk.name) || offset != download.bytes.len() as u64 {
+        if download.name != Some(chunk.name) || chunk.index != download.next_chunk {
             return Ok(());
         }
-        download.bytes.extend_from_slice(data);
+        download.bytes.extend_from_slice(&data);
+        download.next_chunk += 1;
         if (download.bytes.len() as u64) < chunk.name.bytes {
             self.request_chunk(from);
             return Ok(());

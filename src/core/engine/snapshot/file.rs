@@ -106,6 +106,12 @@ impl SnapshotName {
         self.offset(last) + u64::from(self.length(last))
     }
 
+    /// Encodes one chunk of the snapshot's whole `content`. Returns `None` if there is no such chunk.
+    pub fn chunk_of(&self, group: GroupId, index: u32, content: &[u8]) -> Option<Blob> {
+        let place = (self.is_valid() && index < self.chunks()).then(|| self.payload(index))?;
+        Some(self.seal(group, index, content.get(place)?))
+    }
+
     /// Encodes a chunk with this payload.
     pub(in crate::engine) fn seal(&self, group: GroupId, index: u32, payload: &[u8]) -> Blob {
         let mut head = ByteWriter::with_capacity(HASHED_HEAD_BYTES);
