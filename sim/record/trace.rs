@@ -160,6 +160,15 @@ impl<'a> Abridged<'a> {
 
 impl Write for Abridged<'_> {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
+        if let Some((length, rest)) = &mut self.within
+            && !text.contains('"')
+            && text.is_ascii()
+        {
+            let (shown, omitted) = text.split_at(SHOWN_MAX.saturating_sub(*length).min(text.len()));
+            self.line.push_str(shown);
+            (*length, *rest) = (*length + text.len(), crc32c::crc32c_append(*rest, omitted.as_bytes()));
+            return Ok(());
+        }
         for character in text.chars() {
             match &mut self.within {
                 // The notation never has a quotation mark inside a string.

@@ -217,11 +217,22 @@ pub fn show_bytes(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
         }
     } else {
         f.write_str("x\"")?;
-        for byte in bytes {
-            write!(f, "{byte:02x}")?;
-        }
+        bytes.chunks(HEX_CHUNK_BYTES).try_for_each(|chunk| f.write_str(&hex(chunk)))?;
     }
     f.write_str("\"")
+}
+
+/// A trace formats whole disk blocks, for which a formatter call per byte is too slow.
+const HEX_CHUNK_BYTES: usize = 4096;
+
+fn hex(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(2 * bytes.len());
+    for byte in bytes {
+        for nibble in [byte >> 4, byte & 0xf] {
+            text.push(char::from(b"0123456789abcdef"[usize::from(nibble)]));
+        }
+    }
+    text
 }
 
 /// Parses the output of [`show_bytes`].
