@@ -272,6 +272,25 @@ fn a_follower_commits_only_what_it_has_matched_with_this_leader() {
 }
 
 #[test]
+fn a_buffered_heartbeat_of_an_earlier_term_justifies_only_what_was_matched_and_announced() {
+    let (mut cluster, _) = Cluster::led();
+    let (one, ends) = (View::new(1), (NodeId::new(1), NodeId::new(3)));
+    cluster.trigger = Trigger::Leader;
+    let mut unmatched = cluster.clone();
+    unmatched.model.receive_heartbeat(ends, one, Op::new(1));
+    assert_eq!(unmatched.show(3, Role::Backup, 2, (1, 1)), "CommitWithinMatch");
+
+    let (prev_op, prev_term, commit) = Default::default();
+    let (prev_hash, entries) = (cluster.first.header().parent(), vec![cluster.first.clone()]);
+    let first = RaftMessage::AppendEntries { term: one, prev_op, prev_term, prev_hash, commit, entries };
+    cluster.receive(1, 3, first);
+    cluster.model.receive_heartbeat(ends, one, Op::GENESIS);
+    assert_eq!(cluster.clone().show(3, Role::Backup, 2, (1, 1)), "CommitWithinMatch");
+    cluster.model.receive_heartbeat(ends, one, Op::new(1));
+    assert_eq!(cluster.show(3, Role::Backup, 2, (1, 1)), "held");
+}
+
+#[test]
 fn an_acknowledgement_needs_a_durable_term_and_durable_entries() {
     let (mut cluster, noop) = Cluster::led();
     assert_eq!(cluster.send(1, 2, &accepted(&cluster.first)), "SendImpliesDurable");

@@ -69,8 +69,13 @@ impl RaftModel {
     /// Checks a commit index that a follower took from its leader.
     pub(super) fn check_matched(&mut self, node: NodeId, term: View, commit: Op) -> Result<(), Broken> {
         self.compared.add("CommitWithinMatch", 1);
-        let matched = self.replicas.or_default(node).matched.get(&term).copied().unwrap_or_default();
-        if commit <= matched {
+        let replica = self.replicas.or_default(node);
+        let matched_in = |term: &View| replica.matched.get(term).copied().unwrap_or_default();
+        // A starting node handles its buffered heartbeats in one step. It may thus take the commit
+        // from the leader of one term, and end the step in another.
+        let mut announced = replica.process.announced.iter();
+        let matched = matched_in(&term);
+        if commit <= matched || announced.any(|(_, (term, told))| commit <= matched_in(term).min(*told)) {
             return Ok(());
         }
         let what = format!(

@@ -61,6 +61,8 @@ struct Process {
     votes: SmallMap<NodeId, View>,
     /// The latest acknowledgement of each follower.
     acks: SmallMap<NodeId, (View, Op)>,
+    /// The term and the commit index in the latest heartbeat of each node that claims to lead.
+    announced: SmallMap<NodeId, (View, Op)>,
     /// The latest term for which a leader told it to stand.
     transferred: View,
     /// The last op that it acknowledged in its current term.
@@ -173,6 +175,16 @@ impl RaftModel {
             _ => {}
         }
         Trigger::Other
+    }
+
+    /// Records that a heartbeat of `leader` reached `node`.
+    pub(in crate::oracle) fn receive_heartbeat(
+        &mut self,
+        (leader, node): (NodeId, NodeId),
+        term: View,
+        commit: Op,
+    ) {
+        self.replicas.or_default(node).process.announced.insert(leader, (term, commit));
     }
 
     /// Records that a chunk of a snapshot of `op` reached `node`.

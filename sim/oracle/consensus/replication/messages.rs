@@ -2,7 +2,7 @@
 
 use chronon_core::consensus::VsrMessage;
 use chronon_core::consensus::raft::RaftMessage;
-use chronon_core::node::NodeStatus;
+use chronon_core::node::{Heartbeat, NodeStatus};
 use chronon_core::types::{CommitIndex, GroupId, NodeId, View};
 
 use super::{GroupModel, Replication};
@@ -22,6 +22,15 @@ impl Replication {
             Act::Voted { view } => model.group.leave(from, view.get()),
             Act::Acknowledged { view, op } => model.acks.hear(from, view.get(), op.get()),
             _ => {}
+        }
+    }
+
+    /// Records the commit indexes that the heartbeat of a Raft leader announces to `node`.
+    pub(super) fn heard_heartbeat(&mut self, node: NodeId, from: NodeId, heartbeat: &Heartbeat) {
+        for beat in heartbeat.groups.iter().filter(|beat| beat.leads) {
+            if let Some(raft) = self.groups.get_mut(beat.group).and_then(|model| model.raft.as_mut()) {
+                raft.receive_heartbeat((from, node), beat.view, beat.commit.op_or_genesis());
+            }
         }
     }
 

@@ -466,6 +466,9 @@ impl Oracle for Replication {
                     Input::Message { from, message: Message::Group { group, body } } => {
                         self.heard(*node, *from, *group, body);
                     }
+                    Input::Message { from, message: Message::Heartbeat(heartbeat) } => {
+                        self.heard_heartbeat(*node, *from, heartbeat);
+                    }
                     Input::Message { message: Message::SnapshotChunk(chunk), .. } => {
                         if let Some(raft) =
                             self.groups.get_mut(chunk.group).and_then(|model| model.raft.as_mut())
