@@ -205,6 +205,28 @@ impl Target {
             Damage::Unreadable => (place, None),
         }
     }
+
+    /// Removes from `bytes`, which replace the range `harmed`, every copy of a payload in that
+    /// range. The oracles take those payloads for lost. Recovery tries several offsets in a flush
+    /// without a head, and would find a short payload that the new bytes contain by chance.
+    fn erase_payloads(&self, harmed: &Range<usize>, bytes: &mut [u8]) {
+        let TargetName::Flush(_) = self.name else { return };
+        let Ok(Some(flush)) = journal::read(&self.data, self.offset, &mut VerifiedEntries::default()) else {
+            return;
+        };
+        for record in flush.records {
+            let RecordKind::Entry(entry) = record.kind else { continue };
+            let payload = &entry.payload.bytes[..];
+            if payload.is_empty() || entry.at < harmed.start || entry.at + payload.len() > harmed.end {
+                continue;
+            }
+            for end in payload.len()..=bytes.len() {
+                if bytes[end - payload.len()..end] == *payload {
+                    bytes[end - 1] ^= u8::MAX;
+                }
+            }
+        }
+    }
 }
 
 /// Makes unreadable journal blocks readable again, except in flushes of a segment's current
@@ -265,7 +287,11 @@ impl<A: ChrApplication> Machine<A> {
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Corrupts part of `target` on the disk of `node`.
     pub(in crate::world) fn corrupt(&mut self, node: NodeId, target: &Target, how: Damage, spot: Spot) {
-        let (harmed, instead) = target.damaged(how, spot, self.machine(node).before_reuse.get(&target.file));
+        let before = self.machine(node).before_reuse.get(&target.file);
+        let (harmed, mut instead) = target.damaged(how, spot, before);
+        if let Some(bytes) = &mut instead {
+            target.erase_payloads(&harmed, bytes);
+        }
         let Target { name, file, offset, data, .. } = target;
         let machine = self.machine_mut(node);
         let number = match *name {
