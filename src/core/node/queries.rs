@@ -31,6 +31,9 @@ struct Waiting<A: ChrApplication> {
     number: u64,
     request: DecodedQuery<A>,
     ticket: ReadTicket,
+    /// The first read index that covered it. Later queries raise the replica's index, which a
+    /// state that always lags would never reach.
+    index: Option<Op>,
     since: Monotonic,
 }
 
@@ -84,7 +87,14 @@ impl<A: ChrApplication> Queries<A> {
         effects: &mut Effects,
         marks: &mut dyn Marks,
     ) {
-        let mut is_ready = |waiting: &mut Waiting<A>| match replica.read_index(waiting.ticket) {
+        let indexed = self.waiting.partition_point(|waiting| waiting.index.is_some());
+        for waiting in self.waiting.range_mut(indexed..) {
+            let Some(index) = replica.read_index(waiting.ticket) else { break };
+            waiting.index = Some(index);
+        }
+        // A later index is as valid, and is lower if a view change has cut the log.
+        let lowest = |waiting: &Waiting<A>| waiting.index.min(replica.read_index(waiting.ticket));
+        let mut is_ready = |waiting: &mut Waiting<A>| match lowest(waiting) {
             Some(index) if index > executor.applied() => {
                 marks.hit(Mark::QueryWaitsToBeApplied);
                 false
@@ -196,7 +206,14 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             }
             Freshness::Linearizable | Freshness::Stale => {
                 let (ticket, since) = (group.replica.ask_read_index(ctx), now);
-                group.queries.waiting.push_back(Waiting { route, number, request, ticket, since });
+                group.queries.waiting.push_back(Waiting {
+                    route,
+                    number,
+                    request,
+                    ticket,
+                    index: None,
+                    since,
+                });
             }
         });
         Ok(())

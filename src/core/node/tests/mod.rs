@@ -19,6 +19,7 @@ use bytes::Bytes;
 
 use crate::builtin::Builtin;
 use crate::codec::{self, ByteWriter};
+use crate::consensus::VsrMessage;
 use crate::demos::register::{RegisterAnswer, RegisterCommand};
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{EngineConfig, FileId, Identity, LookupResult, format};
@@ -26,8 +27,8 @@ use crate::kernel::{
     ApplyContext, Attempt, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
 use crate::node::{
-    Answer, Effect, HaltReason, Input, Lifecycle, Limits, Node, NodeConfig, QueryAnswer, Reply, Request,
-    Role, Route, Timeouts, WorkAnswer,
+    Answer, Effect, HaltReason, Input, Lifecycle, Limits, Message, Node, NodeConfig, QueryAnswer, Reply,
+    Request, Role, Route, Timeouts, WorkAnswer,
 };
 use crate::types::{
     Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber, SessionId,
@@ -84,6 +85,8 @@ pub(super) struct Cluster {
     pub(super) worked: Vec<(u64, WorkAnswer)>,
     /// The nodes that halted. While this is `None`, a halt fails the test.
     pub(super) halts: Option<Vec<(usize, HaltReason)>>,
+    /// A node that receives only read indexes, and the other messages that were sent to it.
+    pub(super) lagging: Option<(usize, Vec<Input>)>,
     starts: u8,
 }
 
@@ -115,6 +118,7 @@ impl Cluster {
             attempts: Vec::new(),
             worked: Vec::new(),
             halts: None,
+            lagging: None,
             starts: 0,
         };
         for index in 0..cluster.nodes.len() {
@@ -142,7 +146,13 @@ impl Cluster {
             match effect {
                 Effect::Send { to, message } => {
                     let from = NodeId::new(crate::types::u64_of(index) + 1);
-                    self.inputs.push_back((usize_of(to.get()) - 1, Input::Message { from, message }));
+                    let is_index =
+                        matches!(message, Message::Group { body: VsrMessage::ReadIndex { .. }, .. });
+                    let (to, input) = (usize_of(to.get()) - 1, Input::Message { from, message });
+                    match &mut self.lagging {
+                        Some((node, held)) if *node == to && !is_index => held.push(input),
+                        _ => self.inputs.push_back((to, input)),
+                    }
                 }
                 Effect::Disk(op) => {
                     let done = self.disks[index].run(op);

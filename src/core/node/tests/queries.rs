@@ -3,7 +3,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::{Cluster, GROUP, command};
+use super::{Cluster, GROUP, command, write};
 use crate::builtin::{BuiltinQuery, BuiltinView};
 use crate::codec::{self};
 use crate::demos::register::RegisterCommand;
@@ -42,6 +42,28 @@ fn every_replica_answers_with_all_commits_that_precede_the_query() {
     numbers.sort_unstable();
     assert_eq!(numbers, [10, 11, 12]);
     assert!(answers.iter().all(|(_, answer)| shown(answer) == Some((2, Some(value.clone())))), "{answers:?}");
+}
+
+#[test]
+fn a_lagging_replica_answers_a_query_without_waiting_for_the_index_of_a_later_one() {
+    let mut cluster = Cluster::new(3);
+    cluster.run(1000);
+    let session = cluster.register(7);
+    let backup = (cluster.primary().expect("there is a primary") + 1) % 3;
+    cluster.lagging = Some((backup, Vec::new()));
+    for number in [1, 2] {
+        cluster.ask(command(7, session, number, &write("v")));
+        cluster.step(backup, query(number, b"k", Freshness::Linearizable));
+        cluster.run(5);
+    }
+    assert_eq!(cluster.answers, []);
+    for input in cluster.lagging.take().expect("the backup lags").1 {
+        cluster.step(backup, input);
+        cluster.run(1);
+    }
+    cluster.run(300);
+    let ops = cluster.answers.iter().map(|(number, answer)| (*number, shown(answer).map(|(op, _)| op)));
+    assert_eq!(ops.collect::<Vec<_>>(), [(1, Some(2)), (2, Some(3))]);
 }
 
 #[test]
