@@ -1,7 +1,8 @@
 //! Reads log entries from the local node, or from another if the local one lacks them.
 //!
 //! Few lookups run at a time, which bounds the memory of their answers. Tasks that want the same
-//! entry share one lookup.
+//! entry share one lookup. A lookup that every node has refused goes to the back of the queue, so
+//! that an unreadable entry does not hold up the readable ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,11 +32,12 @@ pub(super) struct LookupJob {
     group: GroupId,
     op: Op,
     read_ahead: u32,
-    until: Duration,
+    /// Set by the first round, because the time in the queue before it does not count.
+    until: Option<Duration>,
     /// The nodes that this round has yet to ask, last first.
     untried: Vec<NodeId>,
-    /// True while every node of this round has dropped the entry.
-    is_gone: bool,
+    /// The number of nodes in this round that have dropped the entry.
+    gone: usize,
 }
 
 impl Router {
@@ -50,17 +52,14 @@ impl Router {
         let waiters = self.lookups.waiters.entry((group, op)).or_default();
         waiters.push(waiter);
         if waiters.len() == 1 {
-            let job = LookupJob {
-                group,
-                op,
-                read_ahead,
-                until: Duration::ZERO,
-                untried: Vec::new(),
-                is_gone: true,
-            };
-            self.lookups.queue.push_back(job);
-            self.start_lookup(scheduler);
+            let job = LookupJob { group, op, read_ahead, until: None, untried: Vec::new(), gone: 0 };
+            self.queue_lookup(scheduler, job);
         }
+    }
+
+    pub(super) fn queue_lookup(&mut self, scheduler: &mut Scheduler, job: LookupJob) {
+        self.lookups.queue.push_back(job);
+        self.start_lookup(scheduler);
     }
 
     fn start_lookup(&mut self, scheduler: &mut Scheduler) {
@@ -68,16 +67,13 @@ impl Router {
             && let Some(job) = self.lookups.queue.pop_front()
         {
             self.lookups.running += 1;
-            let until = scheduler.now + self.config.timeouts.request;
-            self.attempt_lookup(scheduler, LookupJob { until, ..job });
+            let until = job.until.or(Some(scheduler.now + self.config.timeouts.request));
+            let untried = in_turn(&self.nodes, self.config.node, self.lookups.last_source);
+            self.attempt_lookup(scheduler, LookupJob { until, untried, gone: 0, ..job });
         }
     }
 
-    pub(super) fn attempt_lookup(&mut self, scheduler: &mut Scheduler, mut job: LookupJob) {
-        if job.untried.is_empty() {
-            job.untried = in_turn(&self.nodes, self.config.node, self.lookups.last_source);
-            job.is_gone = true;
-        }
+    fn attempt_lookup(&mut self, scheduler: &mut Scheduler, mut job: LookupJob) {
         let node = job.untried.pop().unwrap_or(self.config.node);
         let sought = LogLookup { at: At::Op(job.op), room: job.read_ahead };
         let request = NodeRequest::LookUp { group: job.group, sought };
@@ -97,15 +93,20 @@ impl Router {
             }
             return self.end_lookup(scheduler, &job, &Ok(Arc::new(entries)));
         }
-        job.is_gone &= matches!(reply, Ok(NodeReply::LookUp(LookupResult::Gone)));
+        job.gone += usize::from(matches!(reply, Ok(NodeReply::LookUp(LookupResult::Gone))));
+        // A majority suffices. Waiting for a node that is down or lags would cost a whole timeout for
+        // each event that compaction has moved, before its reader asks for the new location.
+        let is_gone = job.gone > self.nodes.len() / 2;
         if !job.untried.is_empty() {
             self.attempt_lookup(scheduler, job);
-        } else if job.is_gone || scheduler.now >= job.until {
+        } else if is_gone || job.until.is_some_and(|until| scheduler.now >= until) {
             let why =
                 format!("op {} of group {} cannot be read: {}", job.op, job.group, describe(node, reply));
             self.end_lookup(scheduler, &job, &Err(Failure::Unavailable(why)));
         } else {
+            self.lookups.running -= 1;
             self.pause(scheduler, Job::Lookup(job));
+            self.start_lookup(scheduler);
         }
     }
 
@@ -133,9 +134,67 @@ fn in_turn(nodes: &[NodeId], local: NodeId, last_source: Option<NodeId>) -> Vec<
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::types::NodeId;
+    use std::sync::Arc;
 
-    use super::in_turn;
+    use chronon_core::engine::{At, LookupResult};
+    use chronon_core::types::{GroupId, NodeId, Op};
+
+    use super::{Router, in_turn};
+    use crate::config::{Config, TopicPolicy};
+    use crate::io::{Effect, NodeReply, NodeRequest};
+    use crate::scheduler::{Outcome, Owner, Scheduler, Waiter};
+
+    /// Looks up ops 1 to `ops` on three nodes, one lookup at a time. Returns each op in the order in
+    /// which the lookups end, whether it was read, and whether a request timeout had passed by then.
+    fn look_up(ops: u64, answer: impl Fn(u64, At) -> LookupResult) -> Vec<(u64, bool, bool)> {
+        let mut config = Config::new(NodeId::new(1), Vec::new(), TopicPolicy::default());
+        config.limits.lookups = 1;
+        let timeout = config.timeouts.request;
+        let (mut router, mut scheduler) = (Router::new(Arc::new(config)), Scheduler::new([0; 32]));
+        router.set_nodes(&[1, 2, 3].map(NodeId::new));
+        for task in 1..=ops {
+            let waiter = Waiter { owner: Owner::Calls, task, turn: 0 };
+            router.look_up(&mut scheduler, waiter, (GroupId::new(4), Op::new(task)), 0);
+        }
+        let mut ends = Vec::new();
+        loop {
+            if let Some(Effect::Send { id, to, request: NodeRequest::LookUp { sought, .. }, .. }) =
+                scheduler.effects.pop()
+            {
+                router.on_reply(&mut scheduler, id, Ok(NodeReply::LookUp(answer(to.get(), sought.at))));
+            } else if let Some(deadline) = router.deadline() {
+                scheduler.now = deadline;
+                router.on_timeout(&mut scheduler);
+            } else {
+                return ends;
+            }
+            for (waiter, outcome) in scheduler.ready.drain(..) {
+                ends.push((
+                    waiter.task,
+                    matches!(outcome, Outcome::Entries(Ok(_))),
+                    scheduler.now >= timeout,
+                ));
+            }
+        }
+    }
+
+    const READ: LookupResult = LookupResult::Entries(Vec::new());
+
+    #[test]
+    fn an_unreadable_entry_does_not_hold_up_a_readable_one() {
+        let answer = |_, at| if at == At::Op(Op::new(2)) { READ } else { LookupResult::Unreadable };
+        assert_eq!(look_up(2, answer), [(2, true, false), (1, false, true)]);
+    }
+
+    #[test]
+    fn an_entry_is_gone_once_a_majority_has_dropped_it_and_no_other_node_has_it() {
+        let dropped_by = |count, other: LookupResult| {
+            look_up(1, |node, _| if node <= count { LookupResult::Gone } else { other.clone() })
+        };
+        assert_eq!(dropped_by(2, LookupResult::Later), [(1, false, false)]);
+        assert_eq!(dropped_by(1, LookupResult::Later), [(1, false, true)]);
+        assert_eq!(dropped_by(2, READ), [(1, true, false)]);
+    }
 
     #[test]
     fn the_last_source_is_tried_right_after_the_local_node() {

@@ -132,7 +132,7 @@ impl Router {
             (Job::Command(job), Some(node)) => self.on_command_reply(scheduler, job, node, reply),
             (Job::Query(job), None) => self.attempt_query(scheduler, job),
             (Job::Query(job), Some(_)) => self.on_query_reply(scheduler, job, reply),
-            (Job::Lookup(job), None) => self.attempt_lookup(scheduler, job),
+            (Job::Lookup(job), None) => self.queue_lookup(scheduler, job),
             (Job::Lookup(job), Some(node)) => self.on_lookup_reply(scheduler, job, node, reply),
             (Job::Status(waiter), Some(node)) => self.on_status_reply(scheduler, waiter, node, reply),
             (Job::Admin(waiter), Some(node)) => {
