@@ -35,8 +35,8 @@ pub fn picture(history: &History, violation: &Violation, colours: bool) -> Strin
     for &index in &evidence.operations {
         lanes.entry(operation(index).process).or_default().push(index);
     }
-    let name = |process: &u64| format!("process {process}");
-    let margin = lanes.keys().map(|process| name(process).len()).max().unwrap_or(0);
+    let name = |process: &u64| format!("process {}", history.process_label(*process));
+    let margin = lanes.keys().map(|process| name(process).chars().count()).max().unwrap_or(0);
     let mut text = String::new();
     for (process, indexes) in lanes {
         for (number, index) in indexes.into_iter().enumerate() {

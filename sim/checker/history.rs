@@ -1,4 +1,4 @@
-//! Histories of invocations and responses in real-time order, and their JSON Lines parser.
+//! Histories of invocations and responses in real-time order.
 //!
 //! ```text
 //! {"process":3,"type":"invoke","f":"cas","key":"r","value":[1,4]}
@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use super::json::{JsonError, Members, parse_object};
 use super::value::Value;
 
 /// The type of a history event.
@@ -116,6 +115,8 @@ pub struct History {
     events: u64,
     /// The source position of each event. Empty unless the history was parsed from text.
     spots: Vec<Spot>,
+    /// The names of the processes that the text does not number.
+    names: BTreeMap<u64, String>,
 }
 
 /// The position of an event in the source text.
@@ -214,56 +215,38 @@ impl History {
         self.push(Event { process, kind: EventKind::Fail, f, key, value, time: None, index: None, error })
     }
 
-    /// Parses JSON Lines. Skips empty lines and those of Jepsen's nemesis, which describe faults.
-    ///
-    /// # Errors
-    /// [`ReadError`] with the line and column.
-    pub fn read(text: &str) -> Result<Self, ReadError> {
-        let mut history = Self::default();
-        let mut order = Order::default();
-        for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-            let at = |error: JsonError| ReadError { line: index + 1, column: error.column, what: error.what };
-            let members = parse_object(line).map_err(at)?;
-            if members.get("process").is_some_and(|(_, process)| process.as_text() == Some("nemesis")) {
-                continue;
-            }
-            let column = |name: &str| members.get(name).map_or(1, |(column, _)| *column);
-            let spot = Spot { line: index + 1, f: column("f"), value: column("value") };
-            let columns = [column("time"), column("index")];
-            let event = event(members).map_err(at)?;
-            order.follow(index + 1, &event, columns).map_err(at)?;
-            let told =
-                |error: HistoryError| ReadError { line: index + 1, column: 1, what: error.to_string() };
-            history.push(event).map_err(told)?;
-            history.spots.push(spot);
-        }
-        Ok(history)
-    }
-}
-
-/// The latest `time` and `index`, each with its line. Events out of order would give a wrong
-/// verdict.
-#[derive(Default)]
-struct Order {
-    time: Option<(u64, usize)>,
-    index: Option<(u64, usize)>,
-}
-
-impl Order {
-    /// Checks that the event's `time` and `index` do not decrease. `columns` are their positions.
-    fn follow(&mut self, line: usize, event: &Event, columns: [usize; 2]) -> Result<(), JsonError> {
-        let told = [("time", event.time, &mut self.time), ("index", event.index, &mut self.index)];
-        for ((name, found, latest), column) in told.into_iter().zip(columns) {
-            let Some(found) = found else { continue };
-            if let Some((before, other)) = latest.filter(|(before, _)| found < *before) {
-                let what = format!(
-                    "`{name}` is {found}, and line {other} has {before}; events must be in real-time order"
-                );
-                return Err(JsonError { column, what });
-            }
-            *latest = Some((found, line));
-        }
+    /// Appends an event that was read at `spot`.
+    pub(super) fn push_at(&mut self, event: Event, spot: Spot) -> Result<(), HistoryError> {
+        self.push(event)?;
+        self.spots.push(spot);
         Ok(())
+    }
+
+    /// Creates an empty history in which the processes with these numbers have names.
+    pub(super) fn with_names(names: BTreeMap<u64, String>) -> Self {
+        Self { names, ..Self::default() }
+    }
+
+    /// Returns the operation that `process` has in progress.
+    pub(super) fn open_operation(&self, process: u64) -> Option<&Operation> {
+        self.open.get(&process).map(|index| &self.operations[*index])
+    }
+
+    /// Returns the name that the text gave to `process`, if it gave a name and not a number.
+    pub fn process_name(&self, process: u64) -> Option<&str> {
+        self.names.get(&process).map(String::as_str)
+    }
+
+    /// Returns the name or number of `process`, for a terminal.
+    pub(crate) fn process_label(&self, process: u64) -> String {
+        let name = self.process_name(process);
+        name.map_or_else(|| process.to_string(), |name| chronon_text::escape_line(name).into_owned())
+    }
+
+    /// Returns `message` with the name of `process` in place of its number.
+    pub(crate) fn naming(&self, process: u64, message: &impl ToString) -> String {
+        let named = format!("process {}", self.process_label(process));
+        message.to_string().replacen(&format!("process {process}"), &named, 1)
     }
 }
 
@@ -277,119 +260,4 @@ pub struct ReadError {
     pub column: usize,
     /// Description of the error.
     pub what: String,
-}
-
-/// Converts the members of a JSON object into an event.
-fn event(mut members: Members) -> Result<Event, JsonError> {
-    for (name, (column, _)) in &members {
-        if !MEMBERS.contains(&name.as_str()) {
-            let what = format!("unknown member `{name}`; expected one of {}", MEMBERS.join(", "));
-            return Err(JsonError { column: *column, what });
-        }
-    }
-    let mut take = |name: &str| members.remove(name);
-    let event = Event {
-        process: number("process", take("process"))?.ok_or_else(|| missing("process"))?,
-        kind: kind(take("type").ok_or_else(|| missing("type"))?)?,
-        f: text("f", take("f"))?.ok_or_else(|| missing("f"))?,
-        key: take("key").map(|(_, value)| value).unwrap_or_default(),
-        value: take("value").map(|(_, value)| value).unwrap_or_default(),
-        time: number("time", take("time"))?,
-        index: number("index", take("index"))?,
-        error: text("error", take("error"))?,
-    };
-    Ok(event)
-}
-
-fn missing(name: &str) -> JsonError {
-    JsonError { column: 1, what: format!("the member `{name}` is missing") }
-}
-
-fn kind((column, value): (usize, Value)) -> Result<EventKind, JsonError> {
-    match value.as_text() {
-        Some("invoke") => Ok(EventKind::Invoke),
-        Some("ok") => Ok(EventKind::Ok),
-        Some("fail") => Ok(EventKind::Fail),
-        Some("info") => Ok(EventKind::Info),
-        _ => Err(JsonError {
-            column,
-            what: format!("`type` is {value}; expected one of invoke, ok, fail, info"),
-        }),
-    }
-}
-
-fn number(name: &str, member: Option<(usize, Value)>) -> Result<Option<u64>, JsonError> {
-    let Some((column, value)) = member else { return Ok(None) };
-    match value {
-        Value::Null => Ok(None),
-        value => value.as_u64().map(Some).ok_or_else(|| JsonError {
-            column,
-            what: format!("`{name}` is {value}; expected a non-negative integer"),
-        }),
-    }
-}
-
-fn text(name: &str, member: Option<(usize, Value)>) -> Result<Option<String>, JsonError> {
-    let Some((column, value)) = member else { return Ok(None) };
-    match value {
-        Value::Null => Ok(None),
-        Value::Text(text) => Ok(Some(text)),
-        value => Err(JsonError { column, what: format!("`{name}` is {value}; expected a string") }),
-    }
-}
-
-const MEMBERS: [&str; 8] = ["process", "type", "f", "key", "value", "time", "index", "error"];
-
-#[cfg(test)]
-mod tests {
-    use super::{End, History};
-    use crate::checker::value::Value;
-
-    #[test]
-    fn operations_are_put_together_from_their_events() {
-        let text = r#"
-{"process":1,"type":"invoke","f":"read","key":"r"}
-{"process":2,"type":"invoke","f":"write","key":"r","value":4,"time":17}
-
-{"process":1,"type":"ok","f":"read","key":"r","value":4}
-{"process":2,"type":"info","f":"write","key":"r","value":4}
-{"process":"nemesis","type":"info","f":"start","value":"cuts n1 off"}
-{"process":3,"type":"invoke","f":"cas","key":"r","value":[1,2]}
-{"process":3,"type":"fail","f":"cas","key":"r","value":[1,2],"error":"mismatch"}
-"#;
-        let history = History::read(text).expect("a history");
-        let ends: Vec<&End> = history.operations().iter().map(|operation| &operation.end).collect();
-        let fail = End::Fail { at: 5, error: Some("mismatch".to_owned()) };
-        assert_eq!(ends, [&End::Ok { at: 2, value: Value::Int(4) }, &End::Unknown, &fail]);
-    }
-
-    #[test]
-    fn an_invalid_history_is_reported_with_line_and_column() {
-        let cases = [
-            ("{\"process\":1,\"type\":\"invoke\"}", "line 1, column 1: the member `f` is missing"),
-            ("\n{\"process\":-1}", "line 2, column 12: `process` is -1; expected a non-negative integer"),
-            (
-                "{\"process\":1,\"type\":\"maybe\",\"f\":\"read\"}",
-                "line 1, column 21: `type` is \"maybe\"; expected one of invoke, ok, fail, info",
-            ),
-            (
-                "{\"proces\":1}",
-                "line 1, column 11: unknown member `proces`; expected one of process, type, f, key, value, time, index, error",
-            ),
-            (
-                "{\"process\":1,\"type\":\"ok\",\"f\":\"read\"}",
-                "line 1, column 1: process 1 completes `read` without invoking it; an invoke event must come first",
-            ),
-        ];
-        let line = |kind, rest| format!("{{\"process\":1,\"type\":\"{kind}\",\"f\":\"read\",{rest}}}\n");
-        let backwards = line("invoke", "\"time\":7,\"index\":0") + &line("ok", "\"time\":6,\"index\":1");
-        let told = "line 2, column 44: `time` is 6, and line 1 has 7; events must be in real-time order";
-        assert_eq!(History::read(&backwards).expect_err("backwards").to_string(), told);
-        for (text, told) in cases {
-            assert_eq!(History::read(text).expect_err(text).to_string(), told);
-        }
-        let twice = "{\"process\":1,\"type\":\"invoke\",\"f\":\"read\"}\n".repeat(2);
-        let told = "line 2, column 1: process 1 invokes `read` while its `read` is in progress; a process can have only one operation at a time";
-        assert_eq!(History::read(&twice).expect_err("busy").to_string(), told);
-    }
 }

@@ -1,8 +1,8 @@
 //! A linearizability checker for histories recorded from any system.
 //!
-//! [`History`] pairs invocations with responses, or parses them from JSON Lines. [`check`] checks a
-//! history against a built-in model chosen by name. [`judge`] checks the typed operations of one
-//! object against any [`Model`], including a custom one.
+//! [`History`] pairs invocations with responses, or parses them from JSON, EDN or a Jepsen log.
+//! [`check`] checks a history against a built-in model chosen by name. [`judge`] checks the typed
+//! operations of one object against any [`Model`], including a custom one.
 //!
 //! A successful operation took effect between its invocation and its response. A failed one had no
 //! effect, but a `cas` that failed with a mismatch still constrains the value. An unanswered one
@@ -12,9 +12,9 @@
 mod diagram;
 mod display;
 mod evidence;
+pub(crate) mod formats;
 pub mod generate;
 mod history;
-mod json;
 mod judge;
 mod model;
 mod models;

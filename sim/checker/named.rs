@@ -306,7 +306,7 @@ fn bank(operation: &Operation, accounts: &mut Numbers) -> ReadOp<BankOp> {
     let mut account = |name: &Value| accounts.of(name) as usize;
     match (operation.f.as_str(), &operation.end) {
         ("transfer" | "read", End::Fail { .. }) | ("read", End::Unknown) => Ok(None),
-        ("transfer", _) => match operation.value.as_list() {
+        ("transfer", _) => match transfer(&operation.value) {
             Some([from, to, amount]) if *from != Value::Null && *to != Value::Null => {
                 let Some(amount) = amount.as_u64() else {
                     let what = format!("the amount is {amount}; expected a non-negative integer");
@@ -333,6 +333,18 @@ fn bank(operation: &Operation, accounts: &mut Numbers) -> ReadOp<BankOp> {
             wrong(Part::Answer, format!("its result is {value}; expected {{account: balance}}"))
         }
         _ => wrong(Part::F, "this model supports only transfer and read"),
+    }
+}
+
+/// Returns the parts of `[from, to, amount]`, or of the map that Jepsen's bank workload writes.
+fn transfer(value: &Value) -> Option<[&Value; 3]> {
+    match value {
+        Value::List(parts) => <&[Value; 3]>::try_from(&parts[..]).ok().map(<[Value; 3]>::each_ref),
+        Value::Map(parts) => {
+            let part = |name: &str| parts.get(name).or_else(|| parts.get(&format!(":{name}")));
+            Some([part("from")?, part("to")?, part("amount")?])
+        }
+        _ => None,
     }
 }
 

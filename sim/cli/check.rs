@@ -1,26 +1,41 @@
 //! `chronon-sim check`: checks a history recorded from any system for linearizability.
 
-use std::io::{Read, Write};
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
 
 use chronon_text::escape_line;
 use clap::Args;
 
 use super::print;
-use crate::checker::{History, Limit, Limits, MODELS, Value, Verdict, Violation, check, picture, tell};
+use crate::checker::formats::{self, FILE_BYTES_MAX, ReadOptions, Reading, Values};
+use crate::checker::{
+    CheckError, End, History, Limit, Limits, MODELS, Value, Verdict, Violation, check, picture, tell,
+};
 use crate::run::{ALL_HELD, GAVE_UP, INVARIANT_BROKE, NOTHING_COMPARED};
+use crate::search::swarm::record::program;
 use crate::units::plural;
 
 /// Arguments of `check`.
 #[derive(Debug, Args)]
 #[command(after_long_help = FORMAT)]
 pub(super) struct CheckArgs {
-    /// The history, one JSON event per line; - reads standard input.
-    #[arg(value_name = "HISTORY.jsonl")]
+    /// The history, as JSON, EDN or a Jepsen log; - reads standard input.
+    #[arg(value_name = "HISTORY")]
     history: PathBuf,
     /// The data type that the history is checked against.
     #[arg(long, value_name = "NAME", value_parser = MODELS)]
     model: String,
+    /// The meaning of the events' values.
+    #[arg(long, value_name = "KIND", value_enum, default_value_t = Values::Auto)]
+    values: Values,
+    /// Trust the order of the file, even where `time` decreases.
+    #[arg(long)]
+    ignore_time: bool,
+    /// Take a cas that fails without an error to have seen another value, as Porcupine's etcd model
+    /// does.
+    #[arg(long)]
+    failed_cas_is_mismatch: bool,
     /// Give up on a key if the search must hold more than N candidate states at once.
     #[arg(long, value_name = "N", default_value_t = Limits::default().configurations_max,
         value_parser = positive)]
@@ -33,13 +48,26 @@ pub(super) struct CheckArgs {
 
 /// Checks the history, prints the verdict and returns the exit status.
 pub(super) fn run(args: &CheckArgs, json: bool) -> Result<u8, String> {
-    let CheckArgs { history: path, model, configurations_max, steps_max } = args;
-    let limits = Limits { configurations_max: *configurations_max, steps_max: *steps_max };
-    let name = path.display();
-    let history = History::read(&text_of(path)?).map_err(|error| format!("{name}: {error}"))?;
-    let verdict = check(model, &history, limits).map_err(|error| format!("{name}: {error}"))?;
+    let CheckArgs { history: ref path, ref model, values, ignore_time, failed_cas_is_mismatch, .. } = *args;
+    if failed_cas_is_mismatch && model != "cas-register" {
+        return Err(format!("--failed-cas-is-mismatch only applies to cas-register, and {model} has no cas"));
+    }
+    let limits = Limits { configurations_max: args.configurations_max, steps_max: args.steps_max };
+    let in_file = |what: String| escape_line(&format!("{}: {what}", path.display())).into_owned();
+    let file = bytes_of(path).map_err(|error| in_file(error.to_string()))?;
+    let options = ReadOptions { model, values, ignore_time, failed_cas_is_mismatch };
+    let Reading { history, format, notes } =
+        formats::read(&file, options).map_err(|error| in_file(error.to_string()))?;
+    drop(file);
+    notes.into_iter().for_each(|note| eprintln!("{}: {}", program(), in_file(note)));
+    let verdict = check(model, &history, limits).map_err(|error| match error {
+        CheckError::Operation { process, .. } => in_file(history.naming(process, &error)),
+        CheckError::Model { .. } => error.to_string(),
+    })?;
     if json {
-        println!("{}", to_json(model, &history, &verdict));
+        let mut told = to_json(model, &history, &verdict);
+        told["format"] = format.word().into();
+        println!("{told}");
     } else {
         let text = to_text(model, &history, &verdict, limits, print::has_colour());
         print::exit_on_error(std::io::stdout().write_all(text.as_bytes()));
@@ -52,14 +80,29 @@ pub(super) fn run(args: &CheckArgs, json: bool) -> Result<u8, String> {
     })
 }
 
-fn text_of(path: &PathBuf) -> Result<String, String> {
-    let name = path.display();
+/// Reads the file. Stops one byte beyond the size limit, which the parser then reports.
+fn bytes_of(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut bytes, most) = (Vec::new(), FILE_BYTES_MAX as u64);
     if path.as_os_str() == "-" {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).map_err(|error| format!("{name}: {error}"))?;
-        return Ok(text);
+        io::stdin().take(most + 1).read_to_end(&mut bytes)?;
+        return Ok(bytes);
     }
-    std::fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))
+    let file = File::open(path)?;
+    if file.metadata()?.len() > most {
+        return Err(io::Error::other(format!("the file is larger than {} GiB; split it by key", most >> 30)));
+    }
+    file.take(most + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Returns the line of an operation's response, or else of its invocation.
+fn line_of(history: &History, index: usize) -> Option<usize> {
+    let operation = &history.operations()[index];
+    let place = match operation.end {
+        End::Ok { at, .. } | End::Fail { at, .. } => at,
+        End::Unknown => operation.invoked,
+    };
+    history.spot(place).map(|spot| spot.line)
 }
 
 fn positive(text: &str) -> Result<usize, String> {
@@ -104,8 +147,11 @@ fn violation_text(model: &str, history: &History, violation: &Violation, colours
     let mut text = format!(
         "not linearizable as a {model}{key}: nothing explains {} of process {}\n",
         escape_line(&tell(failed)),
-        failed.process
+        history.process_label(failed.process)
     );
+    if let Some(line) = line_of(history, evidence.failed) {
+        text += &format!("that response is on line {line}\n");
+    }
     text += &match (count, evidence.is_smallest) {
         (1, _) => "this operation alone shows the violation:\n".to_owned(),
         (_, true) => format!("{count} operations show the violation, and all are needed:\n"),
@@ -147,7 +193,8 @@ fn to_json(model: &str, history: &History, verdict: &Verdict) -> serde_json::Val
                 let operation = &history.operations()[*index];
                 serde_json::json!({
                     "number": index + 1,
-                    "process": operation.process,
+                    "process": history.process_name(operation.process).map_or_else(|| operation.process.into(), serde_json::Value::from),
+                    "line": line_of(history, *index),
                     "operation": tell(operation),
                     "failed": *index == evidence.failed,
                 })
@@ -167,21 +214,22 @@ fn to_json(model: &str, history: &History, verdict: &Verdict) -> serde_json::Val
 }
 
 /// The description of the history format in `--help`.
-const FORMAT: &str = r#"A history is a JSON Lines file with one event per line, in real-time order:
+const FORMAT: &str = r#"A history lists events in real-time order. Its format is detected:
 
-  {"process":3,"type":"invoke","f":"cas","key":"r","value":[1,4]}
-  {"process":3,"type":"ok","f":"cas","key":"r","value":[1,4]}
+  JSON Lines or an array  {"process":3,"type":"invoke","f":"cas","key":"r","value":[1,4]}
+  EDN (Jepsen, Maelstrom) {:process 3, :type :ok, :f :cas, :value ["r" [1 4]]}
+  Jepsen text or log      3  :invoke  :cas  [1 4]
 
-  process  the client, a non-negative integer; it has at most one operation in progress
+  process  the client, a number or a name; it has at most one operation in progress
   type     invoke, followed by ok (took effect), fail (did not), or info or nothing (unknown)
   f        the operation
   key      the object, any value; each key is checked separately (default: a single object)
-  value    the argument in an invoke event, the result in an ok event
+  value    the argument in an invoke event, the result in an ok event; or a [key, value] pair
   error    the reason for a fail; a cas with "mismatch" asserts that the value was not `from`
-  time     an optional integer timestamp; it must not decrease
+  time     an optional timestamp; it must not decrease
   index    an optional event number; it must not decrease
 
-Lines of the process "nemesis" are skipped.
+Other members, and the events of the process "nemesis", are skipped.
 
   model         initially  operations (argument -> result)
   cas-register  null       read -> value; write value; cas [from, to]
@@ -197,7 +245,7 @@ const STATES_SHOWN: usize = 5;
 
 #[cfg(test)]
 mod tests {
-    use super::{CheckArgs, run, to_json, to_text};
+    use super::{CheckArgs, Values, run, to_json, to_text};
     use crate::checker::{History, Limits, check};
     use crate::run::GAVE_UP;
 
@@ -220,6 +268,19 @@ mod tests {
         ));
         assert!(text.contains("2 operations show the violation, and all are needed"), "{text}");
         assert!(text.contains("possible states just before that response: held"), "{text}");
+    }
+
+    #[test]
+    fn a_violation_has_the_name_of_its_process_and_its_line() {
+        let lines = "; A comment.\n{:process \"c\\u001b\" :type :invoke :f :release}\n\
+                     {:process \"c\\u001b\" :type :ok :f :release}";
+        let text = told("mutex", lines);
+        assert!(text.contains("of process c\\") && text.contains("response is on line 3\n"), "{text}");
+        assert!(text.contains("\n  process c\\") && !text.contains('\u{1b}'), "{text}");
+        let history = History::read(lines).expect("a history");
+        let verdict = check("mutex", &history, Limits::default()).expect("a verdict");
+        let operation = &to_json("mutex", &history, &verdict)["operations"][0];
+        assert_eq!((&operation["process"], &operation["line"]), (&"c\u{1b}".into(), &3.into()));
     }
 
     /// Builds a history of sequential calls by process 1. A mutation's response repeats its
@@ -297,8 +358,15 @@ mod tests {
             (Limits { steps_max: 1000, ..default }, "1000 steps", "steps"),
         ] {
             let Limits { configurations_max, steps_max } = limits;
-            let args =
-                CheckArgs { history: path.clone(), model: "bank".to_owned(), configurations_max, steps_max };
+            let args = CheckArgs {
+                history: path.clone(),
+                model: "bank".to_owned(),
+                values: Values::Auto,
+                ignore_time: false,
+                failed_cas_is_mismatch: false,
+                configurations_max,
+                steps_max,
+            };
             assert_eq!(run(&args, false), Ok(GAVE_UP));
             let verdict = check("bank", &history, limits).expect("a verdict");
             assert_eq!(

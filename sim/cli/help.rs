@@ -77,6 +77,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("shrink", "Shrink a failing seed for at most 5 minutes", "shrink 4711 --out small.toml --for 5m"),
     ("explain", "Explain a scenario that `shrink` wrote", "explain small.toml"),
     ("check", "Check a history of reads, writes and compare-and-sets", "check h.jsonl --model cas-register"),
+    ("check", "Check Maelstrom's lin-kv workload", "check store/latest/history.edn --model cas-register"),
     ("mutants", "Test every mutant, from the root of the repository", "mutants"),
     ("mutants", "Try at most 50 seeds per mutant and keep the verdicts", "mutants --seeds 50 --out verdicts"),
     ("bench", "Take a quick measurement", "bench --seconds 10"),
