@@ -2,6 +2,7 @@
 //! fuzzer.
 
 mod disk;
+mod histories;
 mod states;
 
 use std::fmt::{Debug, Display};
@@ -15,6 +16,7 @@ use chronon_core::node::versions::{Worded, read_messages};
 use chronon_core::node::{Message, Reply, Request};
 use chronon_core::types::{Entry, EntryHeader};
 pub use disk::{chunks, directories};
+pub use histories::histories;
 pub use states::{promises, snapshots};
 
 /// Splits a byte stream into frames until it is invalid or too short, and decodes each body as
