@@ -50,7 +50,7 @@ const WIDTH_MAX: usize = 100;
 
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Find failures", &["swarm", "run", "exhaust", "merge"]),
-    ("Debug a failure", &["replay", "shrink", "explain"]),
+    ("Debug a failure", &["replay", "shrink", "explain", "example"]),
     ("Check other systems", &["check"]),
     ("Test the simulator", &["mutants", "bench"]),
     ("Reference", &["list", "man"]),
@@ -64,6 +64,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("swarm", "Run seeds 1 to 20 and print all statistics", "swarm --seeds 20 --verbose"),
     ("swarm", "Run for 10 minutes, continuing earlier results", "swarm --for 10m --out results --resume"),
     ("swarm", "Run the second of eight shards", "swarm --seeds 10000 --shard 2/8 --out results-2"),
+    ("swarm", "Run one scenario under seeds 1 to 50", "swarm mine.toml --seeds 50"),
     ("run", "Run every scenario in a directory", "run scenarios"),
     ("run", "Run one scenario and print JSON", "run small.toml -o json"),
     ("exhaust", "Try every crash of a single node", "exhaust"),
@@ -76,6 +77,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("replay", "Count the failures in 50 forks from step 9000", "replay 4711 --fork-at 9000 --forks 50"),
     ("shrink", "Shrink a failing seed for at most 5 minutes", "shrink 4711 --out small.toml --for 5m"),
     ("explain", "Explain a scenario that `shrink` wrote", "explain small.toml"),
+    ("example", "Save the scenario, whose first lines say what to try", "example > bad-timeout.toml"),
     ("check", "Check a history of reads, writes and compare-and-sets", "check h.jsonl --model cas-register"),
     ("check", "Check Maelstrom's lin-kv workload", "check store/latest/history.edn --model cas-register"),
     ("mutants", "Test every mutant, from the root of the repository", "mutants"),
@@ -84,5 +86,6 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("bench checker", "Measure the checker on queue histories", "bench checker --model queue"),
     ("list", "List faults, oracles, coverage marks and scenarios", "list"),
     ("list", "List the keys of scenario files", "list --keys"),
+    ("list", "Print the schema of scenario files", "list --schema"),
     ("man", "Install the man pages for the current user", "man ~/.local/share/man/man1"),
 ];

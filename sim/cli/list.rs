@@ -31,6 +31,13 @@ pub(super) fn print_keys(json: bool) -> u8 {
     ALL_HELD
 }
 
+/// Prints the JSON Schema of scenario files, on one line if `json` is true.
+pub(super) fn print_schema(kinds: &[&str], json: bool) -> u8 {
+    let schema = scenario::schema::schema(kinds);
+    println!("{}", if json { schema.to_string() } else { format!("{schema:#}") });
+    ALL_HELD
+}
+
 /// Prints the protocols, workloads, faults, message kinds, oracles, marks and scenarios.
 pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
     let oracles: Vec<&str> =

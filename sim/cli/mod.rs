@@ -9,6 +9,7 @@ mod print;
 
 mod bench;
 mod check;
+mod example;
 mod exhaust;
 mod explain;
 mod forks;
@@ -59,6 +60,8 @@ enum Command {
     Mutants(mutants::MutantsArgs),
     /// Measure the speed and memory use of the simulator or the checker.
     Bench(bench::BenchArgs),
+    /// Print a scenario that fails, to try `shrink` and `explain` on.
+    Example,
     /// Write a man page for each command.
     Man {
         /// The directory for the pages. It is created if necessary.
@@ -118,6 +121,9 @@ enum SharedCommand {
         /// List the keys of scenario files instead, with their types, defaults and meanings.
         #[arg(long)]
         keys: bool,
+        /// Print the JSON Schema of scenario files instead, for editors.
+        #[arg(long, conflicts_with = "keys")]
+        schema: bool,
     },
 }
 
@@ -154,6 +160,7 @@ fn run_standard(version: &str, arguments: Vec<OsString>) -> ExitCode {
         Command::SharedCommand(runs) => run_one(&simulation, runs, json),
         Command::Mutants(args) => mutants::run(&args, json),
         Command::Bench(args) => bench::run(&args, json),
+        Command::Example => Ok(example::print(json)),
         Command::Man { dir } => man::run(definition::<Cli>(PROGRAM), &dir, json),
     })
 }
@@ -236,8 +243,9 @@ where
         SharedCommand::Exhaust(args) => exhaust::run(simulation, &args, json),
         SharedCommand::Merge(args) => merge::run(&args, json),
         SharedCommand::Check(args) => check::run(&args, json),
-        SharedCommand::List { keys: true } => Ok(list::print_keys(json)),
-        SharedCommand::List { keys: false } => Ok(list::print(simulation.kinds(), json)),
+        SharedCommand::List { schema: true, .. } => Ok(list::print_schema(simulation.kinds(), json)),
+        SharedCommand::List { keys: true, .. } => Ok(list::print_keys(json)),
+        SharedCommand::List { .. } => Ok(list::print(simulation.kinds(), json)),
     }
 }
 

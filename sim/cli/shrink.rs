@@ -87,6 +87,9 @@ where
                 "{name} violates no invariant ({cause}): there is nothing to shrink; `explain` shows which \
                  parts of the run cause this"
             ),
+            None if program() == super::PROGRAM => format!(
+                "{name} does not fail: there is nothing to shrink; `chronon-sim example` prints a scenario that fails"
+            ),
             None => format!("{name} does not fail: there is nothing to shrink"),
         });
     };

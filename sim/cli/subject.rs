@@ -22,6 +22,9 @@ pub(super) struct SubjectArgs {
     /// A seed (decimal or 0x hex) or a scenario file.
     #[arg(value_name = "SEED|FILE")]
     what: String,
+    /// Run the scenario file with this seed instead of its own.
+    #[arg(long, value_name = "S", value_parser = parse_seed)]
+    seed: Option<u64>,
     /// Run all groups under this protocol [default: as the seed draws or the file says, else vsr].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
@@ -45,6 +48,8 @@ pub(super) struct Subject {
     /// Its configuration.
     pub(super) config: Setup,
     what: String,
+    /// True if `--seed` replaced the scenario's seed.
+    is_reseeded: bool,
     consensus: Option<Protocol>,
     future: Option<Future>,
     scenario: Option<Scenario>,
@@ -78,17 +83,31 @@ impl SubjectArgs {
         &self,
         simulation: &Simulation<A, W>,
     ) -> Result<Subject, String> {
-        let Self { ref what, consensus, fork_at, branch } = *self;
+        let Self { ref what, seed, consensus, fork_at, branch } = *self;
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
         let mut subject = if looks_like_a_file {
             let scenario = Scenario::load(Path::new(what), simulation.kinds())?;
-            let (name, config) = (scenario.name.clone(), scenario.setup_under(consensus));
-            Subject { name, config, what: what.clone(), consensus, future: None, scenario: Some(scenario) }
+            let (mut name, mut config) = (scenario.name.clone(), scenario.setup_under(consensus));
+            if let Some(seed) = seed {
+                (name, config.seed) = (format!("{name}, seed {seed}"), seed);
+            }
+            let (is_reseeded, scenario) = (seed.is_some(), Some(scenario));
+            Subject { name, config, what: what.clone(), is_reseeded, consensus, future: None, scenario }
+        } else if seed.is_some() {
+            return Err(format!("--seed only applies to a scenario file, and `{what}` is none"));
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
             let (name, config) =
                 (format!("seed {seed}"), simulation.with_consensus(consensus).setup_of_seed(seed));
-            Subject { name, config, what: what.clone(), consensus, future: None, scenario: None }
+            Subject {
+                name,
+                config,
+                what: what.clone(),
+                is_reseeded: false,
+                consensus,
+                future: None,
+                scenario: None,
+            }
         };
         if let (Some(step), Some(branch)) = (fork_at, branch) {
             let future = Future { step, branch };
@@ -131,6 +150,7 @@ impl Subject {
     /// Converts a report that [`Self::judge`] returned into a result record.
     pub(super) fn record(&self, report: &Report) -> Record {
         let record = match &self.scenario {
+            Some(_) if self.is_reseeded => Record::of_scenario(report, &self.name, &self.what).reseeded(),
             Some(_) => Record::of_scenario(report, &self.name, &self.what),
             None => Record::of_seed(report),
         };

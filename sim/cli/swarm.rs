@@ -1,6 +1,6 @@
 //! `chronon-sim swarm`: runs many seeds in parallel and summarizes their results.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,18 @@ use super::interrupt::{self, INTERRUPTED};
 use super::print_record;
 use super::progress::Progress;
 use crate::config::BEYOND_BUDGET;
-use crate::run::Simulation;
+use crate::run::{Report, Simulation};
+use crate::scenario::{Scenario, text_of_setup};
 use crate::search::results_file::{Results, ResultsError};
-use crate::search::swarm::{self, Header, Past, Record, Summary, SwarmPlan, swarm};
+use crate::search::swarm::{self, Header, Past, Record, Summary, SwarmPlan, swarm, swarm_of_scenario};
 use crate::time::SECOND;
 use crate::units::{Shard, parse_seed, parse_span, plural, show_span};
 use crate::workload::Workload;
 
 /// Run many seeds, each a random cluster with random faults.
+///
+/// With FILE, each seed runs that scenario instead: the same cluster, faults and expectations, with
+/// other delays, requests and torn writes.
 ///
 /// With --out, each result is appended to DIR/results.jsonl at once, and --resume continues after
 /// the last one, however the swarm ended.
@@ -28,6 +32,9 @@ use crate::workload::Workload;
 /// severe failure, or 130 if nothing failed. A second Ctrl-C kills the process.
 #[derive(Debug, Args)]
 pub(super) struct SwarmArgs {
+    /// A scenario file to run under each seed.
+    #[arg(value_name = "FILE", conflicts_with_all = ["beyond_budget", "fork_share"])]
+    file: Option<PathBuf>,
     /// Number of seeds [default: 100, unless --for is given].
     #[arg(long, value_name = "N", conflicts_with = "time", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) seeds: Option<u64>,
@@ -58,7 +65,7 @@ pub(super) struct SwarmArgs {
     /// Skip the seeds that already have a result in DIR.
     ///
     /// If given, --start, --seeds, --shard, --consensus and --check-determinism must match the
-    /// earlier swarm. If DIR has no results, a new swarm starts.
+    /// earlier swarm. Its FILE must be given again. If DIR has no results, a new swarm starts.
     #[arg(long, requires = "out")]
     resume: bool,
     /// Run every seed twice and report the first difference.
@@ -81,8 +88,9 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
+    let scenario = args.file.as_deref().map(|file| Scenario::load(file, simulation.kinds())).transpose()?;
     let (mut results, past) = open(args).map_err(|error| error.to_string())?;
-    let header = header_of(args, past.as_ref())?;
+    let header = header_of(args, scenario.as_ref(), past.as_ref())?;
     if let Some(results) = &mut results {
         let ready = match &past {
             Some(past) => results.go_on(past),
@@ -95,7 +103,8 @@ where
     let stop = interrupt::flag()?;
     let began = Instant::now();
     let simulation = &simulation.with_consensus(header.consensus);
-    let broken = run_plan(simulation, &plan, &stop, results.as_mut(), &mut summary, json);
+    let scenario = scenario.as_ref().zip(args.file.as_deref());
+    let broken = run_plan(simulation, scenario, &plan, &stop, results.as_mut(), &mut summary, json);
     let wall = began.elapsed().as_secs_f64();
     if json {
         let mut told = summary.to_json();
@@ -104,6 +113,13 @@ where
     } else {
         let text = if args.verbose { summary.to_string() } else { summary.brief().to_string() };
         super::print::verdicts(&format!("{text}, in {wall:.1} s"));
+    }
+    if scenario.is_some() && summary.faults_skipped() > 0 {
+        let skipped = plural(summary.faults_skipped(), "fault");
+        eprintln!(
+            "{}: skipped {skipped} in all; `replay FILE --seed S` gives the reasons",
+            swarm::record::program()
+        );
     }
     if let Some(error) = broken {
         return Err(format!("{error}: the swarm was stopped"));
@@ -131,12 +147,13 @@ fn open(args: &SwarmArgs) -> Result<(Option<Results>, Option<Past>), ResultsErro
 }
 
 /// Builds the swarm's header. Options that are not given keep their values from `past`.
-fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
+fn header_of(args: &SwarmArgs, scenario: Option<&Scenario>, past: Option<&Past>) -> Result<Header, String> {
     let header = |start, seeds, shard, check_determinism| -> Result<Header, String> {
         let mut header = Header::new(start, seeds, shard, check_determinism).map_err(|error| {
             format!("cannot read this executable, whose hash identifies its results: {error}")
         })?;
         header.consensus = args.consensus.or(past.and_then(|past| past.header.consensus));
+        header.scenario = scenario.map(hash_of);
         Ok(header)
     };
     let start = if args.beyond_budget { Some(beyond_budget(args)?) } else { args.start };
@@ -151,6 +168,13 @@ fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
         args.check_determinism || was.check_determinism,
     )?;
     let file = path.display();
+    if is.scenario != was.scenario {
+        let remedy = match was.scenario {
+            Some(_) => "a scenario file; resuming needs that file, unchanged",
+            None => "random clusters; omit the scenario file to resume it",
+        };
+        return Err(format!("{file}: these results are from a swarm of {remedy}"));
+    }
     if is.arguments() != was.arguments() {
         let (is, was) = (is.arguments(), was.arguments());
         return Err(format!(
@@ -169,6 +193,14 @@ fn header_of(args: &SwarmArgs, past: Option<&Past>) -> Result<Header, String> {
         return Err(format!("{file}: this swarm has no seed count; pass --for to set how long it continues"));
     }
     Ok(is)
+}
+
+/// Identifies the runs of a scenario, regardless of its file's name, comments and seed.
+fn hash_of(scenario: &Scenario) -> String {
+    let mut setup = scenario.setup();
+    setup.seed = 0;
+    let text = text_of_setup(&scenario.name, setup) + &scenario.expectations();
+    blake3::hash(text.as_bytes()).to_hex().as_str().to_owned()
 }
 
 /// Returns the first seed for `--beyond-budget`.
@@ -210,6 +242,7 @@ fn plan_of(
 /// Runs the remaining seeds. Returns the error, if a result could not be written.
 fn run_plan<A, W>(
     simulation: &Simulation<A, W>,
+    scenario: Option<(&Scenario, &Path)>,
     plan: &SwarmPlan,
     stop: &AtomicBool,
     mut results: Option<&mut Results>,
@@ -224,8 +257,15 @@ where
     let mut progress = Progress::new("seeds", plan.total());
     let began = Instant::now();
     let mut broken = None;
-    swarm(simulation, plan, stop, |report| {
-        let record = Record::of_seed(report).under(simulation.consensus());
+    let tell = |report: &Report| {
+        let record = match scenario {
+            Some((scenario, file)) => {
+                let name = format!("{}, seed {}", scenario.name, report.seed);
+                Record::of_scenario(report, &name, &file.display().to_string()).reseeded()
+            }
+            None => Record::of_seed(report),
+        };
+        let record = record.under(simulation.consensus());
         if let Some(results) = &mut results
             && broken.is_none()
             && let Err(error) = results.add(&record)
@@ -238,7 +278,11 @@ where
             progress.suspend(|| print_record(&record, json));
         }
         progress.advance(progress_text(summary, plan.time.map(|time| time.saturating_sub(began.elapsed()))));
-    });
+    };
+    match scenario {
+        Some((scenario, _)) => swarm_of_scenario(simulation, scenario, plan, stop, tell),
+        None => swarm(simulation, plan, stop, tell),
+    }
     progress.finish();
     broken
 }

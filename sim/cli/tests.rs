@@ -83,7 +83,8 @@ fn replay_takes_a_seed_or_a_file_and_says_what_it_could_not_read() {
 
 /// Parses a command line that starts with the program's name.
 fn parsed<C: Parser>(line: &str) -> Result<(C, bool), clap::Error> {
-    let words = shlex::split(line).expect("shell words");
+    let command = line.split_once(" > ").map_or(line, |(command, _)| command);
+    let words = shlex::split(command).expect("shell words");
     try_parse(definition::<C>(PROGRAM), words.into_iter().map(OsString::from).collect())
 }
 
@@ -206,4 +207,41 @@ fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
     let [record] = &past.records[..] else { panic!("one run") };
     assert!(record.replay.ends_with("replay 5 --trace --consensus raft"), "{}", record.replay);
     assert!(record.compared.iter().any(|(invariant, count)| invariant == "OwnTermCommit" && count > 0));
+}
+
+#[test]
+fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_runs() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [file, out, other] =
+        ["a b.toml", "out", "other"].map(|name| folder.path().join(name).display().to_string());
+    let scenario =
+        "name = \"a\"\nlength = \"1s\"\ncluster = { nodes = 1 }\ngroup = [{ kind = \"register\" }]\n";
+    std::fs::write(&file, format!("{scenario}expect = {{ crashes_min = 1 }}")).expect("a file");
+    let simulation = standard::simulation();
+    let run = |line: String| {
+        let (cli, _) = parsed::<CustomCli>(&format!("chronon-sim {line}")).expect(&line);
+        super::run_one(&simulation, cli.command, false)
+    };
+    assert_eq!(run(format!("swarm '{file}' --start 7 --seeds 2 --jobs 1 --out {out}")), Ok(14));
+    let records = crate::search::swarm::read(out.as_ref()).expect("results").expect("a header").records;
+    assert_eq!(records.iter().map(|record| record.seed).collect::<Vec<_>>(), [7, 8]);
+    assert_ne!(records[0].trace, records[1].trace);
+    for record in records {
+        let (cli, _) = parsed::<CustomCli>(&record.replay).expect(&record.replay);
+        let SharedCommand::Replay { what, .. } = cli.command else { panic!("a replay") };
+        let setup = what.find(&simulation).expect("a scenario").config;
+        assert_eq!(simulation.run_setup(setup, None).hash.to_string(), record.trace);
+    }
+    std::fs::write(&file, scenario).expect("a file");
+    for changed in [format!("'{file}'"), String::new()] {
+        let resumed = run(format!("swarm {changed} --resume --out {out}"));
+        assert!(resumed.is_err_and(|error| error.contains("needs that file, unchanged")));
+    }
+    // Equal seeds of different scenarios are different runs.
+    assert_eq!(run(format!("swarm '{file}' --start 7 --seeds 2 --out {other}")), Ok(0));
+    let merged = crate::search::swarm::merge(&[out, other]).expect("two swarms");
+    assert_eq!((merged.summary.runs(), merged.exit_code()), (4, 14));
+    assert!(
+        run("replay 5 --seed 6".to_owned()).is_err_and(|error| error.contains("only applies to a scenario"))
+    );
 }

@@ -3,6 +3,7 @@
 pub mod changes;
 pub mod message_replay;
 pub mod plan;
+pub(crate) mod roles;
 pub mod staged;
 
 /// Returns the name and description of every kind of fault, timed or staged.

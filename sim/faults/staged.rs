@@ -9,6 +9,7 @@ use std::fmt;
 use chronon_core::types::NodeId;
 
 use crate::env::net::{DropRule, Endpoint, RaftKind};
+use crate::faults::roles::{naming_roles, node_text, nodes_of_rule};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -184,13 +185,23 @@ impl Staged {
         }
     }
 
-    /// Returns true if the fault names no endpoint other than `nodes`.
-    pub(crate) fn is_among(&self, nodes: &[NodeId]) -> bool {
+    /// Returns every mention of a node or a role.
+    pub(crate) fn nodes_mut(&mut self) -> Vec<&mut NodeId> {
+        match self {
+            Self::Kill { node, .. } => vec![node],
+            Self::Rerun { node, .. } => node.iter_mut().collect(),
+            Self::DropRaft { rule, .. } => nodes_of_rule(rule),
+            Self::Aimed { .. } => Vec::new(),
+        }
+    }
+
+    /// Returns true if the fault names no endpoint other than the nodes that `exists` accepts.
+    pub(crate) fn is_among(&self, exists: impl Fn(NodeId) -> bool) -> bool {
         let ends = match self {
             Self::DropRaft { rule, .. } => [rule.from, rule.to],
             _ => [self.node().map(Endpoint::Node), None],
         };
-        ends.iter().flatten().all(|end| matches!(end, Endpoint::Node(node) if nodes.contains(node)))
+        ends.iter().flatten().all(|end| matches!(end, Endpoint::Node(node) if exists(*node)))
     }
 
     /// Returns the fault's duration, or the downtime of the process that it kills.
@@ -208,17 +219,17 @@ impl fmt::Display for Staged {
         match *self {
             Self::Kill { node, down_ns, nth } => write!(
                 f,
-                "{word} node {node} at its next barrier, power loss at disk operation {nth} of its restart, down {}",
+                "{word} {} at its next barrier, power loss at disk operation {nth} of its restart, down {}",
+                node_text(node),
                 show_span(down_ns)
             ),
             Self::Rerun { node, for_ns, after_ns } => {
-                let to = node.map_or_else(|| "every node".to_owned(), |node| format!("node {node}"));
+                let to = node.map_or_else(|| "every node".to_owned(), node_text);
                 write!(f, "{word} to {to} of the next {}, {} later", show_span(for_ns), show_span(after_ns))
             }
             Self::DropRaft { kind, rule, for_ns } => {
-                write!(f, "{word} {}", kind.word())?;
-                rule.write_conditions(f)?;
-                write!(f, " for {}", show_span(for_ns))
+                let conditions = naming_roles(&rule, fmt::from_fn(|f| rule.write_conditions(f)));
+                write!(f, "{word} {}{conditions} for {}", kind.word(), show_span(for_ns))
             }
             Self::Aimed { moment, target, strike, for_ns } => write!(
                 f,

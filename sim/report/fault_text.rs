@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::config::WorldConfig;
 use crate::env::net::Endpoint;
 use crate::faults::plan::FaultKind;
+use crate::faults::roles::{Role, node_text};
 use crate::units::show_span;
 
 /// Returns the fault's trace text, or a sentence if the fault isolates exactly one node.
@@ -14,12 +15,13 @@ pub(super) fn describe(fault: &FaultKind, config: &WorldConfig) -> String {
     let nodes: Vec<Endpoint> = config.nodes.iter().copied().map(Endpoint::Node).collect();
     let clients = config.client_ids().into_iter().map(Endpoint::Client);
     let everyone: Vec<Endpoint> = nodes.iter().copied().chain(clients).collect();
+    let role = fault.clone().nodes_mut().into_iter().find_map(|node| Role::of(*node)).map(Role::id);
     for (peers, from) in [(&everyone, ""), (&nodes, " from the other nodes")] {
-        for node in &config.nodes {
+        for node in config.nodes.iter().chain(&role) {
             let end = Endpoint::Node(*node);
             let others = peers.iter().filter(|peer| **peer != end);
             if cut == others.flat_map(|peer| [(end, *peer), (*peer, end)]).collect() {
-                return format!("node {node} is cut off{from} for {}", show_span(*for_ns));
+                return format!("{} is cut off{from} for {}", node_text(*node), show_span(*for_ns));
             }
         }
     }

@@ -11,7 +11,9 @@ pub(super) fn description_of(table: &str, key: &str) -> Option<Description> {
     let of =
         |name: &str| TABLES.iter().find(|(table, _)| *table == name).map_or(&[][..], |(_, words)| *words);
     let shared = if table.ends_with("= { }") { of(SHARED) } else { &[] };
-    of(table).iter().chain(shared).find(|(name, ..)| *name == key).copied()
+    let is_change = CHANGE.iter().any(|(change, ..)| table.strip_suffix(" = { }") == Some(change));
+    let member = if is_change { MEMBER } else { &[] };
+    of(table).iter().chain(member).chain(shared).find(|(name, ..)| *name == key).copied()
 }
 
 /// Pseudo-table with the descriptions that apply unless a fault or change has its own.
@@ -450,7 +452,7 @@ const FORK: &[Description] = &[
 
 /// Descriptions of the other fault kinds come from `FaultKind::WORDS`.
 const RERUN: &[Description] = &[
-    ("node", "number", "(every node)", "the receiver of the messages"),
+    ("node", "1 or \"primary\"", "(every node)", "the receiver of the messages"),
     ("after", "span", "", "delay until each message is delivered again"),
 ];
 
@@ -513,9 +515,17 @@ const CHANGE: &[Description] = &[
     ("lead", "{ at, node }", "(one of these)", "transfers leadership to a voter"),
 ];
 
+/// A change names its node by id, and not by role.
+const MEMBER: &[Description] = &[("node", "number", "", "the affected node")];
+
 const SHARED_KEYS: &[Description] = &[
     ("at", "span", "", "time of the fault or change, from the beginning of the run"),
-    ("node", "number", "", "the affected node"),
+    (
+        "node",
+        "1 or \"primary\"",
+        "",
+        "the affected node: an id, `primary`, `backup`, or a role in another group than the first, such as `primary:2`",
+    ),
     ("down", "span", "", "time for which the node's process stays down"),
     ("for", "span", "", "duration"),
     ("every", "span", "(once)", "repeats the fault at this interval until the scenario ends"),
@@ -532,13 +542,13 @@ const SHARED_KEYS: &[Description] = &[
         "from",
         "[1, \"c2\", \"clients\"]",
         "(see links)",
-        "nodes or clients on one side of the affected network links",
+        "nodes, roles or clients on one side of the affected network links",
     ),
     (
         "to",
         "[1, \"c2\", \"clients\"]",
         "(all others)",
-        "nodes or clients on the other side of the affected network links",
+        "nodes, roles or clients on the other side of the affected network links",
     ),
     (
         "links",

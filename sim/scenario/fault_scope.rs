@@ -3,23 +3,25 @@
 use std::fmt::Display;
 use std::ops::Range;
 
-use chronon_core::types::NodeId;
+use chronon_core::types::{GroupId, NodeId};
 use toml::Spanned;
 
 use super::error::Located;
 use super::fault_shape::{CrashAtDiskOpShape, FaultShape, LinksShape};
-use super::value::{Dropped, EndpointShape, Ns};
+use super::value::{Dropped, EndpointShape, NodeShape, Ns};
 use super::within;
 use crate::config::Setup;
 use crate::env::net::{DropRule, Endpoint};
 use crate::faults::plan::{Aim, Fault, FaultKind};
+use crate::faults::roles::role_at;
 use crate::faults::staged::{Staged, StagedFault, Target};
 use crate::time::WorldTime;
 
-/// The nodes, clients and time range that a scenario's faults may refer to.
+/// The nodes, groups, clients and time range that a scenario's faults may refer to.
 #[derive(Clone, Debug)]
 pub(super) struct FaultScope {
     pub(super) nodes: Vec<NodeId>,
+    pub(super) groups: Vec<GroupId>,
     pub(super) clients: Vec<u32>,
     pub(super) length_ns: u64,
 }
@@ -56,7 +58,7 @@ impl FaultScope {
         let staged = |at, what| Ok((self.moment(at)?, AnyFault::Staged(what)));
         let (at, what) = match shape.get_ref() {
             FaultShape::Crash(crash) => {
-                (&crash.at, FaultKind::Crash { node: self.node(&crash.node)?, down_ns: crash.down.0 })
+                (&crash.at, FaultKind::Crash { node: self.target(&crash.node)?, down_ns: crash.down.0 })
             }
             FaultShape::CrashAtDiskOp(crash) => {
                 let (node, nth, aim, down_ns) = self.disk_op(crash)?;
@@ -64,14 +66,14 @@ impl FaultScope {
             }
             FaultShape::Install(install) => {
                 let (protocol, down_ns) = (install.protocol.0, install.down.0);
-                (&install.at, FaultKind::Install { node: self.node(&install.node)?, protocol, down_ns })
+                (&install.at, FaultKind::Install { node: self.target(&install.node)?, protocol, down_ns })
             }
             FaultShape::PowerLoss(loss) => {
                 let apart_ns = loss.apart.map_or(0, |apart| apart.0);
                 (&loss.at, FaultKind::PowerLoss { down_ns: loss.down.0, apart_ns })
             }
             FaultShape::Pause(pause) => {
-                (&pause.at, FaultKind::Pause { node: self.node(&pause.node)?, for_ns: pause.span.0 })
+                (&pause.at, FaultKind::Pause { node: self.target(&pause.node)?, for_ns: pause.span.0 })
             }
             FaultShape::Cut(cut) => {
                 (&cut.at, FaultKind::Cut { links: self.links(&cut.at, &cut.links())?, for_ns: cut.span.0 })
@@ -84,10 +86,15 @@ impl FaultScope {
                 &clog.at,
                 FaultKind::Clog { links: self.links(&clog.at, &clog.links())?, for_ns: clog.span.0 },
             ),
-            FaultShape::MessageReplay(echo) => (
-                &echo.at,
-                FaultKind::Echo { links: self.links(&echo.at, &echo.links())?, for_ns: echo.span.0 },
-            ),
+            FaultShape::MessageReplay(echo) => {
+                let links = self.links(&echo.at, &echo.links())?;
+                if links.iter().any(|(from, to)| role_at(*from).or(role_at(*to)).is_some()) {
+                    let what = "`message_replay` cannot name a role, because its links record messages \
+                                before the fault begins; use node ids";
+                    return Err(Located::at(echo.at.span(), what.to_owned()));
+                }
+                (&echo.at, FaultKind::Echo { links, for_ns: echo.span.0 })
+            }
             FaultShape::Drop(drop) => {
                 let one =
                     |end: &Option<Spanned<EndpointShape>>| end.as_ref().map(|end| self.one(end)).transpose();
@@ -109,7 +116,7 @@ impl FaultScope {
                 (&drop.at, FaultKind::Drop { rule, for_ns: drop.span.0 })
             }
             FaultShape::DiskStall(stall) => {
-                (&stall.at, FaultKind::DiskStall { node: self.node(&stall.node)?, for_ns: stall.span.0 })
+                (&stall.at, FaultKind::DiskStall { node: self.target(&stall.node)?, for_ns: stall.span.0 })
             }
             FaultShape::DiskError(error) => {
                 let (node, nth, aim, down_ns) = self.disk_op(error)?;
@@ -117,50 +124,54 @@ impl FaultScope {
             }
             FaultShape::Corruption(fault) => {
                 let nth = u64::from(within(&fault.nth, 1, u32::MAX, "flush")?);
-                (&fault.at, FaultKind::Rot { node: self.node(&fault.node)?, how: fault.how.0, nth })
+                (&fault.at, FaultKind::Rot { node: self.target(&fault.node)?, how: fault.how.0, nth })
             }
             FaultShape::DiskFull(full) => {
-                let (node, room, for_ns) = (self.node(&full.node)?, full.room, full.span.0);
+                let (node, room, for_ns) = (self.target(&full.node)?, full.room, full.span.0);
                 (&full.at, FaultKind::DiskFull { node, room, for_ns })
             }
             FaultShape::Misread(misread) => {
-                let (node, gives) = (self.node(&misread.node)?, misread.gives.0);
+                let (node, gives) = (self.target(&misread.node)?, misread.gives.0);
                 let nth = u64::from(within(&misread.nth, 1, u32::MAX, "read")?);
                 let aim = misread.file.map_or(Aim::Any, |file| file.0);
                 (&misread.at, FaultKind::Misread { node, nth, aim, gives })
             }
             FaultShape::ManifestCorruption(fault) => {
                 let copy = u64::from(within(&fault.copy, 1, 8, "copy")?);
-                (&fault.at, FaultKind::RotManifest { node: self.node(&fault.node)?, copy, how: fault.how.0 })
+                (
+                    &fault.at,
+                    FaultKind::RotManifest { node: self.target(&fault.node)?, copy, how: fault.how.0 },
+                )
             }
             FaultShape::SnapshotCorruption(fault) => {
                 let nth = u64::from(within(&fault.nth, 1, u32::MAX, "snapshot")?);
-                (&fault.at, FaultKind::RotSnapshot { node: self.node(&fault.node)?, how: fault.how.0, nth })
+                (&fault.at, FaultKind::RotSnapshot { node: self.target(&fault.node)?, how: fault.how.0, nth })
             }
             FaultShape::ArchiveCorruption(fault) => {
                 let nth = u64::from(within(&fault.nth, 1, u32::MAX, "chunk")?);
-                (&fault.at, FaultKind::RotArchive { node: self.node(&fault.node)?, how: fault.how.0, nth })
+                (&fault.at, FaultKind::RotArchive { node: self.target(&fault.node)?, how: fault.how.0, nth })
             }
             FaultShape::Wipe(wipe) => {
-                (&wipe.at, FaultKind::Wipe { node: self.node(&wipe.node)?, down_ns: wipe.down.0 })
+                (&wipe.at, FaultKind::Wipe { node: self.target(&wipe.node)?, down_ns: wipe.down.0 })
             }
             FaultShape::DiskRollback(back) => {
-                let (node, for_ns, down_ns) = (self.node(&back.node)?, back.span.0, back.down.0);
+                let (node, for_ns, down_ns) = (self.target(&back.node)?, back.span.0, back.down.0);
                 (&back.at, FaultKind::PutBack { node, for_ns, down_ns })
             }
-            FaultShape::ClockFreeze(freeze) => {
-                (&freeze.at, FaultKind::ClockFreeze { node: self.node(&freeze.node)?, for_ns: freeze.span.0 })
-            }
+            FaultShape::ClockFreeze(freeze) => (
+                &freeze.at,
+                FaultKind::ClockFreeze { node: self.target(&freeze.node)?, for_ns: freeze.span.0 },
+            ),
             FaultShape::ClockJump(jump) => {
-                (&jump.at, FaultKind::ClockJump { node: self.node(&jump.node)?, by_ns: jump.by()? })
+                (&jump.at, FaultKind::ClockJump { node: self.target(&jump.node)?, by_ns: jump.by()? })
             }
             FaultShape::Kill(kill) => {
-                let (node, nth) = (self.node(&kill.node)?, u64::from(kill.nth.get()));
+                let (node, nth) = (self.target(&kill.node)?, u64::from(kill.nth.get()));
                 return staged(&kill.at, Staged::Kill { node, down_ns: kill.down.0, nth });
             }
             FaultShape::MessageRerun(rerun) => {
                 rerun.check(self.length_ns)?;
-                let node = rerun.node.as_ref().map(|node| self.node(node)).transpose()?;
+                let node = rerun.node.as_ref().map(|node| self.target(node)).transpose()?;
                 return staged(
                     &rerun.at,
                     Staged::Rerun { node, for_ns: rerun.span.0, after_ns: rerun.after.0 },
@@ -177,7 +188,7 @@ impl FaultScope {
 
     /// Returns the node, the operation's ordinal, the file filter and the downtime.
     fn disk_op(&self, crash: &CrashAtDiskOpShape) -> Result<(NodeId, u64, Aim, u64), Located> {
-        let (node, down_ns) = (self.node(&crash.node)?, crash.down.0);
+        let (node, down_ns) = (self.target(&crash.node)?, crash.down.0);
         let nth = u64::from(within(&crash.nth, 1, u32::MAX, "disk operation")?);
         let aim = crash.file.map_or(Aim::Any, |file| file.0);
         Ok((node, nth, aim, down_ns))
@@ -204,6 +215,20 @@ impl FaultScope {
             .ok_or_else(|| self.no_node(*node.get_ref(), node.span()))
     }
 
+    /// Returns the id of a node, or the id that stands for a role.
+    fn target(&self, node: &Spanned<NodeShape>) -> Result<NodeId, Located> {
+        match *node.get_ref() {
+            NodeShape::Id(id) => self.node(&Spanned::new(node.span(), id)),
+            NodeShape::Role(role) => match role.group.filter(|group| !self.groups.contains(group)) {
+                Some(group) => {
+                    let what = format!("there is no group {group}; the groups are {}", listed(&self.groups));
+                    Err(Located::at(node.span(), what))
+                }
+                None => Ok(role.id()),
+            },
+        }
+    }
+
     fn one(&self, end: &Spanned<EndpointShape>) -> Result<Endpoint, Located> {
         let ends = self.endpoints(end)?;
         match ends.as_slice() {
@@ -218,7 +243,7 @@ impl FaultScope {
 
     fn ends(&self, end: &EndpointShape, span: Range<usize>) -> Result<Vec<Endpoint>, Located> {
         Ok(match end {
-            EndpointShape::Node(node) => vec![Endpoint::Node(self.node(&Spanned::new(span, *node))?)],
+            EndpointShape::Node(node) => vec![Endpoint::Node(self.target(&Spanned::new(span, *node))?)],
             EndpointShape::Client(client) if self.clients.contains(client) => vec![Endpoint::Client(*client)],
             EndpointShape::Client(client) => {
                 let what = format!("there is no client {client}; the clients are {}", listed(&self.clients));

@@ -4,7 +4,9 @@ use toml::Spanned;
 
 use super::error::Located;
 use super::staged::{AimedShape, KillShape, RerunShape};
-use super::value::{Dropped, EndpointShape, Lasting, LinkShape, Ns, Protocol, Share, SpanText, Word};
+use super::value::{
+    Dropped, EndpointShape, Lasting, LinkShape, NodeShape, Ns, Protocol, Share, SpanText, Word,
+};
 use crate::faults::plan::{Aim, Damage, Misread};
 use crate::units::parse_span;
 
@@ -77,7 +79,7 @@ impl FaultShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct CrashShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     pub(super) down: Ns,
     /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,
@@ -87,7 +89,7 @@ pub(super) struct CrashShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct InstallShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     /// The highest protocol version that the new build supports.
     pub(super) protocol: Protocol,
     pub(super) down: Ns,
@@ -97,7 +99,7 @@ pub(super) struct InstallShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct CrashAtDiskOpShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     pub(super) nth: Spanned<i64>,
     /// Counts only operations on this kind of file. Defaults to all files.
     pub(super) file: Option<Word<Aim>>,
@@ -108,7 +110,7 @@ pub(super) struct CrashAtDiskOpShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskRollbackShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     #[serde(rename = "for")]
     pub(super) span: Ns,
     pub(super) down: Ns,
@@ -118,7 +120,7 @@ pub(super) struct DiskRollbackShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct CorruptionShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     pub(super) how: Word<Damage>,
     pub(super) nth: Spanned<i64>,
 }
@@ -127,7 +129,7 @@ pub(super) struct CorruptionShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskFullShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     #[serde(default)]
     pub(super) room: u64,
     #[serde(rename = "for")]
@@ -138,7 +140,7 @@ pub(super) struct DiskFullShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct MisreadShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     pub(super) nth: Spanned<i64>,
     /// Counts only reads of this kind of file. Defaults to all files.
     pub(super) file: Option<Word<Aim>>,
@@ -149,7 +151,7 @@ pub(super) struct MisreadShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct ManifestCorruptionShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     pub(super) copy: Spanned<i64>,
     pub(super) how: Word<Damage>,
 }
@@ -168,7 +170,7 @@ pub(super) struct PowerLossShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct SpanOfNode {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     #[serde(rename = "for")]
     pub(super) span: Lasting,
     /// Interval at which the fault repeats until the scenario ends.
@@ -224,7 +226,7 @@ pub(super) struct DropShape {
 #[serde(deny_unknown_fields)]
 pub(super) struct ClockJumpShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     by: Spanned<SpanText>,
     /// Interval at which the fault repeats until the scenario ends.
     pub(super) every: Option<Spanned<Ns>>,

@@ -41,6 +41,7 @@ mod fault_shape;
 pub(crate) mod files;
 mod keys;
 mod save;
+pub(crate) mod schema;
 mod shape;
 mod staged;
 mod value;
@@ -128,7 +129,8 @@ impl Scenario {
         of_clients.retain(|init| config.broker.iter().all(|broker| !broker.groups.contains(&init.group)));
         config.asking = asking(&file.clients, &of_clients)?;
         check_requests_suffice(&config)?;
-        let scope = FaultScope { nodes, clients: config.client_ids(), length_ns: config.faults_ns };
+        let groups = config.groups.iter().map(|init| init.group).collect();
+        let scope = FaultScope { nodes, groups, clients: config.client_ids(), length_ns: config.faults_ns };
         file.fault.iter().try_for_each(|fault| scope.add_faults(fault, &mut config))?;
         config.plan.sort_by_key(|fault| fault.at);
         config.staged.sort_by_key(|fault| fault.at);
@@ -380,7 +382,8 @@ fn groups(
     for shape in shapes {
         let mut voters = nodes.to_vec();
         if let Some(named) = &shape.voters {
-            let scope = FaultScope { nodes: nodes.to_vec(), clients: Vec::new(), length_ns: 0 };
+            let scope =
+                FaultScope { nodes: nodes.to_vec(), groups: Vec::new(), clients: Vec::new(), length_ns: 0 };
             voters = named.iter().map(|voter| scope.node(voter)).collect::<Result<_, _>>()?;
         }
         match &shape.id {
@@ -425,5 +428,7 @@ fn within(number: &Spanned<i64>, least: u32, most: u32, what: &str) -> Result<u3
     }
 }
 
+#[cfg(test)]
+mod role_tests;
 #[cfg(test)]
 mod tests;

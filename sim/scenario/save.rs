@@ -15,6 +15,7 @@ use crate::env::net::{DropRule, Endpoint};
 use crate::env::sink::SinkModel;
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::roles::{Role, end_text};
 use crate::faults::staged::{Moment, Staged, StagedFault, Strike, Target, word_of};
 use crate::units::show_span;
 
@@ -303,28 +304,33 @@ fn write_change(f: &mut fmt::Formatter<'_>, change: &Change, config: &Setup) -> 
 
 fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
     write!(f, "\n[[fault]]\n{} = {{ at = {}", current_name(fault.what.word()), span(fault.at.as_nanos()))?;
+    // A fault without endpoints has one node, or none.
+    let has_ends = fault.what.clone().links_mut().is_some() || matches!(fault.what, FaultKind::Drop { .. });
+    if !has_ends && let [node] = &fault.what.clone().nodes_mut()[..] {
+        write!(f, ", node = {}", end_of(Endpoint::Node(**node)))?;
+    }
     match &fault.what {
-        FaultKind::Crash { node, down_ns } | FaultKind::Wipe { node, down_ns } => {
-            write!(f, ", node = {node}, down = {}", span(*down_ns))?;
+        FaultKind::Crash { down_ns, .. } | FaultKind::Wipe { down_ns, .. } => {
+            write!(f, ", down = {}", span(*down_ns))?;
         }
-        FaultKind::PutBack { node, for_ns, down_ns } => {
-            write!(f, ", node = {node}, for = {}, down = {}", span(*for_ns), span(*down_ns))?;
+        FaultKind::PutBack { for_ns, down_ns, .. } => {
+            write!(f, ", for = {}, down = {}", span(*for_ns), span(*down_ns))?;
         }
-        FaultKind::CrashAtDiskOp { node, nth, aim, down_ns }
-        | FaultKind::DiskError { node, nth, aim, down_ns } => {
-            write!(f, ", node = {node}, nth = {nth}, down = {}", span(*down_ns))?;
+        FaultKind::CrashAtDiskOp { nth, aim, down_ns, .. }
+        | FaultKind::DiskError { nth, aim, down_ns, .. } => {
+            write!(f, ", nth = {nth}, down = {}", span(*down_ns))?;
             aim.word().map_or(Ok(()), |file| write!(f, ", file = \"{file}\""))?;
         }
-        FaultKind::Install { node, protocol, down_ns } => {
-            write!(f, ", node = {node}, protocol = {}, down = {}", protocol.number(), span(*down_ns))?;
+        FaultKind::Install { protocol, down_ns, .. } => {
+            write!(f, ", protocol = {}, down = {}", protocol.number(), span(*down_ns))?;
         }
         FaultKind::PowerLoss { down_ns, apart_ns } => {
             write!(f, ", down = {}, apart = {}", span(*down_ns), span(*apart_ns))?;
         }
-        FaultKind::Pause { node, for_ns }
-        | FaultKind::DiskStall { node, for_ns }
-        | FaultKind::ClockFreeze { node, for_ns } => {
-            write!(f, ", node = {node}, for = {}", span(*for_ns))?;
+        FaultKind::Pause { for_ns, .. }
+        | FaultKind::DiskStall { for_ns, .. }
+        | FaultKind::ClockFreeze { for_ns, .. } => {
+            write!(f, ", for = {}", span(*for_ns))?;
         }
         FaultKind::Cut { links, for_ns }
         | FaultKind::Clog { links, for_ns }
@@ -335,24 +341,24 @@ fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
             write!(f, ", for = {}, share = {}, {}", span(*for_ns), share(*loss_ppm), links_of(links))?;
         }
         FaultKind::Drop { rule, for_ns } => write!(f, ", for = {}{}", span(*for_ns), drop_of(rule))?,
-        FaultKind::Rot { node, how, nth }
-        | FaultKind::RotSnapshot { node, how, nth }
-        | FaultKind::RotArchive { node, how, nth } => {
-            write!(f, ", node = {node}, how = \"{}\", nth = {nth}", how.word())?;
+        FaultKind::Rot { how, nth, .. }
+        | FaultKind::RotSnapshot { how, nth, .. }
+        | FaultKind::RotArchive { how, nth, .. } => {
+            write!(f, ", how = \"{}\", nth = {nth}", how.word())?;
         }
-        FaultKind::DiskFull { node, room, for_ns } => {
-            write!(f, ", node = {node}, room = {room}, for = {}", span(*for_ns))?;
+        FaultKind::DiskFull { room, for_ns, .. } => {
+            write!(f, ", room = {room}, for = {}", span(*for_ns))?;
         }
-        FaultKind::Misread { node, nth, aim, gives } => {
-            write!(f, ", node = {node}, nth = {nth}, gives = \"{}\"", gives.word())?;
+        FaultKind::Misread { nth, aim, gives, .. } => {
+            write!(f, ", nth = {nth}, gives = \"{}\"", gives.word())?;
             aim.word().map_or(Ok(()), |file| write!(f, ", file = \"{file}\""))?;
         }
-        FaultKind::RotManifest { node, copy, how } => {
-            write!(f, ", node = {node}, copy = {copy}, how = \"{}\"", how.word())?;
+        FaultKind::RotManifest { copy, how, .. } => {
+            write!(f, ", copy = {copy}, how = \"{}\"", how.word())?;
         }
-        FaultKind::ClockJump { node, by_ns } => {
+        FaultKind::ClockJump { by_ns, .. } => {
             let sign = if *by_ns < 0 { "-" } else { "" };
-            write!(f, ", node = {node}, by = \"{sign}{}\"", show_span(by_ns.unsigned_abs()))?;
+            write!(f, ", by = \"{sign}{}\"", show_span(by_ns.unsigned_abs()))?;
         }
     }
     writeln!(f, " }}")
@@ -360,7 +366,7 @@ fn write_fault(f: &mut fmt::Formatter<'_>, fault: &Fault) -> fmt::Result {
 
 fn write_staged(f: &mut fmt::Formatter<'_>, fault: &StagedFault) -> fmt::Result {
     write!(f, "\n[[fault]]\n{} = {{ at = {}", fault.what.word(), span(fault.at.as_nanos()))?;
-    fault.what.node().map_or(Ok(()), |node| write!(f, ", node = {node}"))?;
+    fault.what.node().map_or(Ok(()), |node| write!(f, ", node = {}", end_of(Endpoint::Node(node))))?;
     match fault.what {
         Staged::Kill { down_ns, nth, .. } => write!(f, ", nth = {nth}, down = {}", span(down_ns))?,
         Staged::Rerun { for_ns, after_ns, .. } => {
@@ -404,7 +410,8 @@ fn links_of(links: &[(Endpoint, Endpoint)]) -> String {
     if !links.is_empty() && both == links {
         return sides(&from, &to);
     }
-    let named: Vec<String> = links.iter().map(|(a, b)| format!("\"{a}>{b}\"")).collect();
+    let named: Vec<String> =
+        links.iter().map(|(a, b)| format!("\"{}>{}\"", end_text(*a), end_text(*b))).collect();
     format!("links = [{}]", named.join(", "))
 }
 
@@ -415,8 +422,8 @@ fn ends(ends: &[Endpoint]) -> String {
 
 fn end_of(end: Endpoint) -> String {
     match end {
-        Endpoint::Node(node) => node.to_string(),
-        Endpoint::Client(client) => format!("\"c{client}\""),
+        Endpoint::Node(node) if Role::of(node).is_none() => node.to_string(),
+        _ => format!("\"{}\"", end_text(end)),
     }
 }
 

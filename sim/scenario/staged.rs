@@ -3,14 +3,14 @@
 use toml::Spanned;
 
 use super::error::Located;
-use super::value::{Count, Lasting, Ns, Word, span};
+use super::value::{Count, Lasting, NodeShape, Ns, Word, span};
 use crate::faults::staged::{Moment, Strike, Target};
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KillShape {
     pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
+    pub(super) node: Spanned<NodeShape>,
     pub(super) nth: Count,
     pub(super) down: Ns,
     pub(super) every: Option<Spanned<Ns>>,
@@ -23,7 +23,7 @@ pub(super) struct RerunShape {
     #[serde(rename = "for")]
     pub(super) span: Lasting,
     pub(super) after: Lasting,
-    pub(super) node: Option<Spanned<i64>>,
+    pub(super) node: Option<Spanned<NodeShape>>,
     pub(super) every: Option<Spanned<Ns>>,
 }
 

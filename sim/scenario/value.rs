@@ -10,6 +10,7 @@ use crate::config::SimZone;
 use crate::env::net::{MessageKind, RaftKind};
 use crate::env::sink::Verdict;
 use crate::faults::plan::{Aim, Damage, Misread};
+use crate::faults::roles::Role;
 use crate::faults::staged::{Moment, Strike, Target};
 use crate::oracle::EventFate;
 use crate::time::{MILLISECOND, SECOND};
@@ -251,10 +252,40 @@ impl<'de> Deserialize<'de> for NodesShape {
     }
 }
 
-/// A network endpoint: a node id, a client such as `"c2"`, or `"clients"` for all clients.
+/// The target of a fault: a node id, or a role such as `"primary"`.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum NodeShape {
+    Id(i64),
+    Role(Role),
+}
+
+impl<'de> Deserialize<'de> for NodeShape {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct ValueVisitor;
+        impl Visitor<'_> for ValueVisitor {
+            type Value = NodeShape;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(
+                    "a node id, \"primary\" or \"backup\", or a role in a group such as \"primary:2\"",
+                )
+            }
+            fn visit_i64<E: de::Error>(self, node: i64) -> Result<NodeShape, E> {
+                Ok(NodeShape::Id(node))
+            }
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<NodeShape, E> {
+                Role::parse(text)
+                    .map(NodeShape::Role)
+                    .ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
+            }
+        }
+        deserializer.deserialize_any(ValueVisitor)
+    }
+}
+
+/// A network endpoint: a node id, a role, a client such as `"c2"`, or `"clients"` for all clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EndpointShape {
-    Node(i64),
+    Node(NodeShape),
     Client(u32),
     Clients,
 }
@@ -265,10 +296,10 @@ impl<'de> Deserialize<'de> for EndpointShape {
         impl Visitor<'_> for ValueVisitor {
             type Value = EndpointShape;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a node id, a client such as \"c2\", or \"clients\"")
+                f.write_str("a node id, \"primary\", \"backup\", a client such as \"c2\", or \"clients\"")
             }
             fn visit_i64<E: de::Error>(self, node: i64) -> Result<EndpointShape, E> {
-                Ok(EndpointShape::Node(node))
+                Ok(EndpointShape::Node(NodeShape::Id(node)))
             }
             fn visit_str<E: de::Error>(self, text: &str) -> Result<EndpointShape, E> {
                 if text == "clients" {
@@ -277,6 +308,7 @@ impl<'de> Deserialize<'de> for EndpointShape {
                 let number = text.strip_prefix('c').and_then(|number| number.parse().ok());
                 number
                     .map(EndpointShape::Client)
+                    .or_else(|| Role::parse(text).map(NodeShape::Role).map(EndpointShape::Node))
                     .ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
             }
         }
@@ -296,7 +328,12 @@ impl<'de> Deserialize<'de> for LinkShape {
         fn end(text: &str) -> Option<EndpointShape> {
             match text.strip_prefix('c') {
                 Some(client) => client.parse().ok().map(EndpointShape::Client),
-                None => text.parse().ok().map(EndpointShape::Node),
+                None => text
+                    .parse()
+                    .ok()
+                    .map(NodeShape::Id)
+                    .or_else(|| Role::parse(text).map(NodeShape::Role))
+                    .map(EndpointShape::Node),
             }
         }
         let text = String::deserialize(deserializer)?;

@@ -7,6 +7,7 @@ use chronon_core::types::{GroupId, NodeId};
 use crate::config::{Asks, Setup, TopicModel, WorldConfig};
 use crate::env::net::Endpoint;
 use crate::faults::plan::{Fault, FaultKind};
+use crate::faults::roles::{Role, role_at};
 
 impl Setup {
     /// Returns the run with only the faults whose number `keeps` accepts: see [`Self::fault_count`].
@@ -42,7 +43,7 @@ impl Setup {
     fn within(&self, world: WorldConfig) -> Self {
         let broker = self.broker.as_ref().and_then(|broker| broker.within(&world));
         let mut smaller = Self { broker, ..self.with_world(world) };
-        smaller.staged.retain(|fault| fault.what.is_among(&smaller.world.nodes));
+        smaller.staged.retain(|fault| fault.what.is_among(|node| smaller.world.has_target(node)));
         smaller.forget_unused_consensus();
         if !smaller.has_kind("events") {
             smaller.topics = TopicModel::default();
@@ -92,6 +93,7 @@ impl WorldConfig {
         let gone = smaller.groups.extract_if(.., |init| init.group == group).collect::<Vec<_>>();
         gone.iter().for_each(|init| smaller.forget_unused(&init.kind));
         smaller.changes.retain(|change| change.group != group);
+        smaller.keep_ends(|end| role_at(end).is_none_or(|role| role.group != Some(group)));
         Some(smaller)
     }
 
@@ -114,6 +116,14 @@ impl WorldConfig {
             smaller.changes.clear();
         }
         Some(smaller)
+    }
+
+    /// Returns true if `node` is a node of the run, or stands for a role in one of its groups.
+    fn has_target(&self, node: NodeId) -> bool {
+        match Role::of(node) {
+            Some(role) => role.group.is_none_or(|group| self.groups.iter().any(|init| init.group == group)),
+            None => self.nodes.contains(&node),
+        }
     }
 
     /// Removes from the plan every endpoint that `keeps` rejects.

@@ -13,6 +13,7 @@ pub use draw::{PlanShape, draw_excess, draw_plan};
 
 pub use crate::env::disk::Misread;
 use crate::env::net::{DropRule, Endpoint};
+use crate::faults::roles::{end_text, naming_roles, node_at, node_text, nodes_of_rule};
 use crate::time::WorldTime;
 use crate::units::show_span;
 
@@ -26,6 +27,8 @@ pub struct Fault {
 }
 
 /// A kind of fault. Durations are in nanoseconds of simulated time.
+///
+/// A scenario's role, such as `"primary"`, is stored as a node id of 2^62 or more.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum FaultKind {
     /// A process crashes and restarts from what survived on its disk.
@@ -377,6 +380,47 @@ impl FaultKind {
         }
     }
 
+    /// Returns the links of a network fault.
+    pub(crate) fn links_mut(&mut self) -> Option<&mut Vec<(Endpoint, Endpoint)>> {
+        match self {
+            Self::Cut { links, .. }
+            | Self::Lossy { links, .. }
+            | Self::Clog { links, .. }
+            | Self::Echo { links, .. } => Some(links),
+            _ => None,
+        }
+    }
+
+    /// Returns every mention of a node or a role.
+    pub(crate) fn nodes_mut(&mut self) -> Vec<&mut NodeId> {
+        match self {
+            Self::Crash { node, .. }
+            | Self::CrashAtDiskOp { node, .. }
+            | Self::Install { node, .. }
+            | Self::Pause { node, .. }
+            | Self::DiskStall { node, .. }
+            | Self::DiskError { node, .. }
+            | Self::Rot { node, .. }
+            | Self::DiskFull { node, .. }
+            | Self::Misread { node, .. }
+            | Self::RotManifest { node, .. }
+            | Self::RotSnapshot { node, .. }
+            | Self::RotArchive { node, .. }
+            | Self::Wipe { node, .. }
+            | Self::PutBack { node, .. }
+            | Self::ClockJump { node, .. }
+            | Self::ClockFreeze { node, .. } => vec![node],
+            Self::Cut { links, .. }
+            | Self::Lossy { links, .. }
+            | Self::Clog { links, .. }
+            | Self::Echo { links, .. } => {
+                links.iter_mut().flat_map(|(from, to)| [from, to]).filter_map(node_at).collect()
+            }
+            Self::Drop { rule, .. } => nodes_of_rule(rule),
+            Self::PowerLoss { .. } => Vec::new(),
+        }
+    }
+
     /// Returns true if the fault can stop a process.
     pub fn kills(&self) -> bool {
         matches!(
@@ -428,20 +472,17 @@ impl FaultKind {
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = self.word();
+        let node = self.clone().nodes_mut().first().map_or_else(String::new, |node| node_text(**node));
         match self {
-            Self::Crash { node, down_ns } => write!(f, "{word} node {node}, down {}", show_span(*down_ns)),
-            Self::CrashAtDiskOp { node, nth, aim, down_ns } | Self::DiskError { node, nth, aim, down_ns } => {
+            Self::Crash { down_ns, .. } => write!(f, "{word} {node}, down {}", show_span(*down_ns)),
+            Self::CrashAtDiskOp { nth, aim, down_ns, .. } | Self::DiskError { nth, aim, down_ns, .. } => {
                 let of = aim.word().map_or_else(String::new, |file| format!(" on a {file}"));
-                write!(
-                    f,
-                    "{word} node {node}, at disk operation {nth}{of} from now, down {}",
-                    show_span(*down_ns)
-                )
+                write!(f, "{word} {node}, at disk operation {nth}{of} from now, down {}", show_span(*down_ns))
             }
-            Self::Install { node, protocol, down_ns } => {
+            Self::Install { protocol, down_ns, .. } => {
                 write!(
                     f,
-                    "{word} node {node}, restarts with protocol version {}, down {}",
+                    "{word} {node}, restarts with protocol version {}, down {}",
                     protocol.number(),
                     show_span(*down_ns)
                 )
@@ -454,10 +495,10 @@ impl fmt::Display for FaultKind {
                     show_span(*apart_ns)
                 )
             }
-            Self::Pause { node, for_ns }
-            | Self::DiskStall { node, for_ns }
-            | Self::ClockFreeze { node, for_ns } => {
-                write!(f, "{word} node {node} for {}", show_span(*for_ns))
+            Self::Pause { for_ns, .. }
+            | Self::DiskStall { for_ns, .. }
+            | Self::ClockFreeze { for_ns, .. } => {
+                write!(f, "{word} {node} for {}", show_span(*for_ns))
             }
             Self::Cut { links, for_ns } | Self::Clog { links, for_ns } | Self::Echo { links, for_ns } => {
                 write!(f, "{word}{} for {}", Links(links), show_span(*for_ns))
@@ -470,51 +511,49 @@ impl fmt::Display for FaultKind {
                     show_span(*for_ns)
                 )
             }
-            Self::Drop { rule, for_ns } => write!(f, "{word} {rule} for {}", show_span(*for_ns)),
-            Self::Rot { node, how, nth } => {
+            Self::Drop { rule, for_ns } => {
+                write!(f, "{word} {} for {}", naming_roles(rule, rule), show_span(*for_ns))
+            }
+            Self::Rot { how, nth, .. } => {
                 write!(
                     f,
-                    "{word} node {node}, damage: {}, in durable journal flush {nth} from the newest",
+                    "{word} {node}, damage: {}, in durable journal flush {nth} from the newest",
                     how.word()
                 )
             }
-            Self::DiskFull { node, room, for_ns } => {
-                write!(f, "{word} node {node}, its disk has {room} bytes left, for {}", show_span(*for_ns))
+            Self::DiskFull { room, for_ns, .. } => {
+                write!(f, "{word} {node}, its disk has {room} bytes left, for {}", show_span(*for_ns))
             }
-            Self::Misread { node, nth, aim, gives } => {
+            Self::Misread { nth, aim, gives, .. } => {
                 let of = aim.word().map_or_else(String::new, |file| format!(" of a {file}"));
+                write!(f, "{word} {node}, disk read {nth}{of} from now returns wrong data: {}", gives.word())
+            }
+            Self::RotManifest { copy, how, .. } => {
+                write!(f, "{word} {node}, manifest copy {copy}, damage: {}", how.word())
+            }
+            Self::RotSnapshot { how, nth, .. } => {
                 write!(
                     f,
-                    "{word} node {node}, disk read {nth}{of} from now returns wrong data: {}",
-                    gives.word()
-                )
-            }
-            Self::RotManifest { node, copy, how } => {
-                write!(f, "{word} node {node}, manifest copy {copy}, damage: {}", how.word())
-            }
-            Self::RotSnapshot { node, how, nth } => {
-                write!(
-                    f,
-                    "{word} node {node}, damage: {}, in snapshot {nth} of those that may be corrupted",
+                    "{word} {node}, damage: {}, in snapshot {nth} of those that may be corrupted",
                     how.word()
                 )
             }
-            Self::RotArchive { node, how, nth } => {
+            Self::RotArchive { how, nth, .. } => {
                 write!(
                     f,
-                    "{word} node {node}, damage: {}, in archive chunk {nth} from the newest that may \
+                    "{word} {node}, damage: {}, in archive chunk {nth} from the newest that may \
                      be corrupted",
                     how.word()
                 )
             }
-            Self::Wipe { node, down_ns } => write!(f, "{word} node {node}, down {}", show_span(*down_ns)),
-            Self::PutBack { node, for_ns, down_ns } => {
+            Self::Wipe { down_ns, .. } => write!(f, "{word} {node}, down {}", show_span(*down_ns)),
+            Self::PutBack { for_ns, down_ns, .. } => {
                 let (ago, down) = (show_span(*for_ns), show_span(*down_ns));
-                write!(f, "{word} node {node}, its disk is rolled back after {ago}, down {down}")
+                write!(f, "{word} {node}, its disk is rolled back after {ago}, down {down}")
             }
-            Self::ClockJump { node, by_ns } => write!(
+            Self::ClockJump { by_ns, .. } => write!(
                 f,
-                "{word} node {node} by {}{}",
+                "{word} {node} by {}{}",
                 if *by_ns < 0 { "-" } else { "" },
                 show_span(by_ns.unsigned_abs())
             ),
@@ -527,7 +566,7 @@ struct Links<'a>(&'a [(Endpoint, Endpoint)]);
 impl fmt::Display for Links<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (from, to) in self.0 {
-            write!(f, " {from}>{to}")?;
+            write!(f, " {}>{}", end_text(*from), end_text(*to))?;
         }
         Ok(())
     }

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use chronon_core::types::Protocol;
-
 use super::ranges::Ranges;
 use super::record::{Record, program};
 use super::results::{Header, Past, RESULTS, read};
@@ -44,7 +42,8 @@ struct Part {
 /// directory named `lost+found` without readable results is skipped: `merge /results/*` names it on
 /// an ext4 volume, where only root may read it.
 ///
-/// Runs of one seed with different `--consensus` options are different runs, and all count.
+/// Runs of one seed with different `--consensus` options or scenarios are different runs, and all
+/// count.
 ///
 /// # Errors
 /// [`ResultsError`] if a directory has no results or an invalid line, or if the results come from
@@ -67,12 +66,13 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
         return Err(ResultsError::Missing { dir: dir.as_ref().to_owned() });
     }
     let mut summary = Summary::default();
-    let mut results: BTreeMap<(u64, Option<Protocol>), (&Record, &Path)> = BTreeMap::new();
+    let mut results: BTreeMap<_, (&Record, &Path)> = BTreeMap::new();
     let mut twice = BTreeSet::new();
     for past in &pasts {
         for record in &past.records {
-            let (first, path) =
-                *results.entry((record.seed, record.consensus)).or_insert((record, &past.path));
+            let (first, path) = *results
+                .entry((record.seed, record.consensus, &past.header.scenario))
+                .or_insert((record, &past.path));
             if std::ptr::eq(first, record) {
                 summary.add(record);
                 continue;
@@ -86,7 +86,7 @@ pub fn merge(dirs: &[impl AsRef<Path>]) -> Result<Merged, ResultsError> {
             }
         }
     }
-    let covered = Ranges::of(results.keys().map(|(seed, _)| *seed).collect::<BTreeSet<_>>());
+    let covered = Ranges::of(results.keys().map(|(seed, ..)| *seed).collect::<BTreeSet<_>>());
     let gaps = span(&pasts).map_or_else(Ranges::default, |(first, last)| covered.gaps(first, last));
     let parts = pasts
         .iter()
@@ -115,12 +115,11 @@ fn differs(summary: &mut Summary, one: (&Record, &Path), other: (&Record, &Path)
     let cause = Cause::NotDeterministic { what, beside: None };
     let key = CauseKey { site: "results put together".to_owned(), ..cause.key() };
     let consensus = consensus_text::option(one.0.consensus);
-    summary.fail(
-        key,
-        seed,
-        cause.to_string(),
-        format!("{} replay {seed} --check-determinism{consensus}", program()),
-    );
+    let replay = match one.0.replay.rsplit_once(" --trace").filter(|_| one.0.name.is_some()) {
+        Some((command, options)) => format!("{command} --check-determinism{options}"),
+        None => format!("{} replay {seed} --check-determinism{consensus}", program()),
+    };
+    summary.fail(key, seed, cause.to_string(), replay);
 }
 
 /// Returns the first and last seed that any swarm planned to run. A swarm without a seed count ends

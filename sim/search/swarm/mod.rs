@@ -28,7 +28,9 @@ use std::time::{Duration, Instant};
 
 use chronon_core::kernel::ChrApplication;
 
+use crate::config::Setup;
 use crate::run::{Report, Simulation};
+use crate::scenario::Scenario;
 use crate::workload::Workload;
 
 use forking::Forking;
@@ -72,26 +74,59 @@ pub fn swarm<A, W>(
     simulation: &Simulation<A, W>,
     plan: &SwarmPlan,
     stop: &AtomicBool,
-    mut tell: impl FnMut(&Report),
+    tell: impl FnMut(&Report),
 ) where
     A: ChrApplication,
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
+    let forking = (plan.fork_share > 0).then(|| Forking::new(plan.fork_share));
+    let run = |seed| match &forking {
+        Some(forking) => forking.run(simulation, seed),
+        None => run(simulation, plan, simulation.setup_of_seed(seed)),
+    };
+    run_seeds(plan, stop, &run, tell);
+}
+
+/// Like [`swarm`], but runs `scenario` under each seed and checks its expectations. It does not fork.
+pub(crate) fn swarm_of_scenario<A, W>(
+    simulation: &Simulation<A, W>,
+    scenario: &Scenario,
+    plan: &SwarmPlan,
+    stop: &AtomicBool,
+    tell: impl FnMut(&Report),
+) where
+    A: ChrApplication,
+    W: Workload<A>,
+    Simulation<A, W>: Sync,
+{
+    let run = |seed| {
+        let mut setup = scenario.setup_under(simulation.consensus());
+        setup.seed = seed;
+        scenario.judge(run(simulation, plan, setup))
+    };
+    run_seeds(plan, stop, &run, tell);
+}
+
+fn run_seeds(
+    plan: &SwarmPlan,
+    stop: &AtomicBool,
+    run: &(dyn Fn(u64) -> Report + Sync),
+    mut tell: impl FnMut(&Report),
+) {
     let began = Instant::now();
     let over = || stop.load(Ordering::Relaxed) || plan.time.is_some_and(|time| began.elapsed() >= time);
-    let forking = (plan.fork_share > 0).then(|| Forking::new(plan.fork_share));
     let seeds = Mutex::new(plan.seeds.iter().filter(|seed| !plan.done.contains(seed)));
     let next = || seeds.lock().unwrap_or_else(PoisonError::into_inner).next();
     thread::scope(|scope| {
         // The channel is bounded, so that an endless swarm cannot pile up reports.
         let (sender, reports) = mpsc::sync_channel(plan.jobs.max(1));
         for _ in 0..plan.jobs.max(1) {
-            let (sender, forking) = (sender.clone(), forking.as_ref());
+            let sender = sender.clone();
             scope.spawn(move || {
                 while !over()
                     && let Some(seed) = next()
-                    && sender.send(run(simulation, plan, forking, seed)).is_ok()
+                    && sender.send(run(seed)).is_ok()
                 {}
             });
         }
@@ -102,15 +137,11 @@ pub fn swarm<A, W>(
     });
 }
 
-fn run<A, W>(simulation: &Simulation<A, W>, plan: &SwarmPlan, forking: Option<&Forking>, seed: u64) -> Report
+fn run<A, W>(simulation: &Simulation<A, W>, plan: &SwarmPlan, config: Setup) -> Report
 where
     A: ChrApplication,
     W: Workload<A>,
 {
-    if let Some(forking) = forking {
-        return forking.run(simulation, seed);
-    }
-    let config = simulation.setup_of_seed(seed);
     if plan.check_determinism {
         simulation.check_determinism_setup(config)
     } else {

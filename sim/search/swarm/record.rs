@@ -93,6 +93,11 @@ impl Record {
         Self { consensus, replay: self.replay + &consensus_text::option(consensus), ..self }
     }
 
+    /// Notes in the replay command that the run's seed replaced that of its scenario.
+    pub(crate) fn reseeded(self) -> Self {
+        Self { replay: format!("{} --seed {}", self.replay, self.seed), ..self }
+    }
+
     fn new(report: &Report, what: &str) -> Self {
         let key = report.cause.as_ref().map(Cause::key);
         let (kind, site) = key.map(|key| (key.kind, key.site)).unzip();

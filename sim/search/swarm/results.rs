@@ -30,6 +30,9 @@ pub struct Header {
     /// The protocol that was selected for all groups, as by `--consensus`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
     pub consensus: Option<Protocol>,
+    /// The hash of the scenario that ran under each seed, or `None` for random clusters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scenario: Option<String>,
     /// The version of the program.
     pub version: String,
     /// The hash of the executable. Another build may run the same seed differently.
@@ -62,6 +65,7 @@ impl Header {
             shard,
             check_determinism,
             consensus: None,
+            scenario: None,
             version,
             program,
         })

@@ -89,6 +89,11 @@ impl Summary {
         self.failures.values().map(|failures| failures.count).sum()
     }
 
+    /// Returns the number of faults that were planned but not injected.
+    pub(crate) fn faults_skipped(&self) -> u64 {
+        self.tally.spared.values().sum()
+    }
+
     /// Returns the total simulated time in seconds.
     pub fn simulated_secs(&self) -> f64 {
         self.simulated_sum_ns as f64 / 1e9

@@ -5,6 +5,7 @@ pub(super) mod corruption;
 pub(super) mod corruption_points;
 pub(super) mod crash_points;
 pub(super) mod disk_loss;
+mod roles;
 pub(super) mod skipped;
 pub(super) mod staged;
 
@@ -28,11 +29,23 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let config = Arc::clone(&self.config);
         let fault = &config.plan[index];
         self.trace.note(self.now, Entity::World, "fault", [index as u64, 0], &fault.what);
-        let injection = self.begin_fault(index, &fault.what);
+        let what = match self.resolve_fault(&fault.what) {
+            Ok(what) => what,
+            Err(why) => return self.note_fault(index, Injection::Skipped(why)),
+        };
+        if what != fault.what {
+            Arc::make_mut(&mut self.staging.resolved).insert(index, what.clone());
+        }
+        let injection = self.begin_fault(index, &what);
         self.note_fault(index, injection);
-        if let Some(for_ns) = lasts_ns(&fault.what) {
+        if let Some(for_ns) = lasts_ns(&what) {
             self.agenda.put(self.now.after(for_ns), Item::FaultEnd(index));
         }
+    }
+
+    /// Returns a fault of the plan that has begun, with nodes in place of its roles.
+    fn begun_fault(&self, index: usize) -> FaultKind {
+        self.staging.resolved.get(&index).unwrap_or(&self.config.plan[index].what).clone()
     }
 
     fn begin_fault(&mut self, index: usize, what: &FaultKind) -> Injection {
@@ -129,8 +142,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     pub(super) fn fault_ends(&mut self, index: usize) {
-        let config = Arc::clone(&self.config);
-        match &config.plan[index].what {
+        match &self.begun_fault(index) {
             FaultKind::Pause { node, .. } => self.resume(self.machine_of(*node)),
             FaultKind::Cut { links, .. } => links.iter().for_each(|(from, to)| self.net.mend(*from, *to)),
             FaultKind::Lossy { links, .. } => {
@@ -167,7 +179,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Installs another build as in a rolling upgrade. Tells the process to drain, and stops it
     /// once it leads no group or at `ends_by`.
     pub(super) fn install(&mut self, fault: usize, ends_by: WorldTime) {
-        let FaultKind::Install { node, protocol, down_ns } = self.config.plan[fault].what else { return };
+        let FaultKind::Install { node, protocol, down_ns } = self.begun_fault(fault) else { return };
         let index = self.machine_of(node);
         self.step_node(index, Input::Leave);
         let leads =

@@ -1,5 +1,6 @@
 //! Injects staged faults: arms them, watches the nodes' effects for their moments, and strikes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronon_core::codec;
@@ -10,6 +11,7 @@ use chronon_core::node::{Answer, Effect, Message, Phase, Reply};
 use chronon_core::types::{Entry, EntryKind, GroupId, Membership, NodeId};
 
 use crate::env::net::Endpoint;
+use crate::faults::plan::FaultKind;
 use crate::faults::staged::{Moment, Staged, Strike, Target};
 use crate::oracle::decode::messages::Act;
 use crate::record::trace::Entity;
@@ -20,12 +22,14 @@ use crate::world::{Item, World};
 /// The staged faults that are in progress. A fault is named by its index in the setup.
 #[derive(Clone, Debug, Default)]
 pub(in crate::world) struct Staging {
-    /// The kills and aimed faults that wait for their moment.
-    armed: Vec<usize>,
+    /// The kills and aimed faults that wait for their moment, with nodes in place of roles.
+    armed: Vec<(usize, Staged)>,
     /// The power losses that follow kills.
     outages: Vec<Outage>,
     /// The reruns that are recording.
     reruns: Vec<Recording>,
+    /// The faults of the plan that named a role and have begun, by their index in the plan.
+    pub(super) resolved: Arc<BTreeMap<usize, FaultKind>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,10 +71,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     fn arm(&mut self, fault: usize) {
-        let what = self.config.staged[fault].what;
+        let mut what = self.config.staged[fault].what;
         self.trace.note(self.now, Entity::World, "fault", [fault as u64, 1], what);
+        if let Err(why) = self.resolve_roles(what.nodes_mut()) {
+            self.tally.spare(what.word());
+            return self.trace.remark(self.now, format_args!("{what}: spared, {why}"));
+        }
         match what {
-            Staged::Kill { .. } | Staged::Aimed { .. } => return self.staging.armed.push(fault),
+            Staged::Kill { .. } | Staged::Aimed { .. } => return self.staging.armed.push((fault, what)),
             Staged::Rerun { node, for_ns, after_ns } => {
                 self.staging.reruns.push(Recording { node, until: self.now.after(for_ns), after_ns });
             }
@@ -86,8 +94,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Ends all staged faults, and counts those whose moment never came as skipped.
     pub(in crate::world) fn disarm_staged(&mut self) {
-        for fault in std::mem::take(&mut self.staging).armed {
-            let what = self.config.staged[fault].what;
+        self.staging.outages.clear();
+        self.staging.reruns.clear();
+        for (_, what) in std::mem::take(&mut self.staging.armed) {
             self.tally.spare(what.word());
             self.trace.remark(self.now, format_args!("{what}: spared, its moment did not come"));
         }
@@ -129,8 +138,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         {
             return;
         }
-        let kill_of = |(place, fault): (usize, &usize)| match self.config.staged[*fault].what {
-            what @ Staged::Kill { node, down_ns, nth } if node == self.nodes[machine] => {
+        let kill_of = |(place, &(_, what)): (usize, &(usize, Staged))| match what {
+            Staged::Kill { node, down_ns, nth } if node == self.nodes[machine] => {
                 Some((place, what.word(), Outage { machine, left: nth.max(1), down_ns }))
             }
             _ => None,
@@ -151,7 +160,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let actor = self.nodes[machine];
         for effect in effects {
             let Some((seen, group, peer)) = self.moment_of(actor, effect) else { continue };
-            self.staging.armed.retain(|&fault| match self.config.staged[fault].what {
+            self.staging.armed.retain(|&(fault, what)| match what {
                 Staged::Aimed { moment, target, .. } if moment == seen => {
                     let node = if target == Target::Actor { actor } else { peer };
                     self.agenda.put(self.now, Item::Staged(StagedStep::Strike { fault, node, group }));
