@@ -21,7 +21,7 @@ pub(super) struct Band {
 
 /// The state that a band shows.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) enum BandKind {
+pub(crate) enum BandKind {
     Down,
     Recovering,
     Halted,
@@ -96,11 +96,16 @@ impl Bands {
 
     /// Records a crash.
     pub(super) fn crash(&mut self, at: u64, lane: u32) {
+        self.stop(at, lane);
+        self.end_written(at, lane, BandKind::Taken);
+    }
+
+    /// Records the end of a process, whose unsynced writes stay in the cache.
+    pub(super) fn stop(&mut self, at: u64, lane: u32) {
         let groups: Vec<u32> =
             self.open.range((lane, 0)..=(lane, u32::MAX)).map(|((_, group), _)| *group).collect();
         groups.into_iter().for_each(|group| self.end(at, (lane, group)));
         self.enter_state(at, (lane, 0), BandKind::Down, 0);
-        self.end_written(at, lane, BandKind::Taken);
     }
 
     /// Records a step, with the replicas whose status changed.
@@ -117,22 +122,28 @@ impl Bands {
 
     /// Records the submission of a disk operation.
     pub(super) fn submitted(&mut self, at: u64, lane: u32, op: &DiskOp) {
-        let written = self.disks.entry(lane).or_default();
         match op {
-            DiskOp::Write { .. } => {
-                if written.since.is_empty() {
-                    written.from = at;
-                }
-                if written.since.last().is_none_or(|(_, barrier)| barrier.is_some()) {
-                    written.since.push((at, None));
-                }
-            }
-            DiskOp::Barrier { id } => {
-                if let Some((_, barrier @ None)) = written.since.last_mut() {
-                    *barrier = Some(*id);
-                }
-            }
+            DiskOp::Write { .. } => self.wrote(at, lane),
+            DiskOp::Barrier { id } => self.barrier(lane, *id),
             DiskOp::Allocate { .. } | DiskOp::Put { .. } | DiskOp::Read { .. } => {}
+        }
+    }
+
+    /// Records the submission of a write.
+    pub(super) fn wrote(&mut self, at: u64, lane: u32) {
+        let written = self.disks.entry(lane).or_default();
+        if written.since.is_empty() {
+            written.from = at;
+        }
+        if written.since.last().is_none_or(|(_, barrier)| barrier.is_some()) {
+            written.since.push((at, None));
+        }
+    }
+
+    /// Records the submission of a barrier.
+    pub(super) fn barrier(&mut self, lane: u32, id: DiskOpId) {
+        if let Some((_, barrier @ None)) = self.disks.entry(lane).or_default().since.last_mut() {
+            *barrier = Some(id);
         }
     }
 
@@ -169,7 +180,7 @@ impl Bands {
         self.over.sort_by_key(|band| (band.lane, band.from, band.until));
     }
 
-    fn enter_state(&mut self, at: u64, place: (u32, u32), what: BandKind, view: u64) {
+    pub(super) fn enter_state(&mut self, at: u64, place: (u32, u32), what: BandKind, view: u64) {
         if self.open.get(&place).is_some_and(|band| (band.what, band.view) == (what, view)) {
             return;
         }
@@ -178,7 +189,7 @@ impl Bands {
         self.open.insert(place, Band { lane, group, what, view, from: at, until: at });
     }
 
-    fn end(&mut self, at: u64, place: (u32, u32)) {
+    pub(super) fn end(&mut self, at: u64, place: (u32, u32)) {
         self.over.extend(self.open.remove(&place).map(|band| Band { until: at, ..band }));
     }
 

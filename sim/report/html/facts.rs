@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use chronon_core::types::{GroupId, NodeId};
 use serde_json::{Value, json};
 
-use super::bands::BandKind;
+use super::bands::{Band, BandKind};
 use super::columns::{Column, Columns};
 use super::recorder::Record;
+use super::tape::Tape;
 use crate::broker::history::Journeys;
 use crate::config::Setup;
 use crate::env::net::Endpoint;
@@ -148,7 +149,7 @@ impl Facts<'_> {
 }
 
 /// Maximum number of timeline lines in a report. The last ones are kept.
-const STORY_MAX: usize = 5000;
+pub(crate) const STORY_MAX: usize = 5000;
 
 /// Returns true if the fault affects `node`.
 fn concerns(fault: &FaultKind, node: NodeId) -> bool {
@@ -157,8 +158,7 @@ fn concerns(fault: &FaultKind, node: NodeId) -> bool {
 }
 
 /// Builds the report's columns. Step indexes count from the first recorded step.
-pub(super) fn columns_of(record: &Record) -> Columns {
-    let (tape, bands) = (&record.tape, &record.bands.over);
+pub(super) fn columns_of(tape: &Tape, bands: &[Band]) -> Columns {
     let mut columns = Columns::default();
     let steps = || tape.steps.iter();
     columns.times("step_at", steps().map(|step| step.at));

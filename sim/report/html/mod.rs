@@ -15,6 +15,7 @@ mod bands;
 mod columns;
 mod facts;
 mod recorder;
+pub(crate) mod sketch;
 mod tape;
 
 use std::sync::mpsc;
@@ -29,6 +30,7 @@ use crate::run::{Report, Simulation};
 use crate::workload::Workload;
 use facts::{Facts, columns_of};
 use recorder::Recorder;
+use tape::Tape;
 
 /// The recording of a run, from which [`Picture::page`] renders the HTML report.
 #[derive(Debug)]
@@ -89,7 +91,7 @@ impl Picture {
         let mut record = recorder.record();
         record.bands.finish(report.simulated.as_nanos());
         let story = story_of(&config, told, report);
-        let (columns, numbers) = columns_of(&record).packed();
+        let (columns, numbers) = columns_of(&record.tape, &record.bands.over).packed();
         let facts = Facts {
             name,
             replay,
@@ -102,14 +104,17 @@ impl Picture {
             journeys: &journeys,
             columns,
         };
-        // Escape `<`, so that no string can close the surrounding script element.
-        let facts = facts.to_json().to_string().replace('<', "\\u003c");
-        let texts = record
-            .tape
-            .pages()
-            .map(|page| format!("<script type=\"text/plain\" class=\"texts\">{page}</script>\n"));
-        filled(&[("facts", &facts), ("numbers", &numbers), ("texts", &texts.collect::<String>())])
+        rendered(&facts.to_json(), &numbers, &record.tape)
     }
+}
+
+/// Returns the page for these facts, packed columns and step texts.
+fn rendered(facts: &serde_json::Value, numbers: &str, tape: &Tape) -> String {
+    // Escape `<`, so that no string can close the surrounding script element.
+    let facts = facts.to_string().replace('<', "\\u003c");
+    let texts =
+        tape.pages().map(|page| format!("<script type=\"text/plain\" class=\"texts\">{page}</script>\n"));
+    filled(&[("facts", &facts), ("numbers", numbers), ("texts", &texts.collect::<String>())])
 }
 
 /// Fills in the page template, which has each `{{name}}` placeholder once.

@@ -156,6 +156,11 @@ class Lanes {
       down: "is down",
       recovering: "is recovering",
       halted: "has halted",
+      ...(this.run.facts.guest && {
+        primary: `leads term ${view}`,
+        backup: `follows in term ${view}`,
+        "view-change": `is a candidate in term ${view}`,
+      }),
     };
     pen.globalAlpha = { backup: 0.28, recovering: 0.35, learner: 0.15, outside: 0.06, waiting: 0.45 }[what] ?? 1;
     pen.fillStyle =
@@ -224,6 +229,7 @@ class Lanes {
   }
 
   colourOf(kind) {
+    if (this.run.facts.guest && this.filter.families[kind] < 0) return this.views[kind % VIEW_COLOURS];
     return this.families[this.filter.families[kind]] ?? this.colours.text;
   }
 

@@ -141,6 +141,8 @@ class Page {
   makeTools() {
     const { facts } = this.run;
     const { filter } = this;
+    // Another protocol has no groups, ops or brokers.
+    for (const part of document.querySelectorAll(facts.guest ? ".own" : ".guest")) part.style.display = "none";
     const group = document.getElementById("group");
     group.append(
       element("option", { value: 0 }, "all"),
@@ -212,12 +214,17 @@ class Page {
     const { run } = this;
     const item = (className, text) => element("span", { className }, element("i"), text);
     const present = FAMILIES.filter((_, place) => run.facts.kinds.some((_, kind) => this.filter.families[kind] === place));
+    const term = run.facts.guest ? "term" : "view";
+    const roles = [
+      item("role primary", `leads a ${term}, each in its colour`),
+      item("role backup", "follows it"),
+      item("role view-change", `between two ${term}s`),
+    ];
+    const hasRoles = !run.facts.guest || [...run.bands.keys()].some((key) => key.startsWith("role/"));
     document
       .getElementById("legend")
       .append(
-        item("role primary", "leads a view, each in its colour"),
-        item("role backup", "follows it"),
-        item("role view-change", "between two views"),
+        ...(hasRoles ? roles : []),
         item("role down", "down"),
         ...present.map((family) => item(`dot ${family.name}`, family.title.toLowerCase())),
       );

@@ -26,7 +26,7 @@ function tellVerdict(run, follow, select) {
     say("promise", failure.promise && `The promise: ${failure.promise}.`);
     say("seen", `Observed: ${failure.what}`);
     const seen = document.getElementById("seen");
-    seen.replaceChildren(...withOps(seen.textContent, follow));
+    if (!facts.guest) seen.replaceChildren(...withOps(seen.textContent, follow));
     tellWhy(run, failure.no_return, select);
   } else {
     say("headline", `All invariants held for ${seconds(facts.end)}`);
@@ -38,7 +38,7 @@ function tellVerdict(run, follow, select) {
   const size = [
     several(facts.steps, "step"),
     several(run.nodes, "node"),
-    several(facts.groups.length, "group"),
+    ...(facts.guest ? [] : [several(facts.groups.length, "group")]),
     several(facts.lanes.length - run.nodes, "client"),
     several(facts.faults.length, "fault"),
   ];

@@ -143,7 +143,7 @@ class Run {
   summary(step) {
     const [kind, came, op] = [this.kind(step), this.step_came[step], opsText(this.step_op[step], this.step_op_last[step], this.step_version[step])];
     const from = came === NONE ? "" : ` from ${this.laneName(this.step_lane[this.sending_step[came]])}`;
-    return `${VERBS[kind] ?? `takes ${kind}`}${op}${from}${this.sent(step)}`;
+    return `${Object.hasOwn(VERBS, kind) ? VERBS[kind] : `takes ${kind}`}${op}${from}${this.sent(step)}`;
   }
 
   /** The kinds of messages that a step sends, beside heartbeats. */
