@@ -13,6 +13,8 @@
 //!
 //! `examples/seats.rs` in the repository does all four.
 //!
+//! To test a protocol of your own instead of an application, see [`process`].
+//!
 //! # Modules
 //!
 //! | Purpose | Modules |
@@ -26,6 +28,10 @@
 //! | Present a failure | [`report`]: text explanation, HTML report |
 //! | Command line | [`cli`], [`units`] |
 
+// Lets the tests compile an example as a module.
+#[cfg(test)]
+extern crate self as chronon_sim;
+
 mod broker;
 pub mod checker;
 pub mod cli;
@@ -37,6 +43,7 @@ mod forgetful;
 mod former_paths;
 pub mod oracle;
 pub mod panics;
+pub mod process;
 pub mod random;
 pub mod record;
 pub mod report;
