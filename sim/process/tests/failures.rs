@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{failing_seed, run, testbed};
 use crate::process::page::page;
+use crate::process::trace::Detail;
 use crate::process::{Boot, Call, Draw, Effects, Failure, Input, Invariant, Now, Process, Testbed, Value};
 
 /// A register on one node. Each option plants a defect.
@@ -123,7 +124,10 @@ fn a_missing_sync_is_found_and_shrinks_to_one_crash() {
     let large = testbed.draw(failing_seed(&testbed)).expect("a scenario");
     let shrunk = testbed.shrink(&large, &|| false).expect("the run fails");
     let text = shrunk.scenario.to_toml();
+    assert!(shrunk.finished);
     assert_eq!(shrunk.failure.kind, "Linearizable");
+    let report = testbed.run(&shrunk.scenario);
+    assert_eq!(report.answered, super::lines(&report, ": ok, ").len() as u64, "later replies must not count");
     assert!(
         shrunk.scenario.faults() == 1 && text.contains("{ crash =") && shrunk.scenario.requests() <= 2,
         "{text}"
@@ -205,6 +209,8 @@ impl Process for Restless {
 
 #[test]
 fn an_endless_run_reaches_its_limit() {
-    let failure = run::<Restless>("nodes = 1").failure.expect("the run has no verdict");
+    let testbed = testbed::<Restless>();
+    let report = (testbed.run_once)(&testbed.parse("nodes = 1").expect("a scenario"), Detail::Steps);
+    let failure = report.failure.expect("the run has no verdict");
     assert!(failure.exit == 15 && failure.what.contains("500000 steps"), "{failure}");
 }

@@ -19,7 +19,8 @@ pub(super) struct Clients {
     /// in `served` once a node has executed such a call.
     probed: BTreeMap<String, String>,
     served: BTreeSet<String>,
-    pub(super) answered: u64,
+    /// The step of each successful reply, in order.
+    successes: Vec<usize>,
 }
 
 enum Progress {
@@ -57,13 +58,18 @@ impl Clients {
             (probe, _) => self.served.extend(probe),
         }
         self.requests.insert(id, Progress::Answered { step });
-        self.answered += u64::from(result.is_ok());
+        self.successes.extend(result.is_ok().then_some(step));
         let recorded = match result {
             Ok(value) => self.history.complete(id, EventKind::Ok, value),
             Err(reason) => self.history.refuse(id, &reason),
         };
         recorded.expect("a waiting request is open in the history");
         true
+    }
+
+    /// Returns the number of successful replies in the first `steps` steps.
+    pub(super) fn answered(&self, steps: usize) -> u64 {
+        self.successes.partition_point(|step| *step < steps) as u64
     }
 
     /// Ends the wait for a reply. Returns false if one has come.

@@ -114,7 +114,7 @@ pub(super) fn run<P: Process>(scenario: &Scenario, detail: Detail) -> Report {
             judged => failure.or(judged),
         };
     }
-    let answered = world.clients.answered;
+    let answered = world.clients.answered(world.steps.len());
     if failure.is_none() && world.invariants.is_empty() && (P::MODEL.is_none() || answered == 0) {
         let what = "no invariant is on, and no reply was checked against a model".to_owned();
         failure = Some(Failure::new("compared nothing", NOTHING_COMPARED, world.now.as_nanos(), what));
