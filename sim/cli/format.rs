@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 /// Adds the format options to the root command and to all commands below it.
-pub(super) fn add_options(root: Command) -> Command {
+pub(crate) fn add_options(root: Command) -> Command {
     let json = Arg::new(JSON).long("json").action(ArgAction::SetTrue).global(true);
     add_output(root).arg(json.help("Same as `--output json`").display_order(DISPLAY_ORDER + 1))
 }
@@ -26,7 +26,7 @@ fn add_output(command: Command) -> Command {
 ///
 /// # Errors
 /// If it selects both formats.
-pub(super) fn is_json(root: &ArgMatches) -> Result<bool, String> {
+pub(crate) fn is_json(root: &ArgMatches) -> Result<bool, String> {
     let mut chosen = Vec::from_iter(root.get_flag(JSON).then_some("json"));
     for matches in std::iter::successors(Some(root), |matches| Some(matches.subcommand()?.1)) {
         chosen.extend(matches.get_one::<String>(OUTPUT).map(String::as_str));

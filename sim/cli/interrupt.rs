@@ -7,13 +7,13 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
 /// The exit status of a command that was interrupted before any failure.
-pub(super) const INTERRUPTED: u8 = 130;
+pub(crate) const INTERRUPTED: u8 = 130;
 
 /// Returns a flag that the first SIGINT or SIGTERM sets. The next signal has its default effect.
 ///
 /// # Errors
 /// If a signal handler cannot be installed.
-pub(super) fn flag() -> Result<Arc<AtomicBool>, String> {
+pub(crate) fn flag() -> Result<Arc<AtomicBool>, String> {
     let stop = Arc::new(AtomicBool::new(false));
     let refuse = |error| format!("cannot install the Ctrl-C handler: {error}");
     for signal in [SIGINT, SIGTERM] {

@@ -5,17 +5,17 @@
 
 // Declared first, because the other modules use its macros.
 #[macro_use]
-mod print;
+pub(crate) mod print;
 
 mod bench;
 mod check;
 mod exhaust;
 mod explain;
 mod forks;
-mod format;
+pub(crate) mod format;
 mod help;
 mod html;
-mod interrupt;
+pub(crate) mod interrupt;
 mod list;
 mod man;
 mod merge;
@@ -277,7 +277,7 @@ fn save_scenario(subject: &Subject, save: Option<&Path>) -> Result<(), String> {
 }
 
 /// Returns the number of threads, by default one per core.
-fn jobs(asked: Option<u16>) -> usize {
+pub(crate) fn jobs(asked: Option<u16>) -> usize {
     asked.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
 }
 

@@ -25,12 +25,12 @@ macro_rules! eprintln {
 }
 
 /// Writes a line with its control characters escaped. Exits the process if the write fails.
-pub(super) fn line(to: &mut impl Write, text: fmt::Arguments<'_>) {
+pub(crate) fn line(to: &mut impl Write, text: fmt::Arguments<'_>) {
     exit_on_error(writeln!(to, "{}", chronon_text::escape_block(&text.to_string())));
 }
 
 /// Prints `text` like `println!`, and colours the verdicts in it if [`has_colour`].
-pub(super) fn verdicts(text: &str) {
+pub(crate) fn verdicts(text: &str) {
     let text = chronon_text::escape_block(text);
     let text = if has_colour() { highlighted(&text).into() } else { text };
     exit_on_error(writeln!(io::stdout(), "{text}"));
@@ -58,7 +58,7 @@ fn highlighted(text: &str) -> String {
 }
 
 /// Exits the process if `printed` is an error. A closed pipe causes no message.
-pub(super) fn exit_on_error(printed: io::Result<()>) {
+pub(crate) fn exit_on_error(printed: io::Result<()>) {
     let Err(error) = printed else { return };
     if error.kind() == ErrorKind::BrokenPipe {
         std::process::exit(BROKEN_PIPE);
