@@ -81,6 +81,8 @@ struct Lane {
     /// The time at which the leases of the waiting grants were last extended.
     extended_at: Option<Duration>,
     is_altering: bool,
+    /// The time at which the lane last sent its credits without a change.
+    refreshed_at: Duration,
 }
 
 /// Attempts in flight.
@@ -229,15 +231,22 @@ impl Endpoints {
                 (Throttle::new(endpoint.failures_max), Arc::new(endpoint.clone()));
         }
         served.throttle.set_rate(endpoint.rate, (led.len(), usize_of(served.topic.topic.partitions)));
-        let (credits, _) = served.throttle.credits(shared.now(), endpoint.concurrency);
+        let now = shared.now();
+        let (credits, _) = served.throttle.credits(now, endpoint.concurrency);
         for partition in led {
             let lane = served.lanes.entry(partition.id).or_insert_with(|| {
                 let member = member_of(&partition, &endpoint);
                 let join = Join::new(partition.clone(), endpoint.group(), member, endpoint.group_options());
                 let feed = self.feeds.open(shared, key.clone(), join, (credits, false));
                 let (watermark, extended_at) = Default::default();
-                Lane { feed, in_flight: 0, watermark, extended_at, is_altering: false }
+                Lane { feed, in_flight: 0, watermark, extended_at, is_altering: false, refreshed_at: now }
             });
+            // All nodes share the member, so a late command of a deposed primary may have replaced its
+            // credits, even with zero.
+            if now >= lane.refreshed_at + shared.config.timeouts.member_lease {
+                lane.refreshed_at = now;
+                self.feeds.refresh(shared, lane.feed);
+            }
             // The call that changed the endpoint may have failed before it reached this partition.
             let differs = |options: &Arc<GroupOptions>| topics::endpoint_group_differs(&endpoint, options);
             if !lane.is_altering && self.feeds.get(lane.feed).options.as_ref().is_some_and(differs) {
