@@ -16,7 +16,7 @@ use crate::config::Setup;
 use crate::oracle::promise_of;
 use crate::run::Simulation;
 use crate::scenario;
-use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable, shrink_setup};
+use crate::search::shrink::{Effort, Shrunk, Size, Standing, is_shrinkable};
 use crate::search::swarm::record::program;
 use crate::units::{as_file, parse_span, plural, quoted};
 use crate::workload::Workload;
@@ -103,11 +103,10 @@ where
     let mut progress = Progress::new("smaller runs", None);
     let effort = Effort { jobs: super::jobs(args.jobs), time: Some(Duration::from_nanos(args.time)) };
     // Ctrl-C abandons the runs in progress. The smallest run so far is still written.
-    let run = |config| simulation.run_unless_setup(config, is_stopped);
     let tell = &mut |standing: Standing| {
         progress.advance(format!("{}, {} runs tried", size_text(standing.size), standing.tried));
     };
-    let shrunk = shrink_setup(&run, config, (cause, first.simulated), effort, &stop, tell);
+    let shrunk = simulation.shrink(config, (cause, first.simulated), effort, &stop, tell);
     progress.finish();
     let text = text_of(&name, before, &shrunk);
     fs::write(out, text).map_err(unwritable)?;

@@ -56,6 +56,24 @@ impl<T: Clone> Echoes<T> {
         }
     }
 
+    /// Replaces the future faults with `faults`, and keeps the messages that they will replay.
+    /// Returns false, with nothing changed, if one of their links has not been storing messages.
+    pub(crate) fn replan<'a>(&mut self, faults: impl Iterator<Item = &'a Fault>) -> bool {
+        let mut future: BTreeMap<(Endpoint, Endpoint), u32> = BTreeMap::new();
+        for fault in faults {
+            let FaultKind::Echo { links, .. } = &fault.what else { continue };
+            links.iter().for_each(|link| *future.entry(*link).or_default() += 1);
+        }
+        if !future.keys().all(|ends| self.links.contains_key(ends)) {
+            return false;
+        }
+        self.links.retain(|ends, link| {
+            link.left = link.active + future.get(ends).copied().unwrap_or_default();
+            link.left > 0
+        });
+        true
+    }
+
     /// Starts a replay fault on a link.
     pub fn begin(&mut self, from: Endpoint, to: Endpoint) {
         if let Some(link) = self.links.get_mut(&(from, to)) {

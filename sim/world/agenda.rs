@@ -45,6 +45,22 @@ impl<T> Agenda<T> {
             self.at_once.push_back(item);
             return;
         }
+        self.sequence += 1;
+        self.put_as(self.sequence, at, item);
+    }
+
+    /// Sets aside `count` places in the insertion order for [`Self::put_as`], and returns the first.
+    pub fn reserve(&mut self, count: u64) -> u64 {
+        self.sequence += count;
+        self.sequence - count + 1
+    }
+
+    /// Schedules `item` at the place `sequence` of the insertion order, which no pending event has.
+    pub fn put_as(&mut self, sequence: u64, at: WorldTime, item: T) {
+        if at == self.now {
+            self.at_once.push_back(item);
+            return;
+        }
         let slot = match self.free.pop() {
             Some(slot) => slot,
             None => {
@@ -53,9 +69,8 @@ impl<T> Agenda<T> {
             }
         };
         self.slots[slot as usize] = Some(item);
-        self.sequence += 1;
         assert!(slot >> SLOT_BITS == 0, "the event queue is full, with {} pending events", self.slots.len());
-        let behind = self.sequence << SLOT_BITS | u64::from(slot);
+        let behind = sequence << SLOT_BITS | u64::from(slot);
         self.heap.push(Reverse(Key::from(at.as_nanos()) << 64 | Key::from(behind)));
     }
 
@@ -75,7 +90,7 @@ impl<T> Agenda<T> {
         });
     }
 
-    /// Returns the number of events ever scheduled for a future time.
+    /// Returns the last place in the insertion order that has been taken or reserved.
     pub fn put_so_far(&self) -> u64 {
         self.sequence
     }

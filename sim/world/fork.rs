@@ -19,7 +19,11 @@ use super::{Item, World};
 use crate::config::{Ahead, Fork};
 use crate::random::Randomness;
 use crate::record::trace::Entity;
+use crate::time::WorldTime;
 use crate::workload::Workload;
+
+/// The places that the agenda reserves for faults. [`World::replan`] may need more than the plan has.
+pub(super) const FAULT_PLACES: u64 = 1 << 16;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Continues as `branch` after the current moment. Records the fork in the configuration, so
@@ -60,9 +64,19 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let is_ahead = |at| after.is_none_or(|after| at > after) && until.is_none_or(|until| at <= until);
         let ahead = || config.plan.iter().enumerate().filter(|(_, fault)| is_ahead(fault.at));
         self.echoes.expect(ahead().map(|(_, fault)| fault), self.randomness);
-        ahead().for_each(|(index, fault)| self.agenda.put(fault.at, Item::Fault(index)));
-        for (index, fault) in config.staged.iter().enumerate().filter(|(_, fault)| is_ahead(fault.at)) {
-            self.agenda.put(fault.at, Item::Staged(StagedStep::Arm(index)));
+        self.fault_order = self.agenda.reserve(FAULT_PLACES.max(config.fault_count() as u64));
+        self.put_faults(is_ahead);
+    }
+
+    /// Schedules the faults whose start time `is_ahead` accepts, at their reserved places.
+    pub(super) fn put_faults(&mut self, is_ahead: impl Fn(WorldTime) -> bool) {
+        let config = Arc::clone(&self.config);
+        let timed = config.plan.iter().enumerate().map(|(index, fault)| (fault.at, Item::Fault(index)));
+        let staged = config.staged.iter().enumerate();
+        let staged = staged.map(|(index, fault)| (fault.at, Item::Staged(StagedStep::Arm(index))));
+        let faults = timed.chain(staged).filter(|(at, _)| is_ahead(*at));
+        for (sequence, (at, item)) in (self.fault_order..).zip(faults) {
+            self.agenda.put_as(sequence, at, item);
         }
     }
 }

@@ -2,7 +2,7 @@
 //! and Hildebrandt, 2002).
 //!
 //! ```text
-//! cut the end -> drop faults -> drop groups, clients, nodes -> drop faults -> reset settings
+//! cut the end -> drop groups, clients, changes, nodes -> drop faults -> reset settings
 //!   -> weaken faults -> fewer requests -> start earlier -> repeat until nothing changes
 //! ```
 //!
@@ -10,18 +10,26 @@
 //! parts behave as before, and most candidates that drop something irrelevant fail at the same
 //! step. Candidates run in parallel, and the first failing one in list order wins. Without a time
 //! limit the result therefore does not depend on the machine.
+//!
+//! The reductions that make every later run cheaper come first. Faults are visited from the last to
+//! the first, so that each candidate can resume from a world that the previous one saved.
 
 mod candidates;
+mod checkpoints;
+mod trials;
 mod weaken;
 
-use std::panic::resume_unwind;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use chronon_core::kernel::ChrApplication;
+
 use crate::config::{Setup, WorldConfig};
-use crate::run::{Cause, Report};
+use crate::run::{Cause, Report, Simulation};
 use crate::time::WorldTime;
+use crate::workload::Workload;
+use checkpoints::Checkpoints;
+use trials::{Runner, Trials};
 
 /// The resources that shrinking may use.
 #[derive(Clone, Copy, Debug)]
@@ -119,151 +127,147 @@ pub fn shrink_setup(
     stop: &AtomicBool,
     tell: &mut dyn FnMut(Standing),
 ) -> Shrunk<Setup> {
-    let (cause, at) = first;
+    search(&|| Box::new(|setup, _| run(setup.clone())), config, first, effort, stop, tell)
+}
+
+impl<A: ChrApplication, W: Workload<A>> Simulation<A, W>
+where
+    Self: Sync,
+{
+    /// Like [`shrink_setup`], but faster: candidates resume from saved worlds, and stop as soon as
+    /// their result no longer matters.
+    pub fn shrink(
+        &self,
+        config: Setup,
+        first: (Cause, WorldTime),
+        effort: Effort,
+        stop: &AtomicBool,
+        tell: &mut dyn FnMut(Standing),
+    ) -> Shrunk<Setup> {
+        let new_runner = || -> Runner<'_> {
+            let mut checkpoints = Checkpoints::new(self);
+            Box::new(move |setup, is_over| checkpoints.run(setup, is_over))
+        };
+        let shrunk = search(&new_runner, config.clone(), first.clone(), effort, stop, tell);
+        let is_stopped = || stop.load(Ordering::Relaxed);
+        let fresh = self.run_unless_setup(&shrunk.config, is_stopped);
+        if is_stopped() || fresh.cause.is_some_and(|cause| cause.is_like(&shrunk.cause)) {
+            return shrunk;
+        }
+        // The workload reads the fault plan before the run, so saved worlds do not apply to it.
+        shrink_setup(&|setup| self.run_unless_setup(setup, is_stopped), config, first, effort, stop, tell)
+    }
+}
+
+fn search<'a>(
+    new_runner: &(dyn Fn() -> Runner<'a> + Sync),
+    config: Setup,
+    (cause, at): (Cause, WorldTime),
+    effort: Effort,
+    stop: &AtomicBool,
+    tell: &mut dyn FnMut(Standing),
+) -> Shrunk<Setup> {
     let deadline = effort.time.map(|time| Instant::now() + time);
-    let trials = Trials { run, stop, deadline, jobs: effort.jobs.max(1) };
-    let mut search = Search { trials, tell, config, cause, at, tried: 0 };
-    while search.round() && !trials.are_over() {}
-    let finished = !trials.are_over();
-    let Search { config, cause, at, tried, .. } = search;
-    Shrunk { config, cause, at, tried, finished }
+    let is_over =
+        || stop.load(Ordering::Relaxed) || deadline.is_some_and(|deadline| Instant::now() >= deadline);
+    trials::with_pool(effort.jobs, new_runner, &is_over, |trials| {
+        let mut search = Search { trials, tell, config, cause, at, tried: 0, rejected: Vec::new() };
+        while search.round() && !is_over() {}
+        let Search { config, cause, at, tried, .. } = search;
+        Shrunk { config, cause, at, tried, finished: !is_over() }
+    })
 }
 
 struct Search<'a> {
-    trials: Trials<'a>,
+    trials: Trials,
     tell: &'a mut dyn FnMut(Standing),
     /// The smallest failing run so far. `cause` and `at` describe its failure.
     config: Setup,
     cause: Cause,
     at: WorldTime,
     tried: u64,
-}
-
-/// The runner of candidates, and its limits.
-#[derive(Clone, Copy)]
-struct Trials<'a> {
-    run: &'a (dyn Fn(Setup) -> Report + Sync),
-    stop: &'a AtomicBool,
-    deadline: Option<Instant>,
-    jobs: usize,
+    /// The candidates that did not fail alike since `config` was adopted.
+    rejected: Vec<Setup>,
 }
 
 impl Search<'_> {
     /// Tries every kind of reduction once. Returns true if any succeeded.
     fn round(&mut self) -> bool {
-        let mut smaller = self.adopt_first_failing(candidates::ends_at(&self.config, self.at));
-        smaller |= self.drop_faults();
-        smaller |= self.repeat(candidates::fewer_groups);
-        smaller |= self.repeat(candidates::fewer_clients);
-        smaller |= self.repeat(candidates::fewer_changes);
-        smaller |= self.repeat(candidates::fewer_nodes);
-        smaller |= self.adopt_first_failing(candidates::ends_at(&self.config, self.at));
-        smaller |= self.drop_faults();
-        for usual in candidates::resets(&self.config) {
-            smaller |= self.adopt_first_failing(vec![usual(&self.config)]);
+        let before = self.config.clone();
+        self.cut_the_end();
+        self.adopt_first_failing(vec![self.config.with_faults(|_| false)]);
+        self.sweep(candidates::fewer_groups);
+        self.sweep(candidates::fewer_clients);
+        self.sweep(candidates::fewer_changes);
+        self.sweep(candidates::fewer_nodes);
+        self.cut_the_end();
+        self.drop_faults();
+        self.cut_the_end();
+        self.sweep(|config| candidates::resets(config).into_iter().map(|reset| reset(config)).collect());
+        // The other reductions multiply the candidates by the number of faults, so they wait until
+        // no fault can be dropped.
+        if self.config.fault_count() < before.fault_count() {
+            return true;
         }
-        smaller |= self.weaken_faults();
-        smaller |= self.adopt_first_failing(candidates::fewer_requests(&self.config));
-        smaller |= self.repeat(candidates::earlier);
-        smaller
+        self.sweep(|config| latest_first(config).flat_map(|place| weaken::weaker(config, place)).collect());
+        self.adopt_first_failing(candidates::fewer_requests(&self.config));
+        self.sweep(candidates::earlier);
+        self.config != before
     }
 
-    /// Removes ever smaller slices of the plan. This is ddmin with complements only, because a
+    fn cut_the_end(&mut self) {
+        self.adopt_first_failing(candidates::ends_at(&self.config, self.at));
+    }
+
+    /// Removes ever smaller slices of the faults. This is ddmin with complements only, because a
     /// failure that needs several faults rarely survives in a single slice.
-    fn drop_faults(&mut self) -> bool {
-        let before = self.config.fault_count();
-        let mut parts = 1;
-        while self.config.fault_count() > 0 {
-            let faults = self.config.fault_count();
-            let part = faults.div_ceil(parts);
-            let without =
-                |first: usize| self.config.with_faults(|place| place < first || place >= first + part);
-            let tries = (0..faults).step_by(part).map(without).collect();
-            if !self.adopt_first_failing(tries) {
-                if part == 1 {
-                    break;
-                }
-                parts = (parts * 2).min(faults);
-            }
+    fn drop_faults(&mut self) {
+        let mut part = self.config.fault_count();
+        while part > 1 {
+            part = part.min(self.config.fault_count()).div_ceil(2).max(1);
+            self.sweep(|config| {
+                let places: Vec<usize> = latest_first(config).collect();
+                places.chunks(part).map(|slice| config.with_faults(|place| !slice.contains(&place))).collect()
+            });
         }
-        self.config.fault_count() < before
     }
 
-    fn weaken_faults(&mut self) -> bool {
-        let mut smaller = false;
-        let mut place = 0;
-        while place < self.config.fault_count() {
-            // A weaker fault may be weakened again.
-            while self.adopt_first_failing(weaken::weaker(&self.config, place)) {
-                smaller = true;
-            }
-            place += 1;
+    /// Tries the candidates in order. After a success it lists them anew and continues at the same
+    /// index, because those before it have just been rejected and probably would be again.
+    fn sweep(&mut self, candidates: impl Fn(&Setup) -> Vec<Setup>) {
+        let mut next = 0;
+        while let Some(index) = self.adopt_first_failing(candidates(&self.config).into_iter().skip(next)) {
+            next += index;
         }
-        smaller
     }
 
-    fn repeat(&mut self, candidates: impl Fn(&Setup) -> Vec<Setup>) -> bool {
-        let mut smaller = false;
-        while self.adopt_first_failing(candidates(&self.config)) {
-            smaller = true;
-        }
-        smaller
-    }
-
-    /// Adopts the first of `candidates` that fails in the same way. Returns false if none does.
-    fn adopt_first_failing(&mut self, candidates: Vec<Setup>) -> bool {
+    /// Adopts the first of `candidates` that fails in the same way, and returns its index.
+    fn adopt_first_failing(&mut self, candidates: impl IntoIterator<Item = Setup>) -> Option<usize> {
         // Skip invalid membership changes: they never complete, which looks like any other stall.
-        let is_one = |other: &Setup| *other != self.config && other.check_changes().is_ok();
-        let candidates: Vec<Setup> = candidates.into_iter().filter(is_one).collect();
-        let (tried, found) = self.trials.first_that_fails(&candidates, &self.cause);
+        let is_new = |(_, other): &(usize, Setup)| {
+            *other != self.config && !self.rejected.contains(other) && other.check_changes().is_ok()
+        };
+        let (indexes, mut candidates): (Vec<usize>, Vec<Setup>) =
+            candidates.into_iter().enumerate().filter(is_new).unzip();
+        let (tried, found) = self.trials.first_that_fails(candidates.clone(), &self.cause);
         self.tried += tried;
-        let Some((index, report)) = found else { return false };
-        let Some(cause) = report.cause else { return false };
-        self.config = candidates[index].clone();
-        (self.cause, self.at) = (cause, report.simulated);
+        let Some((index, Report { cause: Some(cause), simulated, .. })) = found else {
+            self.rejected.append(&mut candidates);
+            return None;
+        };
+        (self.config, self.cause, self.at) = (candidates.swap_remove(index), cause, simulated);
+        self.rejected.clear();
         (self.tell)(Standing { size: Size::of_setup(&self.config), tried: self.tried });
-        true
+        Some(indexes[index])
     }
 }
 
-impl Trials<'_> {
-    /// Runs candidates in parallel until the first one that fails like `cause` is known. Returns
-    /// the number of runs, and that candidate's index and report.
-    fn first_that_fails(self, candidates: &[Setup], cause: &Cause) -> (u64, Option<(usize, Report)>) {
-        let next = AtomicUsize::new(0);
-        let lowest = AtomicUsize::new(usize::MAX);
-        let work = || {
-            let mut tried = 0;
-            loop {
-                let index = next.fetch_add(1, Ordering::Relaxed);
-                let Some(candidate) = candidates.get(index) else { return (tried, None) };
-                if lowest.load(Ordering::Relaxed) < index || self.are_over() {
-                    return (tried, None);
-                }
-                tried += 1;
-                let report = (self.run)(candidate.clone());
-                if report.cause.as_ref().is_some_and(|other| other.is_like(cause)) {
-                    lowest.fetch_min(index, Ordering::Relaxed);
-                    // Indexes only increase, so this thread cannot find an earlier candidate.
-                    return (tried, Some((index, report)));
-                }
-            }
-        };
-        let jobs = self.jobs.min(candidates.len());
-        let ran: Vec<_> = thread::scope(|scope| {
-            let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
-            workers
-                .into_iter()
-                .map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
-                .collect()
-        });
-        let tried = ran.iter().map(|(tried, _)| tried).sum();
-        (tried, ran.into_iter().filter_map(|(_, found)| found).min_by_key(|(index, _)| *index))
-    }
-
-    fn are_over(self) -> bool {
-        self.stop.load(Ordering::Relaxed) || self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
-    }
+/// Returns the numbers of the faults, from the one that starts last to the one that starts first.
+fn latest_first(config: &Setup) -> impl Iterator<Item = usize> + use<> {
+    let starts = config.plan.iter().map(|fault| fault.at).chain(config.staged.iter().map(|fault| fault.at));
+    let mut faults: Vec<(WorldTime, usize)> = starts.zip(0..).collect();
+    faults.sort_unstable();
+    faults.into_iter().rev().map(|(_, place)| place)
 }
 
 #[cfg(test)]
