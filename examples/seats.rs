@@ -30,7 +30,7 @@ use chronon_core::kernel::{
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Timestamp};
 use chronon_sim::random::Draw;
-use chronon_sim::workload::{Asking, Workload};
+use chronon_sim::workload::{Asking, Body, Workload};
 
 // ---- 1. Implement the state and its commands.
 
@@ -202,6 +202,17 @@ struct Rush(BTreeSet<(GroupId, Blob)>);
 impl Workload<Seats> for Rush {
     fn kinds(&self) -> &[&'static str] {
         &["seats"]
+    }
+
+    fn describe(_kind: &str, body: Body<'_>) -> Option<String> {
+        match body {
+            Body::Command(bytes) => {
+                codec::decode::<Reserve>(bytes).ok().map(|command| format!("{command:?}"))
+            }
+            Body::Reply(_) => Some("reserved".to_owned()),
+            Body::Rejection(bytes) => codec::decode::<SeatsError>(bytes).ok().map(|error| error.to_string()),
+            _ => None,
+        }
     }
 
     fn command(&mut self, _group: &GroupInit, asking: Asking, draw: &mut Draw) -> Bytes {

@@ -3,6 +3,9 @@
 //!
 //! # Test your own application
 //!
+//! The short way is [`app`]: one pure function, a command generator and an invariant. For full
+//! control:
+//!
 //! 1. Implement [`chronon_core::kernel::ChrApplication`].
 //! 2. Implement [`workload::Workload`], which generates client requests and checks the final state.
 //!    Its page has a complete test.
@@ -32,6 +35,7 @@
 #[cfg(test)]
 extern crate self as chronon_sim;
 
+pub mod app;
 mod broker;
 pub mod checker;
 pub mod cli;
@@ -53,6 +57,7 @@ pub mod search;
 pub mod standard;
 pub mod time;
 pub mod units;
+mod words;
 pub mod workload;
 pub mod world;
 mod world_config_api;

@@ -5,6 +5,11 @@ use std::process::ExitCode;
 
 use chronon_text::{has_overflow_checks, version_text};
 
+/// Simulated clusters allocate for nearly every message.
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     if has_overflow_checks() == Some(false) {
         eprintln!(

@@ -8,13 +8,22 @@
 //! | [`client`] | Publish and consume events, or send commands to an application |
 //! | [`embedded`] | Run a single node inside your process |
 //! | [`raft`] | Replicate a log of your own bytes with Raft |
+//! | [`app`] | Write a replicated application, and call it |
 //! | [`cli`] | Give your own application the `format` and `serve` commands |
 //! | [`server`], [`gateway`] | Assemble a node from its parts |
 
+mod app_client;
 pub mod embedded;
 
 pub use chronon_client as client;
 pub use chronon_raft as raft;
+
+/// A replicated application of your own, as one pure function over serde types.
+pub mod app {
+    pub use chronon_app::*;
+
+    pub use crate::app_client::{CallError, ask, query};
+}
 
 /// The command line, also for programs that serve their own application.
 pub mod cli {

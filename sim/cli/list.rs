@@ -10,6 +10,7 @@ use crate::oracle;
 use crate::record::marks::AnyMark;
 use crate::run::ALL_HELD;
 use crate::scenario::{self, Key, Scenario, Table};
+use crate::search::swarm::record::is_custom;
 
 /// The directory of the repository that holds the scenarios.
 const SCENARIOS: &str = "scenarios";
@@ -81,9 +82,9 @@ pub(super) fn print(kinds: &[&str], json: bool) -> u8 {
     }
     println!("messages: {}", messages.join(", "));
     println!("oracles: {}", oracles.iter().chain(&world_oracles).copied().collect::<Vec<_>>().join(", "));
-    println!("marks:");
-    for text in marks {
-        println!("  {text}");
+    if !is_custom() {
+        println!("marks:");
+        marks.iter().for_each(|text| println!("  {text}"));
     }
     println!("scenarios:");
     for (file, name) in scenarios {

@@ -245,7 +245,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "WakeupMovesOn",
         "a timer wake-up either changes the application's state or is followed by a later wake-up time",
     ),
-    ("Workload", "replies and final states pass the workload's own checks"),
+    ("Workload", "replies and states pass the workload's own checks"),
     (
         "BackoffHolds",
         "a failed side effect or delivery is retried when its backoff ends, neither earlier nor later",

@@ -21,6 +21,7 @@ use chronon_core::types::{Hash, NodeId};
 use crate::env::disk::without_zeros;
 use crate::env::net::Subject;
 use crate::time::WorldTime;
+use crate::words::{Words, with_words};
 
 /// The owner of one part of the trace.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -42,6 +43,7 @@ pub struct Trace {
     parts: Vec<Part>,
     nodes: usize,
     lines: Option<Vec<String>>,
+    words: Words,
 }
 
 impl Trace {
@@ -52,7 +54,16 @@ impl Trace {
         entities.extend(nodes.iter().copied().map(Entity::Node));
         entities.extend(clients.iter().copied().map(Entity::Client));
         let parts = vec![Part::default(); entities.len()];
-        Self { entities, parts, nodes: nodes.len(), lines: lines.then(Vec::new) }
+        Self { entities, parts, nodes: nodes.len(), lines: lines.then(Vec::new), words: Words::none() }
+    }
+
+    /// Shows the bodies of commands and replies in these words. The hash does not change.
+    pub(crate) fn with_words(self, words: Words) -> Self {
+        Self { words, ..self }
+    }
+
+    pub(crate) fn words(&self) -> &Words {
+        &self.words
     }
 
     /// Returns the hash of all events so far.
@@ -87,7 +98,7 @@ impl Trace {
         if let (Some(lines), Entity::Node(node)) = (&mut self.lines, self.entities[FIRST_NODE + place]) {
             let mut line = format!("{at} node {node} <- ");
             let _ = write!(Abridged::of(&mut line), "{input}");
-            lines.push(line);
+            lines.push(with_words(line, self.words.input(input)));
         }
     }
 
@@ -98,7 +109,9 @@ impl Trace {
         part.trim();
         if let Some(line) = self.lines.as_mut().and_then(|lines| lines.last_mut()) {
             for effect in effects {
-                let _ = write!(Abridged::of(line), "\n{:>20} -> {effect}", "");
+                let mut text = String::new();
+                let _ = write!(Abridged::of(&mut text), "\n{:>20} -> {effect}", "");
+                line.push_str(&with_words(text, self.words.effect(effect)));
             }
         }
     }

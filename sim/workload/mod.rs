@@ -40,6 +40,7 @@ mod member;
 pub(crate) mod scripted;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView, KINDS};
@@ -58,6 +59,11 @@ use crate::config::{LONG_COMMAND_BYTES, Setup, WorldConfig};
 use crate::env::sink::REFUSES;
 use crate::random::Draw;
 use fates::FateClients;
+
+pub use crate::words::Body;
+
+/// A check of an application's state. The error is a sentence that says what is wrong.
+pub type StateCheck<State> = Arc<dyn Fn(&State) -> Result<(), String> + Send + Sync>;
 
 /// The commands that simulated clients send to the application `A`, and the checks on its replies.
 pub trait Workload<A: ChrApplication>: Clone {
@@ -143,6 +149,19 @@ pub trait Workload<A: ChrApplication>: Clone {
     fn queues(&self, group: &GroupInit) -> &[&'static str] {
         let _ = group;
         &[]
+    }
+
+    /// Returns a check that the state of `group` must pass after every event.
+    fn invariant(&self, group: &GroupInit) -> Option<StateCheck<A::State>> {
+        let _ = group;
+        None
+    }
+
+    /// Describes the bytes of a group of `kind`, for traces, `explain` and the HTML report. With
+    /// `None` they are shown in hex.
+    fn describe(kind: &str, body: Body<'_>) -> Option<String> {
+        let _ = (kind, body);
+        None
     }
 
     /// Checks the state of one replica after the cluster has converged.

@@ -1,6 +1,8 @@
 //! Drives the simulated clients: carries their requests and replies, and reports their operations
 //! to the oracles.
 
+use std::fmt;
+
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{Answer, Input, Reply, Request, Route};
 
@@ -9,6 +11,7 @@ use crate::config::Asks;
 use crate::env::net::{Endpoint, Subject};
 use crate::oracle::{Observed, Violation};
 use crate::record::trace::Entity;
+use crate::words::with_words;
 use crate::workload::Workload;
 use crate::workload::client::{Note, Session};
 
@@ -86,7 +89,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let Asks { client, group } = session.asks;
         let numbers = [u64::from(group.get()), reply.number.get()];
-        self.trace.note(self.now, Entity::Client(client), "heard", numbers, &reply);
+        let words = self.trace.words().clone();
+        let line =
+            fmt::from_fn(|f| f.write_str(&with_words(reply.to_string(), words.answer(group, &reply.answer))));
+        self.trace.note(self.now, Entity::Client(client), "heard", numbers, line);
         session.hear(self.now, &self.config.clients, node, reply, &mut self.notes);
         self.report_notes(index);
         self.schedule_session(index);

@@ -12,6 +12,7 @@
 //! * Now and then a third state is restored from a snapshot of the first. It applies the same
 //!   events until the next restore and must give the same replies, side effects and wake-ups. A
 //!   field missing from a snapshot may matter only later, when a timer fires or a side effect ends.
+//! * The workload's invariant must hold after each event.
 //! * Every replica must report the same digest as the reference execution at the same op.
 //!
 //! States are compared by their snapshots. Large states are compared less often, to bound the cost
@@ -32,6 +33,8 @@ use chronon_core::types::{
 
 use crate::oracle::{Counts, Violation};
 use crate::panics::GUARD;
+use crate::words::{Body, Words};
+use crate::workload::StateCheck;
 
 /// The reference execution of one group.
 #[derive(Clone)]
@@ -60,7 +63,11 @@ pub(super) struct Execution<A: ChrApplication> {
 /// A wrapper that applies each event to two states, and to a third that was restored from a
 /// snapshot.
 #[derive(Clone)]
-struct DoubleApply<A>(A);
+struct DoubleApply<A: ChrApplication> {
+    application: A,
+    invariant: Option<StateCheck<A::State>>,
+    words: Words,
+}
 
 #[derive(Clone)]
 struct Both<S> {
@@ -103,8 +110,14 @@ pub(crate) const RESTORED_EVERY: usize = 16;
 const BYTES_AN_EVENT: usize = 64;
 
 impl<A: ChrApplication> Execution<A> {
-    pub(super) fn new(application: A, init: &GroupInit) -> Self {
-        let executor = Executor::new(DoubleApply(application), init.clone()).guarded(GUARD);
+    pub(super) fn new(
+        application: A,
+        invariant: Option<StateCheck<A::State>>,
+        words: Words,
+        init: &GroupInit,
+    ) -> Self {
+        let executor =
+            Executor::new(DoubleApply { application, invariant, words }, init.clone()).guarded(GUARD);
         let digests = vec![executor.digest()];
         let (ordered, halts) = (BTreeSet::new(), BTreeSet::new());
         let (looked_to, memberships) = (Op::GENESIS, Vec::new());
@@ -245,7 +258,8 @@ impl<A: ChrApplication> Execution<A> {
     /// Returns the last executed op and the first op that the state still needs. Returns `None` if
     /// the application keeps its history.
     pub(super) fn needs(&self) -> Option<(Op, Op)> {
-        let (DoubleApply(application), state) = (self.executor.application(), &self.executor.state().one);
+        let (DoubleApply { application, .. }, state) =
+            (self.executor.application(), &self.executor.state().one);
         let applied = self.executor.applied();
         let needed = || application.oldest_referenced_op(state).unwrap_or(applied.next());
         (!application.keeps_history(state)).then(|| (applied, needed()))
@@ -285,7 +299,7 @@ impl<A: ChrApplication> Execution<A> {
         if applied != self.executor.applied() {
             return None;
         }
-        let DoubleApply(application) = self.executor.application();
+        let DoubleApply { application, .. } = self.executor.application();
         let is_same = saved(application, state) == saved(application, &self.executor.state().one);
         (!is_same).then(|| {
             let what = format!(
@@ -326,10 +340,22 @@ impl Found {
 }
 
 impl<A: ChrApplication> DoubleApply<A> {
+    /// Describes an event for a violation message.
+    fn short(&self, event: Event<'_>, ctx: &ApplyContext<'_>) -> String {
+        match event {
+            Event::Command(body) => match self.words.body(ctx.group().group, Body::Command(body)) {
+                Some(words) => format!("`{words}`"),
+                None => format!("a {}-byte command", body.len()),
+            },
+            Event::Wakeup => "a wake-up".to_owned(),
+            Event::SideEffect { id, .. } => format!("the result of side effect {id}"),
+        }
+    }
+
     /// Checks for a wake-up that changes nothing while its timer stays due, which would repeat
     /// forever. `before` is the state without the wake-up.
     fn check_wakeup(&self, before: &A::State, after: &A::State, ctx: &ApplyContext<'_>, found: &mut Found) {
-        let Self(application) = self;
+        let Self { application, .. } = self;
         found.woken += 1;
         if let Some(next) = application.next_wakeup(after)
             && next <= ctx.timestamp()
@@ -356,7 +382,7 @@ impl<A: ChrApplication> DoubleApply<A> {
         ctx: &ApplyContext<'_>,
         found: &mut Found,
     ) {
-        let (Self(application), at, mut again) = (self, restored.at, ctx.afresh());
+        let (Self { application, .. }, at, mut again) = (self, restored.at, ctx.afresh());
         found.tries_restored = Some(at);
         let told = told(&application.apply(&mut restored.state, event, &mut again));
         let wakeups = [state, &restored.state].map(|state| application.next_wakeup(state));
@@ -377,7 +403,7 @@ impl<A: ChrApplication> DoubleApply<A> {
             format!(
                 "expected a state restored from its snapshot at op {at} to behave like the original, but \
                  there {} {differs}",
-                short(event)
+                self.short(event, ctx)
             )
         });
     }
@@ -389,7 +415,7 @@ impl<A: ChrApplication> DoubleApply<A> {
         ctx: &ApplyContext<'_>,
         found: &mut Found,
     ) -> Option<Restored<A::State>> {
-        let Self(application) = self;
+        let Self { application, .. } = self;
         let slices = saved(application, state);
         found.restored += 1;
         found.restores_in = RESTORED_EVERY + slices.iter().map(Vec::len).sum::<usize>() / BYTES_AN_EVENT;
@@ -397,10 +423,10 @@ impl<A: ChrApplication> DoubleApply<A> {
         let mut restored = application.genesis(ctx.group());
         let refused = slices.iter().find_map(|slice| {
             let error = application.restore(&mut restored, ctx.schema(), slice).err()?;
-            Some(format!(
-                "the application rejected a slice of its own snapshot with the error {:02x?}",
-                codec::encode(&error)
-            ))
+            let error = codec::encode(&error);
+            let words = self.words.body(ctx.group().group, Body::Rejection(&error));
+            let error = words.unwrap_or_else(|| format!("{error:02x?}"));
+            Some(format!("the application rejected a slice of its own snapshot with the error {error}"))
         });
         let again = saved(application, &restored);
         let wakeups = [state, &restored].map(|state| application.next_wakeup(state));
@@ -484,7 +510,7 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
     type Error = A::Error;
 
     fn genesis(&self, group: &GroupInit) -> Self::State {
-        let (one, other) = (self.0.genesis(group), self.0.genesis(group));
+        let (one, other) = (self.application.genesis(group), self.application.genesis(group));
         Both { one, other, restored: None, found: Found::default() }
     }
 
@@ -494,7 +520,7 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
         event: Event<'_>,
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, A::Error> {
-        let Self(application) = self;
+        let Self { application, .. } = self;
         let (index, mut again) = (ctx.index(), ctx.afresh());
         let compares = found.rests == 0;
         let first = application.apply(one, event, ctx);
@@ -505,10 +531,14 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
                     format!(
                         "expected a rejected command to leave the application's state unchanged, but \
                          {} was rejected and changed it",
-                        short(event)
+                        self.short(event, ctx)
                     )
                 });
             }
+        }
+        if let Some(Err(what)) = self.invariant.as_ref().map(|invariant| invariant(one)) {
+            let what = chronon_text::escape_line(&what);
+            found.note("Workload", index, || format!("after {}, {what}", self.short(event, ctx)));
         }
         if compares && event == Event::Wakeup {
             self.check_wakeup(other, one, ctx, found);
@@ -522,7 +552,7 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
                 format!(
                     "expected {} to get the same reply on two equal states, but the second reply \
                      differs: {differs}",
-                    short(event)
+                    self.short(event, ctx)
                 )
             });
         }
@@ -532,7 +562,7 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
                 format!(
                     "expected {} to emit the same side effects on two equal states, but the second \
                      execution differs: {differs}",
-                    short(event)
+                    self.short(event, ctx)
                 )
             });
         }
@@ -544,8 +574,8 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
                 found.note("ApplyPure", index, || {
                     format!(
                         "expected {} to change two equal states in the same way, but it leads to two \
-                         different states",
-                        short(event)
+                         different states; a clock, or the order of a HashMap or HashSet, can cause that",
+                        self.short(event, ctx)
                     )
                 });
             }
@@ -566,37 +596,37 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
         request: A::QueryRequest,
         ctx: &mut QueryContext,
     ) -> A::QueryResponse {
-        self.0.query(&state.one, request, ctx)
+        self.application.query(&state.one, request, ctx)
     }
 
     fn snapshot(&self, state: &Self::State, from: Cursor, out: &mut Chunk) -> Option<Cursor> {
-        self.0.snapshot(&state.one, from, out)
+        self.application.snapshot(&state.one, from, out)
     }
 
     fn restore(&self, state: &mut Self::State, from: Schema, chunk: &[u8]) -> Result<(), A::Error> {
         state.restored = None;
-        self.0.restore(&mut state.one, from, chunk)?;
-        self.0.restore(&mut state.other, from, chunk)
+        self.application.restore(&mut state.one, from, chunk)?;
+        self.application.restore(&mut state.other, from, chunk)
     }
 
     fn migrate(&self, state: &mut Self::State, from: Schema, to: Schema) {
-        self.0.migrate(&mut state.one, from, to);
-        self.0.migrate(&mut state.other, from, to);
+        self.application.migrate(&mut state.one, from, to);
+        self.application.migrate(&mut state.other, from, to);
         if let Some(restored) = &mut state.restored {
-            self.0.migrate(&mut restored.state, from, to);
+            self.application.migrate(&mut restored.state, from, to);
         }
     }
 
     fn next_wakeup(&self, state: &Self::State) -> Option<Timestamp> {
-        self.0.next_wakeup(&state.one)
+        self.application.next_wakeup(&state.one)
     }
 
     fn allowed_when_disk_full(&self, state: &Self::State, command: &[u8]) -> bool {
-        self.0.allowed_when_disk_full(&state.one, command)
+        self.application.allowed_when_disk_full(&state.one, command)
     }
 
     fn oldest_referenced_op(&self, state: &Self::State) -> Option<Op> {
-        self.0.oldest_referenced_op(&state.one)
+        self.application.oldest_referenced_op(&state.one)
     }
 }
 
@@ -609,13 +639,4 @@ fn saved<A: ChrApplication>(application: &A, state: &A::State) -> Vec<Chunk> {
         slices.push(slice);
     }
     slices
-}
-
-/// Describes an event for a violation message.
-fn short(event: Event<'_>) -> String {
-    match event {
-        Event::Command(body) => format!("a {}-byte command", body.len()),
-        Event::Wakeup => "a wake-up".to_owned(),
-        Event::SideEffect { id, .. } => format!("the result of side effect {id}"),
-    }
 }

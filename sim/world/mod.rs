@@ -23,6 +23,7 @@ mod members;
 mod nodes;
 mod operator;
 mod readers;
+mod replan;
 mod settle;
 mod sinks;
 mod workers;
@@ -66,6 +67,7 @@ use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::record::trace::{Entity, Trace};
 use crate::time::{MILLISECOND, WorldTime};
+use crate::words::Words;
 use crate::workload::Workload;
 use crate::workload::client::{Note, Session};
 
@@ -122,6 +124,8 @@ pub struct World<A: ChrApplication, W> {
     brokers: Option<Brokers>,
     /// Number of the configuration's forks that have been taken.
     forked: usize,
+    /// The first place in the agenda's insertion order that is reserved for faults.
+    fault_order: u64,
     failure: Option<Failure>,
     // Buffers that steps reuse.
     effects: Effects,
@@ -258,9 +262,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let net = SimNet::new(nodes, clients, config.net, randomness);
         let sinks = Sinks::new(config.sinks, config.habits.long_reply_ppm, randomness);
         let groups = config.groups.len();
-        let trace = Trace::new(&config.nodes, &config.client_ids(), lines);
+        let words = Words::new(W::describe, &config.groups);
+        let trace = Trace::new(&config.nodes, &config.client_ids(), lines).with_words(words.clone());
         let tally = Tally { beyond_budget: u64::from(config.beyond_budget), ..Tally::default() };
-        let execution = |init| Execution::new(application.clone(), init);
+        let execution =
+            |init| Execution::new(application.clone(), workload.invariant(init), words.clone(), init);
         let executions = config.groups.iter().map(execution).collect();
         let memberships = config.groups.iter().map(Memberships::new).collect();
         let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.nodes));
@@ -302,6 +308,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             brokers,
             stage: Stage::Faults,
             forked: 0,
+            fault_order: 0,
             failure: None,
             effects: Vec::new(),
             changed: Vec::new(),

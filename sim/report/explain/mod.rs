@@ -19,6 +19,7 @@ use crate::oracle::promise_of;
 use crate::run::{Cause, Report, Simulation};
 use crate::search::shrink::is_shrinkable;
 use crate::units::plural;
+use crate::words::Words;
 use crate::workload::Workload;
 use crate::world::{Deviation, Failure};
 pub use needs::{Need, Part};
@@ -79,7 +80,7 @@ where
 {
     let config: &Setup = &config.into();
     let (listener, told) = mpsc::channel();
-    let narrator = Box::new(story::Narrator::new(listener));
+    let narrator = Box::new(story::Narrator::new(listener, Words::new(W::describe, &config.groups)));
     // Trace lines stay off: formatting them takes several times as long as the run.
     let report = simulation.run_beside_setup(config.clone(), vec![narrator], None);
     tell("the original run");

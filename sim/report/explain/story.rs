@@ -12,6 +12,7 @@ use crate::env::sink::Verdict;
 use crate::oracle::{Counts, Observed, Oracle, Violation};
 use crate::time::WorldTime;
 use crate::units::{in_words, plural};
+use crate::words::Words;
 use crate::workload::client::Session;
 
 /// One line of the timeline.
@@ -37,14 +38,16 @@ pub(crate) struct Narrator {
     /// op.
     acknowledged: BTreeMap<GroupId, (u64, Op)>,
     protocols: Protocols,
+    words: Words,
     /// The last term in which each replica's vote was reported.
     voted: BTreeMap<(GroupId, NodeId), View>,
 }
 
 impl Narrator {
-    pub(crate) fn new(listener: mpsc::Sender<Told>) -> Self {
+    pub(crate) fn new(listener: mpsc::Sender<Told>, words: Words) -> Self {
         Self {
             listener,
+            words,
             replicas: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             protocols: Protocols::default(),
@@ -177,6 +180,22 @@ impl Oracle for Narrator {
                 );
             }
             Observed::Step { node, changed, effects, .. } => self.step(at, *node, changed, effects),
+            Observed::Invoke { process, group, command, .. }
+                if let Some(command) = self.words.command(*group, command) =>
+            {
+                let client = Session::asks_on(Route(*process)).client;
+                self.emit(at, Some(*group), format!("client {client} sends `{command}` to group {group}"));
+            }
+            Observed::Return { process, group, answer: answer @ Answer::Committed { op, .. }, .. }
+                if let Some(answer) = self.words.answer(*group, answer) =>
+            {
+                let client = Session::asks_on(Route(*process)).client;
+                self.emit(
+                    at,
+                    Some(*group),
+                    format!("client {client} gets `{answer}` from op {op} of group {group}"),
+                );
+            }
             Observed::Return { group, answer: Answer::Committed { op, .. }, .. } => {
                 let acknowledged = self.acknowledged.entry(*group).or_default();
                 *acknowledged = (acknowledged.0 + 1, acknowledged.1.max(*op));

@@ -1,6 +1,6 @@
 //! Builds the data of the HTML report: JSON metadata and numeric columns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::types::{GroupId, NodeId};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use crate::faults::plan::{Fault, FaultKind};
 use crate::oracle::promise_of;
 use crate::report::explain::{NoReturn, Told, setup};
 use crate::report::fault_text::describe;
-use crate::run::{Cause, Report};
+use crate::run::{Cause, NO_PROGRESS, Report};
 use crate::world::Failure;
 
 /// The report's data, other than the column values and step texts.
@@ -110,8 +110,39 @@ impl Facts<'_> {
             "lane": lane,
             "group": group.map(GroupId::get),
             "what": what,
+            "opens_at": self.opens_at(cause),
             "no_return": self.no_return.and_then(|no_return| self.decisive_event(no_return)),
         })
+    }
+
+    /// Returns the time at which the page opens, or `None` for the last step. A run that fails only
+    /// by its end opens where the trouble began.
+    fn opens_at(&self, cause: &Cause) -> Option<u64> {
+        let decisive = || self.decisive_event(self.no_return?)?["at"].as_u64();
+        let first_fault = || self.config.plan.first().map(|fault| fault.at.as_nanos());
+        match cause {
+            Cause::Unexpected { unmet }
+                if unmet.iter().any(|unmet| unmet.key.starts_with("view_changes")) =>
+            {
+                self.first_view_change().or_else(first_fault)
+            }
+            Cause::Unexpected { .. } => first_fault(),
+            _ if cause.exit_code() == NO_PROGRESS => decisive(),
+            _ => None,
+        }
+    }
+
+    /// Returns the first time at which a replica leaves a view that has had a primary.
+    fn first_view_change(&self) -> Option<u64> {
+        let bands = &self.record.bands.over;
+        let mut first_views: BTreeMap<u32, u64> = BTreeMap::new();
+        for band in bands.iter().filter(|band| band.what == BandKind::Primary) {
+            let first = first_views.entry(band.group).or_insert(band.view);
+            *first = band.view.min(*first);
+        }
+        let later =
+            bands.iter().filter(|band| first_views.get(&band.group).is_some_and(|first| band.view > *first));
+        later.map(|band| band.from).min()
     }
 
     /// Describes the decisive event: a fault, or else the step at that time.

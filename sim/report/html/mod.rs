@@ -27,6 +27,7 @@ use crate::broker::history::Journeys;
 use crate::config::{Setup, WorldConfig};
 use crate::report::explain::{Narrator, NoReturn, Told, story_of};
 use crate::run::{Report, Simulation};
+use crate::words::Words;
 use crate::workload::Workload;
 use facts::{Facts, columns_of};
 use recorder::Recorder;
@@ -77,8 +78,9 @@ where
     };
     let left_out = steps.saturating_sub(steps_max);
     let (listener, told) = mpsc::channel();
-    let recorder = Recorder::new(&config, left_out);
-    let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener)) as _];
+    let words = Words::new(W::describe, &config.groups);
+    let recorder = Recorder::new(&config, left_out, words.clone());
+    let watchers = vec![Box::new(recorder.clone()) as _, Box::new(Narrator::new(listener, words)) as _];
     let report = simulation.run_beside_setup(config.clone(), watchers, None);
     (report, Picture { config, recorder, told, left_out, journeys })
 }

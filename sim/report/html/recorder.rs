@@ -17,6 +17,7 @@ use crate::config::WorldConfig;
 use crate::env::net::{Label, MessageKind, Subject};
 use crate::oracle::{Counts, Kind, Observed, Oracle, Violation};
 use crate::time::WorldTime;
+use crate::words::{Words, with_words};
 use crate::workload::client::Session;
 
 /// The recorded data. The caller shares it with the oracle, so it survives a panic of the world.
@@ -39,6 +40,7 @@ pub(super) struct Record {
     versions: HashMap<(u32, u64), Vec<Hash>>,
     /// The lane of the node that is in the middle of a step.
     pub(super) stepping: Option<u32>,
+    words: Words,
 }
 
 /// The oracle, which is a shared handle to the [`Record`].
@@ -47,13 +49,13 @@ pub(super) struct Recorder(Arc<Mutex<Record>>);
 
 impl Recorder {
     /// Creates a recorder for `config` that skips the first `steps_to_skip` node steps.
-    pub(super) fn new(config: &WorldConfig, steps_to_skip: u64) -> Self {
+    pub(super) fn new(config: &WorldConfig, steps_to_skip: u64, words: Words) -> Self {
         let (nodes, clients) = (config.nodes.clone(), config.client_ids());
         let (tape, bands) = (Tape::default(), Bands::default());
         let (known, disk_ops) = (BTreeMap::new(), BTreeMap::new());
         let (versions, stepping) = (HashMap::new(), None);
         let record =
-            Record { nodes, clients, tape, bands, steps_to_skip, known, disk_ops, versions, stepping };
+            Record { nodes, clients, tape, bands, steps_to_skip, known, disk_ops, versions, stepping, words };
         Self(Arc::new(Mutex::new(record)))
     }
 
@@ -148,7 +150,8 @@ impl Record {
                 let Some(lane) = self.lane_of_client(*process) else { return };
                 let about = About { group: group.get(), ..About::default() };
                 self.bands.asks(at, (lane, about.group), *operation);
-                self.add(at, lane, "asks", about, NONE, &abridged(command));
+                let text = with_words(abridged(command), self.words.command(*group, command));
+                self.add(at, lane, "asks", about, NONE, &text);
                 self.tape.send(
                     NONE,
                     MessageKind::Request.word(),
@@ -189,7 +192,7 @@ impl Record {
     }
 
     fn input(&mut self, at: u64, lane: u32, input: &Input) {
-        let mut text = abridged(input);
+        let mut text = with_words(abridged(input), self.words.input(input));
         let (word, about, came) = match input {
             Input::Message { from, message } => {
                 let came = self.tape.sending_of((self.lane(*from), lane, said(&text)));
@@ -229,7 +232,7 @@ impl Record {
         self.bands.stepped(at, lane, status.phase, changed);
         changed.iter().for_each(|status| self.tape.change(lane, *status));
         for effect in effects {
-            let text = abridged(effect);
+            let text = with_words(abridged(effect), self.words.effect(effect));
             self.tape.add_line(&text);
             match effect {
                 Effect::Send { to, message } => {
@@ -316,7 +319,8 @@ impl Record {
         let Some(lane) = self.lane_of_client(process) else { return };
         let came = self.tape.sending_of(("answer", process, number));
         let about = About { ops: ops_of(answer), ..About::of(group) };
-        self.add(at, lane, "hears", about, came, &abridged(answer));
+        let text = with_words(abridged(answer), self.words.answer(GroupId::new(group), answer));
+        self.add(at, lane, "hears", about, came, &text);
     }
 
     /// Records an event of a node that is not a step, such as a crash.

@@ -60,6 +60,19 @@ fn the_text_of_a_failure_does_not_repeat_its_kind() {
 }
 
 #[test]
+fn a_run_with_too_many_view_changes_opens_at_the_first() {
+    let text = "length = \"6s\"\n[[group]]\nkind = \"register\"\n[[fault]]\n\
+                crash = { at = \"2s\", node = \"primary\", down = \"3s\" }";
+    let simulation = crate::standard::simulation();
+    let scenario = crate::scenario::Scenario::parse(text, simulation.kinds()).expect("a valid scenario");
+    let (mut report, picture) = super::watch_setup(&simulation, scenario.setup());
+    let unmet = crate::run::Unmet { key: "view_changes_max".to_owned(), what: "1 view change".to_owned() };
+    report.cause = Some(crate::run::Cause::Unexpected { unmet: vec![unmet] });
+    let opens_at = facts_of(&picture.page("a run", "", &report, None))["failure"]["opens_at"].as_u64();
+    assert!(opens_at.is_some_and(|at| (2_000_000_001..4_000_000_000).contains(&at)), "{opens_at:?}");
+}
+
+#[test]
 fn the_page_of_a_long_run_has_its_last_steps_and_all_earlier_roles() {
     let (simulation, config) = failing();
     let page = |steps_max| {

@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 
 use super::known::{Known, KnownFailure};
 use super::merge::Merged;
+use super::record::is_custom;
 use super::summary::Failures;
 use crate::record::marks::AnyMark;
 use crate::run::{ALL_HELD, CauseKey, NOTHING_COMPARED, gravest};
@@ -39,7 +40,7 @@ impl<'a> News<'a> {
         let missing = never
             .iter()
             .copied()
-            .filter(|mark| known.unreachable().all(|excused| excused != *mark))
+            .filter(|mark| !is_custom() && known.unreachable().all(|excused| excused != *mark))
             .collect();
         let excused_in_vain = known.unreachable().filter(|mark| !never.contains(mark)).collect();
         Self { merged, fresh, old, gone, missing, excused_in_vain }

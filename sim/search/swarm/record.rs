@@ -170,6 +170,12 @@ pub(crate) fn program() -> &'static str {
     PROGRAM.get().copied().unwrap_or("chronon-sim")
 }
 
+/// Returns true if this process simulates a custom application. Its reports leave out the coverage
+/// marks, which describe Chronon's own code.
+pub(crate) fn is_custom() -> bool {
+    PROGRAM.get().is_some()
+}
+
 /// The command of a custom application, for replay lines. Set once, before any run.
 pub(crate) static PROGRAM: OnceLock<&str> = OnceLock::new();
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use super::record::Record;
+use super::record::is_custom;
 use crate::config::OPERATIONS_MIN;
 use crate::oracle::{Counts, GIVEN_UP};
 use crate::record::marks::{AnyMark, MarkTally};
@@ -224,7 +225,9 @@ impl fmt::Display for Summary {
         )?;
         writeln!(f, "compared:{}", listed(self.counts.iter()))?;
         writeln!(f, "share of seeds that compared:{}", self.listed_shares(usize::MAX))?;
-        writeln!(f, "{}", self.marks)?;
+        if !is_custom() {
+            writeln!(f, "{}", self.marks)?;
+        }
         self.write_verdict(f)
     }
 }
@@ -240,13 +243,13 @@ impl Summary {
             let faults: u64 = faults.values().sum();
             writeln!(f, "faults injected: {faults}, crashes: {crashes}, view changes: {view_changes}")?;
             let invariants = self.counts.iter().filter(|(_, count)| *count > 0).count();
-            writeln!(
-                f,
-                "checked: {} of {}; in the fewest seeds:{}",
-                plural(self.counts.total(), "comparison"),
-                plural(invariants, "invariant"),
-                self.listed_shares(SHARES_SHOWN)
-            )?;
+            let comparisons = plural(self.counts.total(), "comparison");
+            write!(f, "checked: {comparisons} of {}", plural(invariants, "invariant"))?;
+            if is_custom() {
+                writeln!(f)?;
+                return self.write_verdict(f);
+            }
+            writeln!(f, "; in the fewest seeds:{}", self.listed_shares(SHARES_SHOWN))?;
             let (all, never) = (AnyMark::all().len(), self.marks.unreached().count());
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
             self.write_verdict(f)

@@ -47,7 +47,15 @@ class Page {
 
   /** The end of the run, and its last step selected. */
   toFailure() {
-    const { lanes } = this;
+    const { lanes, run } = this;
+    const opensAt = run.facts.failure?.opens_at ?? null;
+    const first = opensAt === null ? -1 : this.filter.all.findIndex((step) => run.step_at[step] >= opensAt);
+    if (first >= 0) {
+      const steps = this.filter.all.slice(first, first + STEPS_AT_ONCE);
+      const after = Math.max(run.step_at[steps.at(-1)] - opensAt, NARROWEST);
+      lanes.show(opensAt - after * 0.25, opensAt + after);
+      return this.select(steps[0], false);
+    }
     const span = this.tellingSpan();
     lanes.show(lanes.end - span * 1.02, lanes.end + span * 0.12);
     const last = this.run.lastStep();
