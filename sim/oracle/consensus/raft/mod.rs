@@ -328,7 +328,7 @@ impl RaftModel {
         self.memberships.get(term.epoch().get() as usize)
     }
 
-    fn voters(&self, term: View) -> &[NodeId] {
+    pub(in crate::oracle) fn voters(&self, term: View) -> &[NodeId] {
         self.membership(term).map_or(&[], |membership| &membership.voters)
     }
 

@@ -167,7 +167,11 @@ self.broken.extend(judged.err().map(|broken| broken.of(*group)));
             }
             // A sole voter needs no messages, so it may have started its next view in the same
             // step.
-            let alone = self.groups.get(status.group).is_some_and(|model| model.group.is_alone());
+            // Under Raft that depends on the epoch on its disk, which the group may have left.
+            let alone = self.groups.get(status.group).is_some_and(|model| {
+                let was_alone = |raft: &RaftModel| raft.voters(View::new(hard_state.view)) == [node];
+                model.group.is_alone() || model.raft.as_ref().is_some_and(was_alone)
+            });
             let moved_on = alone && status.log_view.get() > hard_state.log_view;
             let as_promised = status.log_view.get() == hard_state.log_view;
             // The first view of an epoch needs none either: a replica enters it as soon as it
