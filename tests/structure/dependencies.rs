@@ -9,11 +9,12 @@ use std::process::Command;
 use crate::sources::{all_files, crate_folders, is_rust, read, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 14] = [
+const CRATES: [(&str, &[&str]); 15] = [
     ("core", &[]),
     ("text", &[]),
     ("commit", &[]),
-    ("sim", &["core", "text", "commit", "status", "broker"]),
+    ("app", &["core"]),
+    ("sim", &["core", "app", "text", "commit", "status", "broker"]),
     ("status", &["core"]),
     ("broker", &["core", "text", "status"]),
     ("wire", &["core", "text", "status"]),
@@ -23,7 +24,10 @@ const CRATES: [(&str, &[&str]); 14] = [
     ("raft", &["core", "wire", "server", "frontend"]),
     ("lab", &["core", "text", "wire", "client", "server"]),
     ("cli", &["core", "text", "wire", "client", "server", "frontend", "lab"]),
-    ("chronon", &["core", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"]),
+    (
+        "chronon",
+        &["core", "app", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"],
+    ),
 ];
 
 /// The packages that the core may link, directly or indirectly, grouped by the package that needs
