@@ -117,7 +117,10 @@ fn the_core_is_built_only_with_listed_packages() {
 #[test]
 fn the_simulator_needs_neither_the_server_nor_a_runtime() {
     let linked = tree("chronon-sim", "normal,build,dev");
-    assert_eq!(Vec::from_iter(own_crates(&linked)), ["broker", "commit", "core", "sim", "status", "text"]);
+    assert_eq!(
+        Vec::from_iter(own_crates(&linked)),
+        ["app", "broker", "commit", "core", "sim", "status", "text"]
+    );
     let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert_eq!(found, Vec::<&str>::new());
 }

@@ -61,7 +61,7 @@ fn the_text_of_a_failure_does_not_repeat_its_kind() {
 
 #[test]
 fn a_run_with_too_many_view_changes_opens_at_the_first() {
-    let text = "length = \"6s\"\n[[group]]\nkind = \"register\"\n[[fault]]\n\
+    let text = "name = \"a crash\"\nlength = \"6s\"\n[cluster]\nnodes = 3\n[[group]]\nkind = \"register\"\n[[fault]]\n\
                 crash = { at = \"2s\", node = \"primary\", down = \"3s\" }";
     let simulation = crate::standard::simulation();
     let scenario = crate::scenario::Scenario::parse(text, simulation.kinds()).expect("a valid scenario");

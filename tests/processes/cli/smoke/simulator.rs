@@ -16,7 +16,7 @@ use crate::folder::Folder;
 const STEPS: &[Step] = &[
     run("list", "/faults/0", "power_loss"),
     run("list --keys", "", "operations_min"),
-    run("man pages", "/files/0", "chronon-sim"),
+    run("example", "/scenario", "view_change"),
     run("run holds.toml", "/trace", "a quiet second"),
     run("replay holds.toml --check-determinism --save saved.toml", "/trace", "a quiet second"),
     run("replay saved.toml --html run.html", "/trace", "a quiet second"),
